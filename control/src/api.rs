@@ -99,7 +99,7 @@ impl Api {
                 let both =
                     Zeroizing::new([read_pem(certificate)?.as_str(), read_pem(key)?.as_str()].concat());
                 let (certificate, key) = (certificate.display(), key.display());
-                let wrong = || format!("{certificate} and {key} are not a certificate and its key");
+                let wrong = || format!("{certificate} and {key} are not a matching certificate and key");
                 Some(Identity::from_pem(both.as_bytes()).with_context(wrong).map_err(usage)?)
             }
             None => None,
@@ -249,13 +249,13 @@ impl Api {
                 return Ok(response);
             }
         }
-        Err(refused(UNREACHABLE, None, "no node offers a stream of events"))
+        Err(refused(UNREACHABLE, None, "no node offers an event stream"))
     }
 
     /// Sends the same request to all nodes at once. The answers are in the order of the context's URLs. Once one node has
     /// answered, the others have only a short time.
     pub async fn get_from_each<T: DeserializeOwned + Send>(&self, path: &str) -> Vec<(String, Result<T>)> {
-        let read = |body: Bytes| read_known(&body).with_context(|| format!("{path} answered another shape"));
+        let read = |body: Bytes| read_known(&body).with_context(|| format!("{path} returned an unexpected response"));
         self.ask_each(path).await.into_iter().map(|(url, body)| (url, body.and_then(read))).collect()
     }
 
@@ -283,7 +283,7 @@ impl Api {
         let answers = self.urls.iter().enumerate().map(|(at, url)| {
             let answer = answers.remove(&at).unwrap_or_else(|| {
                 self.silent.note(url, true);
-                Err(refused(UNREACHABLE, None, "it is slow, or it hangs"))
+                Err(refused(UNREACHABLE, None, "it is slow or unresponsive"))
             });
             (url.clone(), answer)
         });
@@ -342,7 +342,7 @@ impl Api {
                 continue;
             }
             if let Some(Err(error)) = answer.as_ref().ok().and_then(Answer::body).map(&mut *read) {
-                answer = Err(anyhow!("{} answered another shape: {error}", wanted.path));
+                answer = Err(anyhow!("{} returned an unexpected response: {error}", wanted.path));
             }
             match answer {
                 Ok(Answer::Unavailable(why, code @ Some(RefusalCode::Unknown | RefusalCode::TimedOut)))

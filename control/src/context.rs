@@ -61,7 +61,7 @@ impl Context {
         }
         let text = read_text(path)?;
         let mut context: Context = json::read(&text).map_err(|error| {
-            usage(format!("{} is not a context file of `muster cluster init`: {error}", path.display()))
+            usage(format!("{} is not a context file from `muster cluster init`: {error}", path.display()))
         })?;
         context.resolve(path.parent().unwrap_or(Path::new("")));
         Ok(context)
@@ -71,7 +71,7 @@ impl Context {
     pub fn edit(path: &Path, change: impl FnOnce(&mut Context)) -> Result<()> {
         let text = read_text(path)?;
         let mut context: Context =
-            json::read(&text).with_context(|| format!("{} is no context", path.display()))?;
+            json::read(&text).with_context(|| format!("{} is not a context file", path.display()))?;
         change(&mut context);
         context.save(path)
     }
@@ -100,9 +100,10 @@ fn no_context(named: Option<&Path>, error: &std::io::Error) -> String {
             path.display()
         ),
         None => format!(
-            "no cluster named: give --context FILE or set MUSTER_CONTEXT (`muster cluster init` and `muster dev` write \
-             such a file; looked for {DEFAULT_PATH} too). What only reads a log, or writes a file, needs no cluster: give \
-             --keyring FILE there, as the nodes have it"
+            "no cluster specified: pass --context FILE or set MUSTER_CONTEXT ({DEFAULT_PATH} was not \
+             found either). `muster cluster init` and `muster dev` create a context file. Commands that \
+             only read a log or write a file do not need a cluster: pass --keyring FILE with the nodes' \
+             keyring instead"
         ),
     }
 }

@@ -55,7 +55,7 @@ pub fn copy_dir(from: &Path, to: &Path, leaves_out: fn(&OsStr) -> bool) -> Resul
 /// Allows only the owner to use a directory (mode 0700).
 pub fn close_dir(path: &Path) -> Result<()> {
     let closed = std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700));
-    closed.with_context(|| format!("closing {} to others", path.display()))
+    closed.with_context(|| format!("restricting the permissions of {}", path.display()))
 }
 
 /// Reads a text file in any usual encoding. A file that cannot be read counts as a wrong file, and the error contains
@@ -121,7 +121,7 @@ pub fn read_node_config(path: &Path) -> Result<NodeConfig> {
 pub fn read_one_secret(path: &Path) -> Result<Zeroizing<String>> {
     let text = Zeroizing::new(read_text(path)?);
     match trim(&text) {
-        "" => Err(usage(format!("{} is empty; expected a secret in it", path.display()))),
+        "" => Err(usage(format!("{} is empty; expected a secret", path.display()))),
         secret => Ok(Zeroizing::new(secret.to_owned())),
     }
 }

@@ -56,14 +56,14 @@ pub fn read_keyring(path: &Path) -> Result<Keyring> {
     })?;
     let text = Zeroizing::new(text);
     Keyring::from_json(&text)
-        .map_err(|error| coded(USAGE, format!("{} is no keyring: {error}", path.display())))
+        .map_err(|error| coded(USAGE, format!("{} is not a keyring: {error}", path.display())))
 }
 
 /// Opens the log of the node with the data directory `data`. It refuses the log of another cluster, and names that
 /// cluster.
 pub fn open_log(data: &Path, keyring: &Keyring) -> Result<LogReader> {
     let log = log_folder(data)?;
-    let keys = keyring.segment_keys().context("the keyring's keys for segments")?;
+    let keys = keyring.segment_keys().context("the segment keys in the keyring")?;
     let reader = LogReader::open(Arc::new(OsDisk), log, keys)
         .with_context(|| format!("opening the log in {}", data.display()))?;
     Ok(reader.of_cluster(keyring.cluster).checking_end())

@@ -69,17 +69,18 @@ pub fn from_now(end: Timestamp, now: Timestamp) -> Option<String> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
     #[error(
-        "`{0}` is no time; expected a day (2026-11-22, yesterday), a time (2026-11-22T14:34:00Z, 2026-11-22 14:34, \
-         yesterday 14:34) or a span such as 2h or 3d; times are UTC unless they say otherwise"
+        "`{0}` is not a valid time; expected a day (2026-11-22, yesterday), a time (2026-11-22T14:34:00Z, \
+         2026-11-22 14:34, yesterday 14:34) or a duration such as 2h or 3d; times are UTC unless they \
+         include an offset"
     )]
     Unknown(String),
-    #[error("`{text}`: a date with the year last can be read in two ways; write {days}")]
+    #[error("`{text}`: a date with the year last is ambiguous; write {days}")]
     YearLast { text: String, days: String },
     #[error(transparent)]
     Span(#[from] SpanError),
     #[error("that would end after the year 9999")]
     OutOfRange,
-    #[error("{0} has passed; give a time in the future")]
+    #[error("{0} has passed; specify a time in the future")]
     Passed(Timestamp),
 }
 

@@ -33,7 +33,7 @@ const WORD_MAX: usize = 30;
 pub async fn run(reader: OverviewReader) -> Result<()> {
     let raw = std::io::stdout()
         .into_raw_mode()
-        .context("standard output is not a terminal; `--json` prints one reading")?;
+        .context("standard output is not a terminal; use `--json` to print one sample")?;
     // Both restore the terminal when they are dropped, in every case.
     let screen = raw.into_alternate_screen().context("preparing the terminal")?;
     let terminal = Terminal::new(TermionBackend::new(screen)).context("preparing the terminal")?;

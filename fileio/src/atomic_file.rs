@@ -40,7 +40,7 @@ impl NewFile {
     }
 
     fn open(path: &Path, suffix: &str, mode: u32) -> io::Result<Self> {
-        let name = path.file_name().ok_or_else(|| io::Error::other("the name of a file is missing"))?;
+        let name = path.file_name().ok_or_else(|| io::Error::other("the path has no file name"))?;
         let temporary = path.with_file_name(OsString::from_iter([".".as_ref(), name, suffix.as_ref()]));
         // What an earlier process left may have another mode, or be a link.
         match fs::remove_file(&temporary) {

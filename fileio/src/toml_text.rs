@@ -45,7 +45,7 @@ impl TomlError {
         let field = key_of(written).map(|key| dotted(table, key));
         let field = field.or_else(|| table_of(written).map(str::to_owned)).filter(|_| !is_whole_text);
         let why = match written.trim_end().ends_with(';') && !written.contains('#') {
-            true => "a line of this file ends without `;`".to_owned(),
+            true => "lines in this file must not end with `;`".to_owned(),
             false => in_plain_words(error.message().trim()),
         };
         TomlError { line, column, field, why }
@@ -75,7 +75,7 @@ fn in_plain_words(message: &str) -> String {
         Some((got, "u8" | "u16" | "u32" | "u64" | "usize")) if got.contains("integer `-") => {
             format!("{got}, expected a whole number that is not negative")
         }
-        _ if message == "duplicate key" => "it stands here a second time; once is enough".to_owned(),
+        _ if message == "duplicate key" => "it is set twice; remove one of them".to_owned(),
         _ => message.replace('\n', "; "),
     }
 }
@@ -132,8 +132,8 @@ mod tests {
         for (right, wrong, place, why) in [
             ("= 5", "= \"5\"", "line 5, column 16: field `raft.heartbeat_ms`: ", "whole number such as 12"),
             ("= 5", "= -5", "line 5, column 16: field `raft.heartbeat_ms`: ", "not negative"),
-            ("id = 1", "id = 1;", "line 7, ", "field `members.id`: a line of this file ends without `;`"),
-            ("id = 1", "id = 1\nid = 2", "line 8, column 1: field `members.id`: ", "a second time"),
+            ("id = 1", "id = 1;", "line 7, ", "field `members.id`: lines in this file must not end with `;`"),
+            ("id = 1", "id = 1\nid = 2", "line 8, column 1: field `members.id`: ", "set twice"),
             ("node = 1", "token = 1", "line 1, column 1: missing field", "`node`"),
             ("node = 1", "token \"hunter=2\"", "line 1, ", "expected"),
             ("node = 1", "[\"hunter\"", "line 1, ", "expected"),

@@ -41,7 +41,7 @@ pub enum Kind {
 pub enum ArmorError {
     #[error("{path}: {why}")]
     Unread { path: PathBuf, why: ArmoredError },
-    #[error("{path}: damaged {what}: restore the file from its copy")]
+    #[error("{path}: damaged {what}: restore the file from a backup")]
     Damaged { path: PathBuf, what: &'static str },
 }
 

@@ -33,7 +33,7 @@ pub enum CeremonyError {
     File(#[from] FileError),
     #[error(transparent)]
     Armor(#[from] ArmorError),
-    #[error("{path}: {why}: give the `{CLUSTER_PUBLIC_FILE}` that the key ceremony wrote")]
+    #[error("{path}: {why}: use the `{CLUSTER_PUBLIC_FILE}` from the key ceremony")]
     ClusterPublic { path: PathBuf, why: JsonError },
 }
 

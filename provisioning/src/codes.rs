@@ -67,22 +67,22 @@ pub struct VoidOrder {
 pub enum CodesError {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("one issue has 1 to {CODES_PER_ISSUE_MAX} codes, not {0}: issue in parts")]
+    #[error("you can issue 1 to {CODES_PER_ISSUE_MAX} codes at a time, not {0}: issue them in parts")]
     Count(usize),
-    #[error("the file of these codes would be larger than {} MiB: issue in parts", LARGE_FILE_BYTES_MAX >> 20)]
+    #[error("the file for these codes would be larger than {} MiB: issue them in parts", LARGE_FILE_BYTES_MAX >> 20)]
     FileSize,
-    #[error("a plan's name is 1 to {PLAN_NAME_BYTES_MAX} characters of a-z, 0-9 and `-`, got `{0}`")]
+    #[error("a plan name must be 1 to {PLAN_NAME_BYTES_MAX} characters of a-z, 0-9 and `-`, got `{0}`")]
     Plan(String),
     #[error(
-        "{what} is 1 to {NAME_BYTES_MAX} bytes without commas, quotes and control characters, and begins with none of \
-         `=+-@`; got `{got}`"
+        "{what} must be 1 to {NAME_BYTES_MAX} bytes without commas, quotes or control characters, and \
+         must not start with any of `=+-@`; got `{got}`"
     )]
     Name { what: &'static str, got: String },
     #[error("a plan has at most {ENTITLEMENTS_MAX} entitlements, got {0}")]
     Entitlements(usize),
     #[error("a license token needs a lease of at least one second")]
     NoLease,
-    #[error("{0}: shorten the plan's name or entitlements, or have fewer of them")]
+    #[error("{0}: shorten the plan's name or entitlements, or use fewer entitlements")]
     Token(#[from] TokenError),
     #[error("{path}, line {line}: {why}")]
     Row { path: PathBuf, line: usize, why: RowError },
@@ -90,7 +90,7 @@ pub enum CodesError {
     Table { path: PathBuf, why: TableError },
     #[error("{path}: the codes cannot be written as CSV: {why}")]
     Unwritten { path: PathBuf, why: String },
-    #[error("{path} holds no codes")]
+    #[error("{path} contains no codes")]
     Empty { path: PathBuf },
 }
 
@@ -103,13 +103,13 @@ pub enum RowError {
     Batch(#[from] IdError),
     #[error("the code appears twice")]
     Twice,
-    #[error("batch, plan or reseller differ from the first line; a file must contain only one issue")]
+    #[error("batch, plan or reseller differ from the first line; a file must contain only codes that were issued together")]
     OtherIssue,
-    #[error("a reason is needed")]
+    #[error("a reason is required")]
     NoReason,
-    #[error("`{0}` is a whole number of seconds")]
+    #[error("`{0}` must be a whole number of seconds")]
     Seconds(&'static str),
-    #[error("`kind` is top_up, same_plan_top_up, or empty")]
+    #[error("`kind` must be top_up, same_plan_top_up, or empty")]
     Kind,
 }
 

@@ -23,15 +23,16 @@ const OTHERS: u32 = 0o077;
 /// Why a file could not be written or read, and what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    #[error("{path} exists and is never overwritten: move it away first, or choose another place")]
+    #[error("{path} exists and is never overwritten: move it first, or choose another path")]
     Exists { path: PathBuf },
     #[error("{path} does not exist: check the path, or create it first")]
     Missing { path: PathBuf },
     #[error(
-        "{path} holds secrets but others may read it (mode {mode:03o}): run `chmod 600 {path}`, and replace the secrets if somebody could have read them"
+        "{path} contains secrets but other users can read it (mode {mode:03o}): run `chmod 600 {path}`, \
+         and replace the secrets if anyone could have read them"
     )]
     ReadableByOthers { path: PathBuf, mode: u32 },
-    #[error("folder {path} holds secrets but is open to others (mode {mode:03o}): run `chmod 700 {path}`")]
+    #[error("directory {path} contains secrets but other users can access it (mode {mode:03o}): run `chmod 700 {path}`")]
     FolderOpenToOthers { path: PathBuf, mode: u32 },
     #[error("{path}: {source}")]
     TooLarge { path: PathBuf, source: io::Error },
@@ -53,9 +54,9 @@ pub fn secret_folder(path: &Path) -> Result<(), FileError> {
         }
         Err(e) if e.kind() == ErrorKind::NotFound => {
             let made = DirBuilder::new().recursive(true).mode(SECRET_FOLDER).create(path);
-            made.and_then(|()| sync_folder_of(path)).map_err(io_error("create folder", path))
+            made.and_then(|()| sync_folder_of(path)).map_err(io_error("create directory", path))
         }
-        Err(e) => Err(io_error("look at", path)(e)),
+        Err(e) => Err(io_error("inspect", path)(e)),
     }
 }
 
@@ -108,7 +109,7 @@ pub fn load_secret<T, E: From<FileError>>(
 }
 
 fn check_closed(file: &File, path: &Path) -> Result<(), FileError> {
-    let mode = file.metadata().map_err(io_error("look at", path))?.mode() & 0o777;
+    let mode = file.metadata().map_err(io_error("inspect", path))?.mode() & 0o777;
     match mode & OTHERS {
         0 => Ok(()),
         _ => Err(FileError::ReadableByOthers { path: path.to_owned(), mode }),

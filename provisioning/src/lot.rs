@@ -42,11 +42,11 @@ pub enum LotError {
     Firmware { path: PathBuf, why: FirmwareError },
     #[error("{path}: {why}: ask the factory for the certificate again")]
     Certificate { path: PathBuf, why: CertificateError },
-    #[error("{0} belongs to another factory key than the one given: give the key that created the lot")]
+    #[error("{0} belongs to a different factory key: use the key that created the lot")]
     OtherFactory(LotId),
     #[error("a station needs a quota of at least one unit")]
     NoQuota,
-    #[error("the end date {until} has passed: give one after {now}")]
+    #[error("the end date {until} has passed: specify a date after {now}")]
     Over { until: Timestamp, now: Timestamp },
 }
 

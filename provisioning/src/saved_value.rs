@@ -7,21 +7,21 @@ use events::vocabulary::shared::ComponentKind;
 /// value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UnlikelyValue {
-    #[error("it is text as Windows programs save it (a byte-order mark, UTF-16)")]
+    #[error("it is text in a Windows encoding (a byte-order mark or UTF-16)")]
     Marked,
-    #[error("it holds several lines")]
+    #[error("it contains several lines")]
     Lines,
-    #[error("it stands in quotation marks or brackets")]
+    #[error("it is enclosed in quotation marks or brackets")]
     Quoted,
     #[error("it has a label before it, as in `serial: 4f3c`, or a comment after it")]
     Labelled,
-    #[error("it ends with a comma, a semicolon or a full stop, like a cell of a table or a sentence")]
+    #[error("it ends with a comma, a semicolon or a period, as if copied from a table or a sentence")]
     Separated,
     #[error("it contains a character that is not ASCII, such as a pasted dash")]
     NotAscii,
-    #[error("the kernel writes a MAC address with small letters and colons, as in 02:00:5e:10:00:02")]
+    #[error("the kernel writes a MAC address in lowercase with colons, as in 02:00:5e:10:00:02")]
     MacSpelling,
-    #[error("the kernel writes a CID with small letters and nothing between them")]
+    #[error("the kernel writes a CID in lowercase without separators")]
     CidSpelling,
 }
 

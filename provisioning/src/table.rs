@@ -46,21 +46,21 @@ pub enum TableError {
     Short { line: usize },
     #[error("line {line} has more cells than the header: put quotes around a cell that contains a separator")]
     Long { line: usize },
-    #[error("line {line}: a quotation mark opens a cell that never ends")]
+    #[error("line {line}: a quoted cell has no closing quotation mark")]
     OpenQuote { line: usize },
     #[error("line {line} cannot be read")]
     Unreadable { line: usize },
     #[error("line {line}: {why}")]
     Id { line: usize, why: IdError },
     #[error(
-        "line {line}: expected the id of a device (dev_…), or above the ids a header with the column `device`"
+        "line {line}: expected a device ID (dev_…), or a header with the column `device` above the IDs"
     )]
     NoId { line: usize },
-    #[error("line {line}: expected the id of one device (dev_…) in the column `device`")]
+    #[error("line {line}: expected exactly one device ID (dev_…) in the column `device`")]
     NoIdInColumn { line: usize },
     #[error(
-        "line {line} names several devices: write one id a line, or a header that calls the right column `device` (separated by \
-         commas, semicolons or tabs)"
+        "line {line} contains several devices: write one ID per line, or add a header that names the \
+         correct column `device` (separated by commas, semicolons or tabs)"
     )]
     SeveralIds { line: usize },
 }
@@ -308,9 +308,9 @@ mod tests {
         assert!(refused("SECRET,lost\n").contains("`code`, `reason`"));
         assert!(refused("code,reason,code\nSECRET,lost,x\n").starts_with("line 1: the column `code`"));
         assert!(refused("code,reason\nSECRET,lost, again\n").starts_with("line 2 has more cells"));
-        assert!(refused("code,reason\nA1,\"lost\nSECRET,lost\n").starts_with("line 2: a quotation mark"));
+        assert!(refused("code,reason\nA1,\"lost\nSECRET,lost\n").starts_with("line 2: a quoted cell"));
         let swallowed = refused("code,reason\nA1,\"lost\nB2,\"stolen\"\nC3,lost\n");
-        assert!(swallowed.starts_with("line 2: a quotation mark"), "{swallowed}");
+        assert!(swallowed.starts_with("line 2: a quoted cell"), "{swallowed}");
         assert!(!refused("SECRET,lost\n").contains("SECRET"));
     }
 

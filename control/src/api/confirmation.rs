@@ -138,9 +138,9 @@ pub(super) fn read_answer(status: StatusCode, body: Bytes) -> Answer {
 #[must_use]
 pub fn warnings(impact: &Impact) -> Vec<String> {
     let licensed =
-        (impact.licensed > 0).then(|| format!("an active license is on {} of them", impact.licensed));
+        (impact.licensed > 0).then(|| format!("{} of them have an active license", impact.licensed));
     let second =
-        impact.needs_second_person.then(|| "a second person must confirm it within an hour".to_owned());
+        impact.needs_second_person.then(|| "a second approver must confirm it within an hour".to_owned());
     let irreversible = impact.irreversible().map(ToOwned::to_owned);
     licensed.into_iter().chain(irreversible).chain(impact.warning.clone()).chain(second).collect()
 }
@@ -160,12 +160,12 @@ pub fn is_number(typed: &str, number: u32) -> bool {
 pub fn ask_at_terminal(impact: &Impact) -> Result<Confirmation> {
     say(&impact.says);
     warnings(impact).iter().for_each(|warning| say(&format!("  {warning}")));
-    write!(std::io::stderr(), "Type {} to go on: ", impact.count)?;
+    write!(std::io::stderr(), "Type {} to continue: ", impact.count)?;
     let mut typed = String::new();
     std::io::stdin().read_line(&mut typed)?;
     match is_number(&typed, impact.count) {
         true => Ok(Confirmation::Covers(impact.count)),
-        false => Err(coded(FAILED, "that is not the number; nothing was changed")),
+        false => Err(coded(FAILED, "the number does not match; nothing was changed")),
     }
 }
 

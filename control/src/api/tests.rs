@@ -198,6 +198,6 @@ async fn a_question_to_each_node_does_not_wait_for_a_silent_one() {
     let silent = SilentNode::start();
     let (url, _asked) = node().await;
     let answers = api(&[silent.url(), url]).get_from_each::<u32>("/").await;
-    assert_eq!(answers[0].1.as_ref().unwrap_err().to_string(), "it is slow, or it hangs");
+    assert_eq!(answers[0].1.as_ref().unwrap_err().to_string(), "it is slow or unresponsive");
     assert_eq!(answers[1].1.as_ref().unwrap(), &7);
 }

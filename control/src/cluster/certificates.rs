@@ -72,9 +72,9 @@ impl Authority {
             .context("reading the certificate of the cluster's authority")?;
         ensure!(
             holds(&certificate, key.public_key_raw()),
-            "the key does not belong to the certificate beside it"
+            "the key does not match the certificate in the same directory"
         );
-        ensure!(holds(&certificate, name.as_bytes()), "the certificate is not that of `{name}`");
+        ensure!(holds(&certificate, name.as_bytes()), "the certificate was not issued to `{name}`");
         Ok(Authority {
             issuer: Issuer::new(params_of(name.clone()), key),
             name,

@@ -43,8 +43,8 @@ pub fn renew_nats_certificate(
     let regions = Regions::load(dir)?;
     if !regions.nats_regions().any(|known| known == region) {
         return Err(usage(format!(
-            "the cluster in {} has no --nats-host in region {region}. If you made the servers' certificate yourself, renew it \
-             in the same way",
+            "the cluster in {} has no --nats-host in region {region}. If you issued the servers' \
+             certificate yourself, renew it the same way",
             dir.display()
         )));
     }
@@ -143,7 +143,7 @@ fn name_of(path: &Path) -> PathBuf {
 fn keep(file: &Path) -> Result<()> {
     match std::fs::rename(file, file.with_added_extension("old")) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        renamed => renamed.with_context(|| format!("keeping {}", file.display())),
+        renamed => renamed.with_context(|| format!("saving a copy of {}", file.display())),
     }
 }
 

@@ -40,7 +40,7 @@ impl ClusterDescription {
         like.members.iter().for_each(|member| regions.add(&member.region));
         if let Some(misfit) = misfit(&regions, like) {
             return Err(usage(format!(
-                "{} no longer fits the cluster: {misfit}",
+                "{} no longer matches the cluster: {misfit}",
                 dir.join(DESCRIPTION_FILE).display()
             )));
         }
@@ -52,7 +52,7 @@ impl ClusterDescription {
         self.regions.add(region);
         for server in &places.nats_servers {
             if self.regions.nats_regions().any(|known| *known == server.region) {
-                let why = format!("--nats-host: region {} has its nats-servers already", server.region);
+                let why = format!("--nats-host: region {} already has nats-servers", server.region);
                 return Err(usage(why));
             }
         }
@@ -168,7 +168,8 @@ impl ClusterDescription {
 fn misfit(regions: &Regions, like: &NodeConfig) -> Option<String> {
     if let Some(host) = regions.nats_servers.iter().find(|host| !regions.order.contains(&host.region)) {
         return Some(format!(
-            "the nats-server {} is in region {}, which `order` does not name. Add the region, or take the server out",
+            "the nats-server {} is in region {}, which is not listed in `order`. Add the region, or \
+             remove the server",
             host.url(),
             host.region
         ));
@@ -180,8 +181,8 @@ fn misfit(regions: &Regions, like: &NodeConfig) -> Option<String> {
     let mut used = like.nats.urls.iter().chain(&like.nats.far_urls).map(|url| place(url));
     let unknown = used.find(|server| !known.is_empty() && !known.contains(server))?;
     Some(format!(
-        "node {} uses the nats-server {unknown}, which is not in `nats_servers`, and every node.toml would lose it. Write the \
-         servers as they are today into `nats_servers`, and run the command again",
+        "node {} uses the nats-server {unknown}, which is not in `nats_servers` and would be removed from \
+         every node.toml. List the current servers in `nats_servers`, and run the command again",
         like.node
     ))
 }

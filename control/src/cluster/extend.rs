@@ -66,8 +66,8 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     let node = wanted.node.unwrap_or(last + 1);
     if node <= last {
         let why = format!(
-            "nodes up to {last} were laid out before, and no two ever have one id, not even one after the other: leave \
-             --node out, or give a higher one"
+            "node IDs up to {last} have already been assigned, and IDs are never reused: omit --node, or \
+             choose a higher ID"
         );
         return Err(usage(why));
     }
@@ -85,13 +85,13 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     description.learn(&place.region, &wanted.places, !wanted.learner)?;
     let text = config_text(&read_text(wanted.like)?, host_of(&like.own_member().address), &place)
         .and_then(|text| description.apply_to(&text, &place.region))
-        .with_context(|| format!("{} as a model", wanted.like.display()))?;
+        .with_context(|| format!("using {} as a template", wanted.like.display()))?;
 
     // Writes to a temporary folder at the same depth, so that the final folder appears only when it is complete.
     let server_keys = description.keys_of_new_region(wanted.dir, &like, this_year)?;
     create_dir(&nodes)?;
     let unfinished = tempfile::Builder::new().prefix(".unfinished-").tempdir_in(&nodes);
-    let unfinished = unfinished.with_context(|| format!("creating a folder in {}", nodes.display()))?;
+    let unfinished = unfinished.with_context(|| format!("creating a directory in {}", nodes.display()))?;
     let begun = unfinished.path();
     renew_certificate(wanted.dir, node, wanted.host, begun, this_year)?;
     copy_own_files(&text, wanted.like.parent().unwrap_or(Path::new("")), begun)?;
@@ -138,7 +138,7 @@ fn free_ports(wanted: &Extension<'_>, like: &NodeConfig, first: (u16, u16)) -> R
     let ports = (0..).map_while(|n| Some((first.0.checked_add(n)?, first.1.checked_add(n)?)));
     let free = |(peers, api): &(u16, u16)| !taken.contains(peers) && !taken.contains(api);
     ports.into_iter().find(free).ok_or_else(|| {
-        usage(format!("no port is left above {} and {}; give --peers-port and --api-port", first.0, first.1))
+        usage(format!("no port is left above {} and {}; pass --peers-port and --api-port", first.0, first.1))
     })
 }
 
@@ -305,7 +305,7 @@ mod tests {
         let refused = extend(&extension(&dir, like, None, "f.example"), &OsEntropy, 2026).err().unwrap();
         let said = refused.to_string();
         assert!(
-            said.contains("cluster.toml no longer fits") && said.contains("server new-us:4222,"),
+            said.contains("cluster.toml no longer matches") && said.contains("server new-us:4222,"),
             "{said}"
         );
         assert_eq!((code_of(&refused), std::fs::read_to_string(like).unwrap()), (USAGE, moved));

@@ -73,14 +73,14 @@ impl ClusterPlan {
         }
         if !HEARTBEAT_MS.contains(&self.heartbeat_millis) {
             let (shortest, longest, got) = (HEARTBEAT_MS.start(), HEARTBEAT_MS.end(), self.heartbeat_millis);
-            return Err(usage(format!("the heartbeat interval is {shortest} to {longest} ms, got {got}")));
+            return Err(usage(format!("the heartbeat interval must be {shortest} to {longest} ms, got {got}")));
         }
         if self.nats.login.as_ref().is_some_and(|(user, password)| user.is_empty() || password.is_empty()) {
             return Err(usage("the nodes' NATS user or password is empty"));
         }
         if let Some(archive) = self.archive.as_ref().filter(|dir| !Path::new(dir).is_absolute()) {
             return Err(usage(format!(
-                "the archive is an absolute path on the nodes' hosts, got `{archive}`"
+                "the archive must be an absolute path on the nodes' hosts, got `{archive}`"
             )));
         }
         for node @ NodePlan { host, .. } in &self.nodes {
@@ -199,8 +199,8 @@ fn refuse_if_taken(dir: &Path) -> Result<()> {
     for name in ["context.json", KEYRING_FILE] {
         if dir.join(name).exists() {
             bail!(
-                "{} already holds a cluster ({name}); its keys cannot be made again, so nothing was written. Choose \
-                 another --dir",
+                "{} already contains a cluster ({name}) whose keys cannot be recreated, so nothing was \
+                 written. Choose another --dir",
                 dir.display()
             );
         }
@@ -295,7 +295,7 @@ pub(super) mod tests {
         init(&dir, &plan(), &OsEntropy, 2026).unwrap();
         let keyring = std::fs::read(dir.join(KEYRING_FILE)).unwrap();
         let error = init(&dir, &plan(), &OsEntropy, 2026).err().unwrap().to_string();
-        assert!(error.contains("already holds a cluster"), "{error}");
+        assert!(error.contains("already contains a cluster"), "{error}");
         assert_eq!(std::fs::read(dir.join(KEYRING_FILE)).unwrap(), keyring);
     }
 }

@@ -157,11 +157,11 @@ pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
     let mut between = places.filter_map(|(one, other)| Some((region(one)?, region(other)?)));
     match (between.next(), between.next()) {
         (Some((one, other)), None) if one != other => Ok(RoundTrip { between: (one, other), ms }),
-        (Some((one, _)), None) => Err(unfit(format!("`{one}` stands there twice"))),
+        (Some((one, _)), None) => Err(unfit(format!("`{one}` is listed twice"))),
         (Some(_), Some(_)) => Err(unfit("these names are ambiguous; put `:` between them".to_owned())),
         (None, _) => {
             let known: Vec<&str> = known.iter().map(RegionName::as_str).collect();
-            Err(unfit(format!("expected two of the regions that --host names: {}", known.join(", "))))
+            Err(unfit(format!("expected two of the regions given with --host: {}", known.join(", "))))
         }
     }
 }

@@ -37,12 +37,12 @@ pub fn replace(wanted: &Replacement<'_>, entropy: &dyn Entropy, this_year: i32) 
         return Err(usage(format!("a cluster has 1 to {MEMBERS_MAX} nodes, got {}", wanted.hosts.len())));
     }
     if std::fs::read_dir(wanted.out).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(usage(format!("{} is not empty; name a new folder", wanted.out.display())));
+        return Err(usage(format!("{} is not empty; specify a new directory", wanted.out.display())));
     }
     let (like, parent) = (read_node_config(wanted.like)?, folder_of(wanted.out));
     create_dir(parent)?;
     let unfinished = tempfile::Builder::new().prefix(".unfinished-").tempdir_in(parent);
-    let unfinished = unfinished.with_context(|| format!("creating a folder in {}", parent.display()))?;
+    let unfinished = unfinished.with_context(|| format!("creating a directory in {}", parent.display()))?;
     let dir = unfinished.path();
     let model = copy_shared_files(wanted, &like, dir)?;
     let old_apis = Context::load(Some(&dir.join("context.json")))?.apis.len();
@@ -90,7 +90,7 @@ fn copy_shared_files(wanted: &Replacement<'_>, like: &NodeConfig, to: &Path) -> 
         if !wanted.dir.join(needed).is_file() {
             let dir = wanted.dir.display();
             return Err(usage(format!(
-                "{dir} has no {needed}; name your copy of the folder that `muster cluster init` wrote"
+                "{dir} has no {needed}; specify your copy of the directory that `muster cluster init` created"
             )));
         }
     }

@@ -151,7 +151,7 @@ impl Registry {
     pub fn load(dir: &Path) -> Result<Self> {
         let file = dir.join(SOURCES_FILE);
         if !file.exists() {
-            let why = format!("{} has no {SOURCES_FILE}; `muster source init` makes one", dir.display());
+            let why = format!("{} has no {SOURCES_FILE}; `muster source init` creates one", dir.display());
             return Err(usage(why));
         }
         let text = read_list(&file)?;
@@ -180,11 +180,11 @@ impl Registry {
             check_listen(listen)?;
             let port = |listen: &str| listen.rsplit(':').next()?.parse::<u16>().ok();
             if port(listen) == port(&self.listen) {
-                return Err(usage(format!("--listen: the server has this port already, as {}", self.listen)));
+                return Err(usage(format!("--listen: the server already uses this port, as {}", self.listen)));
             }
             if self.tls.is_none() {
                 return Err(usage(
-                    "WebSockets need a certificate; `muster source certify` gives the server one",
+                    "WebSockets need a certificate; create one with `muster source certify`",
                 ));
             }
         }
@@ -197,7 +197,7 @@ impl Registry {
     pub fn open_gate(&mut self, keyring: &Keyring) -> Result<()> {
         if self.sources.contains_key(GATE) {
             bail!(
-                "a source has the name `{GATE}`, which is reserved for terminals at the gate; give it another name first"
+                "a source is named `{GATE}`, which is reserved for NATS auth callout; rename it first"
             );
         }
         self.gate = Some(GateKeysFile::of(keyring));
@@ -237,7 +237,7 @@ impl Registry {
             bail!("`{NODES}` is the nodes' own user; choose another name");
         }
         if self.has_gate() && name.as_str() == GATE {
-            bail!("`{GATE}` is reserved for terminals at the gate; choose another name");
+            bail!("`{GATE}` is reserved for NATS auth callout; choose another name");
         }
         let file = self.dir.join(format!("{name}.password"));
         match self.sources.get(name) {

@@ -106,7 +106,7 @@ pub fn between(
 ) -> Result<Differences> {
     fold.run_showing(from, &mut on_entry)?;
     if !to.covers(fold.state().applied(), fold.stamp()) {
-        return Err(coded(USAGE, format!("{to} is before {from}; give the earlier moment first")));
+        return Err(coded(USAGE, format!("{to} is before {from}; specify the earlier point first")));
     }
     let (mut before, skipped) = (fold.state().clone(), fold.skipped().clone());
     let mut causes = Causes::default();

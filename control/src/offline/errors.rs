@@ -10,15 +10,15 @@ pub fn refusal(error: StorageError, readable: Option<LogIndex>) -> anyhow::Error
         StorageError::OtherCluster { path, found, expected } => coded(
             USAGE,
             format!(
-                "{} belongs to cluster {found}, and the keyring to cluster {expected}; give --keyring with the keyring \
-                 of {found}",
+                "{} belongs to cluster {found}, but the keyring belongs to cluster {expected}; pass \
+                 --keyring with the keyring of {found}",
                 path.display()
             ),
         ),
         StorageError::Key { path, source } => coded(
             USAGE,
             format!(
-                "{} cannot be opened: {source}; give --keyring with the keyring that it was written with",
+                "{} cannot be decrypted: {source}; pass --keyring with the keyring that it was written with",
                 path.display()
             ),
         ),
@@ -41,7 +41,7 @@ pub fn refusal(error: StorageError, readable: Option<LogIndex>) -> anyhow::Error
 
 /// What to do about missing entries.
 pub(super) fn advice(readable: Option<LogIndex>) -> String {
-    let others = "Give --data with another node's directory, too, to read them from there";
+    let others = "To read them from another node, pass its directory as an additional --data";
     match readable {
         Some(last) => format!("Earlier entries can be read with --until {last}. {others}"),
         None => format!("Nothing can be read before it. {others}"),

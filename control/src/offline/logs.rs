@@ -221,7 +221,7 @@ impl Logs {
         if let Some(cold) = self.in_cold_storage(self.next.unwrap_or(0), LogIndex::MAX) {
             let (from, through) = (self.next.unwrap_or(0), cold.through);
             let why = format!(
-                "entries {from} to {through} are needed, but {cold}; put those files back from cold storage"
+                "entries {from} to {through} are needed, but {cold}; restore those files from cold storage"
             );
             return Err(coded(CHECK_FAILED, why));
         }
@@ -244,9 +244,9 @@ impl Logs {
             Some((from, through)) => Err(coded(
                 CHECK_FAILED,
                 format!(
-                    "entries {from} to {through} are not in this log: they came to this node in a snapshot, or retention \
-                     removed them and its archive holds them (name it as one more --data, and put back what was moved to \
-                     colder storage). {}",
+                    "entries {from} to {through} are not in this log. Either this node received them in a \
+                     snapshot, or retention moved them to its archive (pass the archive as an additional \
+                     --data, and restore any files from cold storage). {}",
                     advice(readable)
                 ),
             )),
@@ -348,9 +348,9 @@ fn differ(first: &HistoryEntry, second: &HistoryEntry) -> anyhow::Error {
     coded(
         CHECK_FAILED,
         format!(
-            "entry {} differs: {} at offset {} (term {}) and {} at offset {} (term {}). Two nodes of one cluster never \
-             commit different entries: one of these folders is of another life or was altered. `muster replay diff` \
-             compares two folders",
+            "entry {} differs: {} at offset {} (term {}) and {} at offset {} (term {}). Nodes of one \
+             cluster never commit different entries, so one of these directories belongs to a different \
+             history or was altered. Use `muster replay diff` to compare them",
             first.entry.at.index,
             first.file.display(),
             first.offset,

@@ -40,7 +40,7 @@ impl ReadAhead {
         std::thread::Builder::new()
             .name("muster-reader".to_owned())
             .spawn(move || read(reader, &sender))
-            .context("starting a thread that reads ahead")?;
+            .context("starting the read-ahead thread")?;
         Ok(ReadAhead { parts, part: Vec::new().into_iter(), report, goes_on_to: None, ended: false })
     }
 
@@ -68,8 +68,8 @@ impl ReadAhead {
 }
 
 fn gone() -> StorageError {
-    let why = "the thread that reads the log ahead ended before the log did: a fault of this program, said above; please \
-               report it";
+    let why = "the read-ahead thread stopped before the end of the log. This is a bug in muster; please report it \
+     with the error above";
     StorageError::Io { doing: "reading", path: PathBuf::from("the log"), source: io::Error::other(why) }
 }
 

@@ -69,7 +69,7 @@ impl SignalStore {
             None if log_bytes < LOG_BYTES_MIN => return Ok(None),
             None => data.join(FOLDER),
         };
-        let keys = keyring.segment_keys().context("the keyring's keys for segments")?;
+        let keys = keyring.segment_keys().context("the segment keys in the keyring")?;
         Ok(Some(SignalStore { data: data.to_owned(), dir, owner: Owner { cluster: keyring.cluster, keys } }))
     }
 

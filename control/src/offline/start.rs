@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The starting points in these folders. New ones are written to the first.
 pub fn starting_points(data: &[PathBuf], keyring: &Keyring, reserve_bytes: u64) -> Result<StartingPoints> {
-    let (first, others) = data.split_first().ok_or_else(|| anyhow::anyhow!("no folder was named"))?;
+    let (first, others) = data.split_first().ok_or_else(|| anyhow::anyhow!("no directory was specified"))?;
     let owner = (keyring.cluster, keyring.segment_keys()?);
     Ok(StartingPoints::new((Arc::new(OsDisk), Arc::new(OsEntropy)), (first, others), owner, reserve_bytes))
 }
@@ -51,8 +51,8 @@ pub fn open_after_point<T>(
         |point, why| {
             let file = point.path.display();
             say(&format!(
-                "muster: warning: the starting point {file} is not used, which only costs time: {why}. `muster log \
-                 index` makes it again"
+                "muster: warning: ignoring the replay snapshot {file}, which only makes this command \
+                 slower: {why}. Run `muster log index` to recreate it"
             ));
         },
     )?;

@@ -11,7 +11,7 @@ pub fn proof_of(holder: &HolderView) -> Option<String> {
     let missing: Vec<Factor> =
         holder.asked.iter().copied().filter(|factor| !holder.proven.contains(factor)).collect();
     match (holder.answers, holder.proven.is_empty(), missing.is_empty()) {
-        (false, true, _) => Some("its software answers no challenges".to_owned()),
+        (false, true, _) => Some("its software does not support challenges".to_owned()),
         (_, true, true) => None,
         (_, true, false) => Some(format!("is asked to prove {}", names(&missing))),
         (_, false, true) => Some(format!("has proven {}", names(&holder.proven))),

@@ -15,25 +15,25 @@ pub const FIGURES: [Figure; 15] = [
     ("confirmed", |counts| thousands(counts.confirmed)),
     ("wrong", |counts| thousands(counts.wrong)),
     ("undecided", |counts| thousands(counts.undecided)),
-    ("terminals hit", |counts| thousands(counts.hit)),
-    ("paying ones hit, undecided", |counts| thousands(counts.hit_undecided)),
-    ("honest ones hit", |counts| thousands(counts.honest_hit)),
-    ("honest ones still hit", |counts| thousands(counts.honest_hit_now)),
-    ("honest ones hit for, together", honest_time),
-    ("honest ones hit for, at most", |counts| if_hit(counts, counts.honest_hit_longest_ms)),
-    ("customers hit", |counts| thousands(counts.customers_hit)),
-    ("customers wrongly hit", |counts| thousands(counts.honest_customers_hit)),
-    ("from attack to finding", |counts| delays(counts.to_finding)),
-    ("from attack to automation's step", |counts| delays(counts.to_step)),
-    ("from attack to a person's decision", |counts| delays(counts.to_decision)),
+    ("terminals affected", |counts| thousands(counts.hit)),
+    ("paying, affected, undecided", |counts| thousands(counts.hit_undecided)),
+    ("legitimate, affected", |counts| thousands(counts.honest_hit)),
+    ("legitimate, still affected", |counts| thousands(counts.honest_hit_now)),
+    ("legitimate, total time affected", honest_time),
+    ("legitimate, longest time affected", |counts| if_hit(counts, counts.honest_hit_longest_ms)),
+    ("customers affected", |counts| thousands(counts.customers_hit)),
+    ("customers wrongly affected", |counts| thousands(counts.honest_customers_hit)),
+    ("from attack to detection", |counts| delays(counts.to_finding)),
+    ("from attack to automated action", |counts| delays(counts.to_step)),
+    ("from attack to operator decision", |counts| delays(counts.to_decision)),
 ];
 
 /// The columns of a row, after its findings in this month and in the one before.
 pub const COLUMNS: [Figure; 5] = [
     ("confirmed", |counts| thousands(counts.confirmed)),
     ("wrong", |counts| thousands(counts.wrong)),
-    ("honest hit", |counts| thousands(counts.honest_hit)),
-    ("hit for", honest_time),
+    ("legitimate affected", |counts| thousands(counts.honest_hit)),
+    ("time affected", honest_time),
     ("to decision", median_to_decision),
 ];
 

@@ -75,14 +75,14 @@ pub fn human_regions(regions: &[RegionStatus]) -> String {
         return String::new();
     }
     let mut table =
-        Table::with_head(&["region", "nodes", "NATS", "terminals", "from the leader", "if it were lost now"]);
+        Table::with_head(&["region", "nodes", "NATS", "terminals", "from the leader", "if it failed now"]);
     for region in regions {
         let distance = match region.from_leader_ms {
             _ if region.leads => "leads".to_owned(),
             Some(ms) => format!("{ms} ms"),
             None => "-".to_owned(),
         };
-        let loss = if region.others_go_on { "the others go on" } else { "NOTHING COULD BE DECIDED" };
+        let loss = if region.others_go_on { "the others continue" } else { "QUORUM WOULD BE LOST" };
         table.row([
             region.region.clone(),
             format!("{} of {}", region.nodes_well, region.nodes),
@@ -92,7 +92,7 @@ pub fn human_regions(regions: &[RegionStatus]) -> String {
                 silent => format!("{}, {silent} SILENT", region.terminals),
             },
             distance,
-            if region.dark { "it is lost".to_owned() } else { loss.to_owned() },
+            if region.dark { "it is down".to_owned() } else { loss.to_owned() },
         ]);
     }
     table.to_string()
@@ -120,8 +120,8 @@ mod tests {
     #[test]
     fn each_region_is_shown_with_the_effect_of_its_loss() {
         let text = human_regions(&[region("ap", 0, true), region("eu", 1, false), region("us", 1, false)]);
-        assert!(text.contains("it is lost"), "{text}");
-        assert_eq!(text.matches("NOTHING COULD BE DECIDED").count(), 2, "{text}");
+        assert!(text.contains("it is down"), "{text}");
+        assert_eq!(text.matches("QUORUM WOULD BE LOST").count(), 2, "{text}");
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub fn license_text(license: &FoundLicense) -> String {
     match (&license.license, license.is_void) {
         (Some(topped_up), false) if license.is_top_up => format!("top-up of {topped_up}"),
         (Some(license), false) => license.to_string(),
-        (Some(license), true) => format!("{license}, which has another code now"),
+        (Some(license), true) => format!("{license}, which now has a different code"),
         (None, true) => "void code".to_owned(),
         (None, false) => "code not redeemed".to_owned(),
     }

@@ -164,15 +164,15 @@ impl Survey {
         }
         for RegionStatus { region, others_go_on, .. } in self.regions().iter().filter(|region| region.dark) {
             let effect = match others_go_on {
-                true => "the others go on, and its terminals keep their heartbeats until it is back",
-                false => "the others have no majority, so nothing can be decided until it is back",
+                true => "the other regions continue, and its terminals buffer their heartbeats until it recovers",
+                false => "the other regions have no quorum, so the cluster accepts no changes until it recovers",
             };
             found
                 .push(troubles::REGION_DARK.because(format!("no node of region {region} answers; {effect}")));
         }
         let groups = self.by_receivers();
         if groups.len() > 1 {
-            let what = format!("the receivers of webhooks differ between {}", groups.join(" and "));
+            let what = format!("the webhook receivers differ between {}", groups.join(" and "));
             found.push(troubles::WEBHOOKS_DIFFER.because(what));
         }
         found
@@ -189,10 +189,10 @@ impl Survey {
         };
         Some(match 2 * count <= voters && answered.iter().any(sees_a_cluster) {
             true => troubles::TOO_FEW_ANSWER.because(format!(
-                "only {count} of {voters} voters answer this program, though the nodes reach each other"
+                "only {count} of {voters} voters respond to this client, although the nodes can reach each other"
             )),
             false => {
-                troubles::NO_LEADER.because("the nodes agree on no leader: the cluster accepts no changes")
+                troubles::NO_LEADER.because("the nodes do not agree on a leader: the cluster accepts no changes")
             }
         })
     }
@@ -226,14 +226,14 @@ fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     let (trouble, what) = if says(&["invalid peer certificate"]) {
         (
             &troubles::API_UNTRUSTED,
-            format!("node {address} shows a certificate that does not fit this context"),
+            format!("node {address} presents a certificate that does not match this context"),
         )
     } else if (is_refusal && refusal_of(error).is_some())
         || says(&["alert: UnknownCA", "Certificate", "DecryptError"])
     {
-        (&troubles::ACCESS_REFUSED, format!("node {address} refuses this context"))
-    } else if is_refusal || says(&["corrupt message", "another shape"]) {
-        (&troubles::NOT_A_NODE, format!("what answers at {address} is not the API of a node"))
+        (&troubles::ACCESS_REFUSED, format!("node {address} rejects the credentials of this context"))
+    } else if is_refusal || says(&["corrupt message", "unexpected response"]) {
+        (&troubles::NOT_A_NODE, format!("the server at {address} is not the API of a node"))
     } else {
         (&troubles::NODE_AWAY, format!("node {address} does not answer"))
     };

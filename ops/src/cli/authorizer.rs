@@ -18,23 +18,24 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Protect a service: answer the forward-auth requests of nginx, Caddy or Traefik, until SIGTERM or Ctrl-C
+/// Protect a service by answering forward-auth requests from nginx, Caddy or Traefik
 ///
-/// It gives access tokens to terminals that may play, checks each request, and reports abuse to the cluster. It needs a
-/// context with the role `authorizer`. While the cluster is down, it serves from its last state. See docs/authorizer.md.
+/// The authorizer issues access tokens to terminals that may use the service, checks each request, and
+/// reports abuse to the cluster. It requires a context with the role `authorizer`, and runs until SIGTERM or
+/// Ctrl-C. While the cluster is down, it serves from its cached state. See docs/authorizer.md.
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct AuthorizerArguments {
-    /// The settings (TOML); without a file, the defaults apply
+    /// Configuration file (TOML); without one, the defaults apply
     #[arg(long, value_name = "FILE", env = "MUSTER_AUTHORIZER_CONFIG")]
     config: Option<PathBuf>,
-    /// Address and port [default: 127.0.0.1:7600]
+    /// Address and port to listen on [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// The folder for the cache of keys and device state [default: /var/lib/muster-authorizer]
+    /// Directory for cached keys and device state [default: /var/lib/muster-authorizer]
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
-    /// Check the settings and the login at the cluster, and exit
+    /// Check the configuration and the cluster credentials, then exit
     #[arg(long)]
     check: bool,
     #[command(subcommand)]
@@ -43,9 +44,10 @@ pub(crate) struct AuthorizerArguments {
 
 #[derive(Subcommand)]
 enum AuthorizerCommand {
-    /// Make all authorizers sign with the next key; no request fails. Needs the role admin
+    /// Rotate the signing key of all authorizers without failing any request (requires the admin role)
     RotateKeys {
-        /// Stop accepting earlier keys at once, after a theft. Every player gets one 401 and renews its token
+        /// Stop accepting previous keys immediately, for example after a theft. Every player gets one 401
+        /// response and renews its token
         #[arg(long)]
         revoke_previous: bool,
         #[command(flatten)]
@@ -72,7 +74,7 @@ pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
         if let Some(file) =
             config.state_dir.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir())
         {
-            return Err(usage(format!("`state_dir` cannot be created: {} is not a folder", file.display())));
+            return Err(usage(format!("`state_dir` cannot be created: {} is not a directory", file.display())));
         }
         authorizer::cluster::fetch_keys(&Api::of(&context)?, context.cluster).await?;
         let text = format!("the settings are valid, and cluster {} accepts the login", context.cluster);
@@ -106,6 +108,6 @@ async fn rotate_keys(
     let done = authorizer::cluster::rotate_keys(&global.api()?, &request).await?;
     let previous = if revoke_previous { "are no longer accepted" } else { "are accepted for another hour" };
     global.print(&done, |done| {
-        format!("authorizers sign with a new key since log index {}; earlier keys {previous}", done.index)
+        format!("authorizers sign with a new key as of log index {}; previous keys {previous}", done.index)
     })
 }

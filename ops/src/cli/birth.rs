@@ -23,16 +23,18 @@ use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Put a new node's birth file from standard input into its data directory, or wait until somebody has done so
+/// Install a new node's bootstrap file from standard input, or wait until it is installed
 ///
-/// For a data directory that you cannot copy files to, such as a volume of Kubernetes. Delete your own copy of the birth
-/// file afterwards: a node that lost its data must never begin again under its id, because it could vote twice.
+/// Use this command when you cannot copy files into the data directory, for example on a Kubernetes volume.
+/// Delete your own copy of the bootstrap file afterward. A node that has lost its data must never start again
+/// with the same ID, because it could vote twice.
 #[derive(Args)]
 pub(crate) struct BirthArguments {
-    /// The node's configuration (TOML)
+    /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
-    /// Write nothing, and end once the data directory has a birth file or a log. For an init container
+    /// Write nothing, and exit when the data directory has a bootstrap file or a log. Intended for init
+    /// containers
     #[arg(long)]
     wait: bool,
 }
@@ -51,8 +53,9 @@ async fn wait(config: &NodeConfig) -> Result<()> {
     let data = &config.data_directory;
     if !can_start(data) {
         say(&format!(
-            "{} has no log and no birth file: waiting.\nIf node {} is new, give its birth file to `muster node birth`.\nIf it ran \
-             before, its data is lost, and it must not begin again: replace it by `muster cluster extend`.",
+            "{} has no log and no bootstrap file: waiting.\nIf node {} is new, pass its bootstrap file to \
+             `muster node birth`.\nIf it has run before, its data is lost and it must not start again: \
+             replace it with `muster cluster extend`.",
             data.display(),
             config.node
         ));
@@ -76,7 +79,7 @@ fn give(config: &NodeConfig) -> Result<()> {
     if (birth.cluster, birth.node) != (config.cluster, node) {
         let (cluster, other) = (birth.cluster, birth.node);
         return Err(usage(format!(
-            "{expected}, of cluster {}; got that of node {other} of {cluster}",
+            "{expected}, for cluster {}; got the file for node {other} of {cluster}",
             config.cluster
         )));
     }
@@ -85,7 +88,7 @@ fn give(config: &NodeConfig) -> Result<()> {
     std::mem::forget(lock_folder(data)?);
     if has_log(data) {
         let why =
-            format!("node {node} has begun already; nothing was written. Delete your copy of its birth file");
+            format!("node {node} is already initialized; nothing was written. Delete your copy of its bootstrap file");
         return Err(coded(REFUSED, why));
     }
     let there = std::fs::read_to_string(data.join(BIRTH_FILE)).unwrap_or_default();

@@ -38,106 +38,116 @@ pub(crate) enum ClusterCommand {
     Restore(restore::RestoreArguments),
     Replace(replace::ReplaceArguments),
     AdoptArchive(backup::AdoptArchiveArguments),
-    /// Report that the nodes' data was restored from a backup, so that terminals with newer data do not count as
-    /// copies
+    /// Report a restore from backup, so that terminals with newer data are not flagged as clones
     ///
-    /// The cluster starts a new generation. Terminals learn it with their next ticket, and resume or re-key by
-    /// themselves; for ten minutes refusals do not count as signs of an attack. Run this once, as soon as there is a
-    /// leader again. After `muster cluster restore` it is not needed.
+    /// The cluster starts a new generation. Terminals learn about it with their next ticket, and resume or
+    /// re-key automatically. For ten minutes, rejected requests do not count as signs of an attack. Run this
+    /// command once, as soon as the cluster has a leader again. You do not need it after
+    /// `muster cluster restore`.
     Restored,
     Certify(certify::CertifyArguments),
     Enrol(super::enrol::EnrolArguments),
-    /// Show the state of every node: leader, lag, digests, counts
+    /// Show the status of every node: leader, replication lag, state digests and counts
     ///
-    /// Exit code 0: a majority agrees on one leader, the states are equal and automation runs. 3: no node answers, all
-    /// refuse the credentials, or there is no agreed leader. 5: digests differ, automation has stopped, a node lacks keys,
-    /// an archive is mixed, or a whole region does not answer. A single node that does not answer, webhooks that differ, and
-    /// harmful rules are reported and do not change the code.
+    /// Exit status 0: a majority agrees on one leader, the nodes' states match, and automation is running.
+    ///
+    /// Exit status 3: no node responds, all nodes reject the credentials, or there is no agreed leader.
+    ///
+    /// Exit status 5: state digests differ, automation has stopped, a node is missing keys, an archive mixes
+    /// different histories, or a whole region does not respond.
+    ///
+    /// A single unreachable node, mismatched webhook settings and harmful rules are reported, but do not
+    /// change the exit status.
     Status,
     TransferLeader(transfer::TransferArguments),
     SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
 }
 
-/// Create the files of another node: for a region, or to replace a lost one
+/// Create the files for an additional node, to add a region or replace a lost node
 ///
-/// These are its certificate, its birth file, and a configuration like that of an existing node.
+/// The command creates a certificate, a bootstrap file, and a configuration based on that of an existing
+/// node. It requires `ca.key`, which must not be stored on any node.
 ///
-/// Needs `ca.key`, which must not be on any node. Copy `nodes/<n>` with the shared files to its machine, start it there,
-/// and add it to the cluster: `muster member add nodes/<n>/node.toml --reason …`. The others need no change and no restart.
+/// Copy `nodes/<n>` and the shared files to the new host, start the node there, and add it to the cluster
+/// with `muster member add nodes/<n>/node.toml --reason …`. The other nodes need no change and no restart.
 #[derive(Args)]
 pub(crate) struct ExtendArguments {
-    /// Folder with `ca.key`, `ca.pem` and `context.json` of `muster cluster init`
+    /// Directory with the `ca.key`, `ca.pem` and `context.json` from `muster cluster init`
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Host under which peers and operators reach it, and its region: HOST or HOST@REGION
+    /// Host at which peers and operators reach the node, and its region: HOST or HOST@REGION
     #[arg(long, value_name = "HOST[@REGION]")]
     host: String,
-    /// Configuration to copy from [default: that of the first node in DIR/nodes]
+    /// Configuration file to use as a template [default: that of the first node in DIR/nodes]
     #[arg(long, value_name = "FILE")]
     like: Option<PathBuf>,
-    /// The new member's id, which no member may ever have had [default: the next one]
+    /// ID of the new member, which must never have been used before [default: the next one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
-    /// Peers' port [default: as the others, counting up on one host]
+    /// Peer port [default: same as the other nodes, incremented for nodes on the same host]
     #[arg(long, value_name = "PORT")]
     peers_port: Option<u16>,
-    /// API port [default: as the others, counting up on one host]
+    /// API port [default: same as the other nodes, incremented for nodes on the same host]
     #[arg(long, value_name = "PORT")]
     api_port: Option<u16>,
-    /// A nats-server of a new region, whose files are created too: HOST or HOST@REGION; may be given again
+    /// Also create the files for a nats-server in a new region: HOST or HOST@REGION; can be repeated
     #[arg(long, value_name = "HOST[@REGION]")]
     nats_host: Vec<String>,
-    /// Round trip in milliseconds between a new region and another: REGION:REGION=MS; may be given again
+    /// Round-trip time in milliseconds between a new region and another: REGION:REGION=MS; can be repeated
     #[arg(long, value_name = "A:B=MS", value_delimiter = ',')]
     round_trip: Vec<String>,
-    /// It gets the log and never votes (`member add --learner`), so the timers of the others stay the same
+    /// Create a non-voting node (`member add --learner`), so that the timeouts of the other nodes do not
+    /// change
     #[arg(long)]
     learner: bool,
 }
 
-/// Create the files of a new cluster: keys, certificates and one configuration file per node
+/// Create the keys, certificates and node configuration files for a new cluster
 ///
-/// These are its identity and keyring, a certificate authority, a certificate and a configuration file per node, the
-/// operator's token, and the context file for other commands.
+/// The command creates the cluster's identity and keyring, a certificate authority, a certificate and a
+/// configuration file for each node, the operator token, and the context file that other commands use. It
+/// does not start anything.
 ///
-/// Each node's data directory has a birth file, which the first start deletes, so that a node that lost its data cannot
-/// start again with its old id. This command starts nothing. Copy `nodes/<n>` with `keyring.json`, `ca.pem` and, if they
-/// exist, `nats-ca.pem` and `nats.password` to each machine, keep `operator.token` (nodes know its digest), `ca.key` and a
-/// copy of `keyring.json` off all of them, and start `muster node --config nodes/<n>/node.toml` there.
+/// Each node's data directory contains a bootstrap file. The node deletes it on its first start, so that a
+/// node that has lost its data cannot start again with its old ID.
+///
+/// To each host, copy `nodes/<n>`, `keyring.json`, `ca.pem` and, if they exist, `nats-ca.pem` and
+/// `nats.password`. Then run `muster node --config nodes/<n>/node.toml` there. Store `operator.token` (nodes
+/// know only its digest), `ca.key` and a copy of `keyring.json` somewhere other than these hosts.
 #[derive(Args)]
 pub(crate) struct InitArguments {
     /// Directory for the cluster's files; it must not contain a cluster yet
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Number of nodes on this host; for several hosts give --host once per node instead
+    /// Number of nodes on this host; for several hosts, pass --host once per node instead
     #[arg(long, value_name = "N", default_value_t = 3, conflicts_with = "host")]
     nodes: u16,
-    /// Host under which peers and operators reach a node, and its region: HOST or HOST@REGION; once per node
+    /// Host at which peers and operators reach a node, and its region: HOST or HOST@REGION; once per node
     #[arg(long, value_name = "HOST[@REGION]")]
     host: Vec<String>,
-    /// Region of nodes whose --host has none
+    /// Region of the nodes whose --host does not specify one
     #[arg(long, value_name = "NAME", default_value = "home")]
     region: RegionName,
-    /// Peers' port of the first node; nodes on the same host count up from it
+    /// Peer port of the first node; incremented for further nodes on the same host
     #[arg(long, value_name = "PORT", default_value_t = 7400)]
     peers_port: u16,
-    /// API port of the first node; nodes on the same host count up from it
+    /// API port of the first node; incremented for further nodes on the same host
     #[arg(long, value_name = "PORT", default_value_t = 7500)]
     api_port: u16,
     /// NATS servers, version 2.12.7 or newer
     #[arg(long, value_name = "URL", required_unless_present = "nats_host", value_delimiter = ',')]
     nats: Vec<String>,
-    /// A nats-server whose files are created too, and its region: HOST or HOST@REGION, also HOST:PORT; may be given
-    /// again. The servers get gateways between regions, certificates and the nodes' login, so no other --nats… option
-    /// is needed
+    /// Also create the files for a nats-server: HOST or HOST@REGION, where HOST can be HOST:PORT; can be
+    /// repeated. The files include gateways between regions, certificates and the nodes' credentials, so no
+    /// other --nats… option is needed
     #[arg(long, value_name = "HOST[@REGION]", conflicts_with_all = ["nats", "nats_user", "nats_ca"])]
     nats_host: Vec<String>,
-    /// The name under which terminals reach a region's nats-servers, if it is not theirs, such as that of a load balancer:
-    /// HOST or HOST@REGION, also HOST:PORT; may be given again
+    /// Name at which terminals reach a region's nats-servers if it differs from their host names, such as
+    /// that of a load balancer: HOST or HOST@REGION, where HOST can be HOST:PORT; can be repeated
     #[arg(long, value_name = "HOST[@REGION]", requires = "nats_host", conflicts_with = "nats")]
     nats_name: Vec<String>,
-    /// Round trip in milliseconds between two regions, as ping measures it: REGION:REGION=MS; once per pair. The
-    /// longest one between nodes determines the timers
+    /// Round-trip time in milliseconds between two regions, as measured by ping: REGION:REGION=MS; once per
+    /// pair. The longest time between nodes determines the Raft timeouts
     #[arg(long, value_name = "A:B=MS", value_delimiter = ',')]
     round_trip: Vec<String>,
     /// The nodes' NATS user
@@ -149,15 +159,16 @@ pub(crate) struct InitArguments {
     /// Certificate authority of the NATS servers (PEM); nodes then use only encrypted connections to them
     #[arg(long, value_name = "FILE")]
     nats_ca: Option<PathBuf>,
-    /// The NATS servers ask the nodes who may connect (`muster source gate`): terminals need no source, and the nodes
-    /// no user
+    /// Use NATS auth callout (`muster source gate`): the NATS servers ask the nodes who may connect, so
+    /// neither terminals nor nodes need a configured NATS user
     #[arg(long)]
     gate: bool,
-    /// The interval of the devices' heartbeats, in milliseconds
+    /// Heartbeat interval of the devices, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 60_000, value_parser = super::millis::<u32>)]
     heartbeat_ms: u32,
-    /// A folder on each node's host, best on another disk, to which the node copies its log. It removes archived history from
-    /// its own disk before that is full. Without an archive, a node keeps all history until its disk is full
+    /// Directory on each node's host, preferably on a separate disk, to which the node archives its log. The
+    /// node removes archived history from its own disk before the disk fills up. Without an archive, a node
+    /// keeps all history until its disk is full
     #[arg(long, value_name = "DIR")]
     archive: Option<String>,
 }
@@ -172,7 +183,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::AdoptArchive(arguments) => backup::run_adopt_archive(global, &arguments),
         ClusterCommand::Restored => {
             let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
-            global.print(&done, |done| format!("a new generation began at log index {}", done.index))
+            global.print(&done, |done| format!("a new generation started at log index {}", done.index))
         }
         ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
         ClusterCommand::Enrol(arguments) => super::enrol::run(global, &arguments),
@@ -197,7 +208,7 @@ fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
     }
     lines.push("Start its nodes:".to_owned());
     lines.extend(nodes.iter().map(|config| format!("  muster node --config {}", shell_word(config))));
-    lines.push(format!("Then look at it:\n  muster cluster status --context {}", shell_word(&context)));
+    lines.push(format!("Then check its status:\n  muster cluster status --context {}", shell_word(&context)));
     let (nats_servers, warnings) = (if_any(&nats_configs), if_any(&warnings));
     global.answer(
         fields! { cluster, context, public, keyring, nodes, nats_servers, warnings },
@@ -216,8 +227,8 @@ fn assumed(plan: &ClusterPlan) -> Option<String> {
         plan.regions.longest(&plan.nodes.iter().map(|node| node.region.clone()).collect());
     assumed.then(|| {
         format!(
-            "No --round-trip between some of its regions was given: timers are made for {round_trip} ms, so that a dead leader \
-             is missed for longer than need be"
+            "No --round-trip was given for some pairs of regions: the timeouts assume {round_trip} ms, so \
+             detecting a failed leader may take longer than necessary"
         )
     })
 }
@@ -229,7 +240,8 @@ fn even(nodes: usize) -> Option<String> {
         lost => lost.to_string(),
     };
     (nodes > 0 && nodes.is_multiple_of(2)).then(|| {
-        format!("Of {nodes} nodes {lost} may be lost, as of {}: an odd number of nodes is better", nodes - 1)
+        format!("A cluster of {nodes} nodes tolerates the loss of {lost}, the same as a cluster of {}: an odd \
+         number of nodes is better", nodes - 1)
     })
 }
 
@@ -237,7 +249,7 @@ fn even(nodes: usize) -> Option<String> {
 fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
     let first = || node_configs(dir).into_values().find(|config| config.exists());
     let none =
-        || usage(format!("there is no node in {}; give --like FILE, a node's node.toml", dir.display()));
+        || usage(format!("there is no node in {}; pass --like FILE with the node.toml of an existing node", dir.display()));
     like.map(Path::to_owned).or_else(first).ok_or_else(none)
 }
 
@@ -268,12 +280,12 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         [] => String::new(),
         _ => format!("{what}:\n  {}\n", joined(files.iter().map(|file| file.display()), "\n  ")),
     };
-    let assumed = |ms| format!("No --round-trip between some regions was given: the timers assume {ms} ms\n");
+    let assumed = |ms| format!("No --round-trip was given for some pairs of regions: the timeouts assume {ms} ms\n");
     let (file, learner) = (shell_word(&config), if arguments.learner { " --learner" } else { "" });
     let text = [
         assumed_ms.map(assumed).unwrap_or_default(),
-        step("First give these nodes their new configuration, and restart one after the other", &changed),
-        step("Start its NATS servers, each in its folder (nats-server --config …)", &nats_configs),
+        step("First install the new configuration on these nodes, and restart them one at a time", &changed),
+        step("Start its NATS servers, each in its own directory (nats-server --config …)", &nats_configs),
         format!("Start it:\n  muster node --config {file}\n"),
         format!("Add it:\n  muster member add {file}{learner} --reason …"),
     ];
@@ -361,7 +373,7 @@ fn nats_host(flag: &str, text: &str, region: &RegionName) -> Result<NatsHost> {
             Ok(NatsHost { region: named.unwrap_or_else(|| region.clone()), host: host.to_owned(), port })
         }
         Ok(_) | Err(_) => {
-            Err(unfit("expected a host name or an IPv4 address, with a port up to 62000 at most"))
+            Err(unfit("expected a host name or an IPv4 address, with a port no higher than 62000"))
         }
     }
 }

@@ -105,7 +105,8 @@ impl Consent {
             .map(|(id, says)| format!("\n  muster large-change confirm {id} --reason …   # {says}"));
         let others = if rows_waiting < rows { ", and the others are done" } else { "" };
         let why = format!(
-            "{} of {} wait for a second person{others}. Within an hour, another person confirms it in the console, or with{}",
+            "{} of {} are waiting for a second approver{others}. Another user must confirm within an \
+             hour, in the console or with{}",
             thousands(rows_waiting),
             counted(rows, noun),
             joined(changes, "")

@@ -11,22 +11,22 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use tokio::net::TcpListener;
 
-/// The fleet in a browser: an overview, cases to decide, devices with their history, scenarios, rollouts.
+/// Serve the web console: fleet overview, cases, device history, detection rules and rollouts
 ///
-/// Listens only on this machine's loopback, until Ctrl-C, with the rights of the context. The printed address works
-/// once, in one browser, and that browser then has the rights of the context. From another machine use `ssh -L`
-/// with any local port, and put that port into the address.
+/// By default, the console listens only on the loopback interface and runs until Ctrl-C. The printed URL
+/// works once, in one browser, and gives that browser the permissions of the context. To connect from another
+/// machine, use `ssh -L` with any local port, and put that port in the URL.
 ///
-/// With --serve it is a service for a team, over TLS: each person logs in, and acts in the own name.
+/// With --serve, the console is a shared service over TLS. Each user logs in and acts under their own name.
 #[derive(Args)]
 pub(crate) struct ConsoleArguments {
-    /// Port on the loopback [default: a free one]
+    /// Port on the loopback interface [default: any free port]
     #[arg(long, value_name = "PORT", default_value_t = 0, hide_default_value = true)]
     port: u16,
-    /// Name for orders from the console; stored in the log
+    /// Name that the log records for commands sent from the console
     #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
     by: String,
-    /// Serve a team, as this file says [default: console.toml]
+    /// Serve a team, using this configuration file [default: console.toml]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "console.toml", conflicts_with = "port")]
     serve: Option<PathBuf>,
 }
@@ -50,14 +50,14 @@ async fn serve(global: &Global, arguments: ConsoleArguments) -> Result<()> {
     let api = global.api()?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, arguments.port)).await;
     let listener = listener.map_err(|error| {
-        usage(format!("port {}: {error}; leave --port out to use a free one", arguments.port))
+        usage(format!("port {}: {error}; omit --port to use a free one", arguments.port))
     })?;
     let port = listener.local_addr()?.port();
     let guard = Guard::new(port, &OsEntropy);
     let address = guard.address();
     let console = Console::new(api, arguments.by, guard);
     let address = address.as_str();
-    let text = format!("Open this address in a browser; it works once:\n  {address}\nCtrl-C ends it.");
+    let text = format!("Open this address in a browser; it works once:\n  {address}\nPress Ctrl-C to stop the console.");
     global.answer(fields! { address }, &text)?;
     console.serve(listener).await
 }

@@ -11,30 +11,30 @@ use nodes::certificate_ends::{Nearness, Validity};
 use nodes::config::AccessRole;
 use std::path::PathBuf;
 
-/// Give somebody access to the cluster: a certificate with a role, and a context file
+/// Grant access to the cluster by issuing a client certificate with a role, and a context file
 ///
-/// Needs `ca.key`, which must not be on any node. Nodes accept the certificate with `client_authority = "…/ca.pem"` in
-/// `[api]`, and store its name in the log with each change. There is no list of revoked certificates, so choose an early
-/// end.
+/// Requires `ca.key`, which must not be stored on any node. Nodes accept the certificate if `[api]` sets
+/// `client_authority = "…/ca.pem"`, and record its name in the log with each change. There is no certificate
+/// revocation list, so choose a short validity period.
 #[derive(Args)]
 pub(crate) struct EnrolArguments {
-    /// Folder with `ca.key`, `ca.pem` and `context.json` of `muster cluster init`
+    /// Directory with the `ca.key`, `ca.pem` and `context.json` from `muster cluster init`
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// The person's name: a to z, 0 to 9 and `-`
+    /// Name of the user: a to z, 0 to 9 and `-`
     #[arg(long, value_name = "NAME")]
     name: String,
     /// The role: viewer, operator, admin, factory, shop, seller, support, console for `muster console --serve`, or authorizer
     #[arg(long, value_name = "ROLE", value_parser = parse_role)]
     role: AccessRole,
-    /// The last day of the certificate, such as 2027-06-30 or 90d
+    /// Last day on which the certificate is valid, such as 2027-06-30 or 90d
     #[arg(long, value_name = "TIME")]
     until: String,
-    /// Do not warn of an end that is 25 years away or more
+    /// Do not warn if the expiration date is 25 or more years away
     #[arg(long)]
     far_off: bool,
-    /// Folder for `operator.pem`, `operator.key`, `ca.pem` and `context.json`; older certificates in it are renamed
-    /// to `.old`
+    /// Directory for `operator.pem`, `operator.key`, `ca.pem` and `context.json`; existing certificates are
+    /// renamed to `.old`
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
@@ -50,8 +50,8 @@ pub(super) fn run(global: &Global, arguments: &EnrolArguments) -> Result<()> {
     let context = enrol(dir, *role, name, until, out, this_year())?;
     let check = if *role == AccessRole::Authorizer { "authorizer --check" } else { "cluster status" };
     let text = format!(
-        "{name} may ask as {role} until {until}, from any node with client_authority = \"…/ca.pem\" in its [api]\n\
-         Give them the folder; there:\n  muster {check} --context {}",
+        "{name} has the role {role} until {until}, on any node with client_authority = \"…/ca.pem\" in \
+         its [api]\nGive the directory to the user, who can then run:\n  muster {check} --context {}",
         context.display()
     );
     global.answer(fields! { name, role, until, context }, &text)
@@ -64,7 +64,7 @@ pub(super) fn warn_before_end(client: &ClientCertificate) {
     if let Some(own) = own.filter(|own| own.nearness(now) != Nearness::Far) {
         let (file, end) = (client.certificate.display(), own.in_words(now));
         control::output::say(&format!(
-            "muster: your certificate {file} {end}; `muster cluster enrol` makes a new one"
+            "muster: your certificate {file} {end}; `muster cluster enrol` issues a new one"
         ));
     }
 }

@@ -59,7 +59,7 @@ pub(crate) fn open_checkpoint(path: &Path, key: &PublicKey) -> Result<Checkpoint
 
 fn open_note(path: &Path, note: &str, key: &PublicKey) -> Result<Checkpoint> {
     Checkpoint::open(note, key).map_err(|error| match error {
-        CheckpointError::Malformed => coded(USAGE, format!("{} is no checkpoint", path.display())),
+        CheckpointError::Malformed => coded(USAGE, format!("{} is not a checkpoint", path.display())),
         CheckpointError::UnknownKey | CheckpointError::Signature => {
             coded(CHECK_FAILED, format!("THE CHECKPOINT IS NOT VALID: {}: {error}", path.display()))
         }
@@ -82,7 +82,7 @@ fn put(global: &Global, out: Option<&Path>, text: &str, size: u64) -> Result<()>
     if let Some(path) = out {
         write_public(path, text.as_bytes())?;
         let report = WrittenDocument { text: None, file: Some(path.to_owned()), size };
-        return global.format().print(&report, |_| format!("{}: of {size} entries", path.display()));
+        return global.format().print(&report, |_| format!("{}: covers {size} entries", path.display()));
     }
     match global.format() {
         Format::Human => line(text.trim_end_matches('\n')),

@@ -15,53 +15,53 @@ use std::sync::Arc;
 use std::time::Duration;
 use testbed::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
 
-/// Simulate many terminals over one NATS connection. Each has its own keys and uses the same protocol code as
-/// `muster-agent`.
+/// Simulate many terminals over one NATS connection
 ///
-/// A terminal is a folder with `otp.bin` and `hardware/<kind>`, as `muster station burn` and `muster dev` create
-/// them. Ends after --seconds or with Ctrl-C, when open requests are answered.
+/// Each terminal has its own keys and runs the same protocol code as `muster-agent`. A terminal is a
+/// directory with `otp.bin` and `hardware/<kind>`, as created by `muster station burn` and `muster dev`. The
+/// simulation stops after --seconds or on Ctrl-C, once pending requests have been answered.
 #[derive(Args)]
 pub(crate) struct FleetArguments {
-    /// Folder of terminals
+    /// Directory that contains the terminals
     #[arg(long, value_name = "DIR")]
     terminals: PathBuf,
-    /// The most terminals to start
+    /// Maximum number of terminals to start
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
     /// The lot's firmware file (secret)
     #[arg(long, value_name = "FILE")]
     firmware: PathBuf,
-    /// Activation codes for the terminals: the CSV file of `muster code issue`
+    /// Activation codes for the terminals: the CSV file from `muster code issue`
     #[arg(long, value_name = "FILE")]
     codes: Option<PathBuf>,
-    /// NATS server [default: the first one of the context]
+    /// NATS server [default: the first one in the context]
     #[arg(long, value_name = "URL")]
     nats: Option<String>,
     /// Certificate authority of the NATS server (PEM); the fleet then uses only encrypted connections
     #[arg(long, value_name = "FILE")]
     nats_ca: Option<PathBuf>,
-    /// NATS user, who may subscribe to *.<token>.>
+    /// NATS user, which needs permission to subscribe to *.<token>.>
     #[arg(long, value_name = "NAME", default_value = "fleet")]
     user: String,
     /// File with the user's password
     #[arg(long, value_name = "FILE")]
     password_file: PathBuf,
-    /// The source to which NATS confines this user
+    /// Connection identity (source) to which NATS restricts this user
     #[arg(long, value_name = "NAME", default_value = "fleet")]
     source: SourceName,
-    /// The token in the inboxes of this fleet
+    /// Token in the inbox subjects of this fleet
     #[arg(long, value_name = "NAME", default_value = "fleet")]
     token: String,
     /// Region of the terminals
     #[arg(long, value_name = "NAME", default_value = "home")]
     region: RegionName,
-    /// Store each terminal's state in this folder; without it the states are lost when the fleet ends
+    /// Store each terminal's state in this directory; otherwise the state is lost on exit
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
     /// Spread the terminals' boots over this time, in seconds
     #[arg(long, value_name = "S", default_value_t = 5, value_parser = super::seconds::<u64>)]
     ramp: u64,
-    /// End after this many seconds [default: with Ctrl-C]
+    /// Stop after this many seconds [default: run until Ctrl-C]
     #[arg(long, value_name = "S", value_parser = super::seconds::<u64>)]
     seconds: Option<u64>,
     /// Write a span for each request to this file (OTLP JSON lines), and send a `traceparent` header with it
@@ -72,7 +72,7 @@ pub(crate) struct FleetArguments {
 pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()> {
     let context = global.context()?;
     let nats = arguments.nats.clone().or_else(|| context.nats.first().cloned());
-    let nats = nats.ok_or_else(|| coded(USAGE, "the context has no NATS server; give --nats URL"))?;
+    let nats = nats.ok_or_else(|| coded(USAGE, "the context has no NATS server; pass --nats URL"))?;
     let password = control::files::read_one_secret(&arguments.password_file)?;
     // The NATS client reads this file itself, whatever its size.
     arguments.nats_ca.as_deref().map(control::files::read_pem).transpose()?;
@@ -154,7 +154,7 @@ fn read_terminals(arguments: &FleetArguments) -> Result<Vec<TerminalSpec>> {
     if homes.is_empty() {
         return Err(coded(
             USAGE,
-            format!("{} has no terminal: expected folders with otp.bin in them", folder.display()),
+            format!("{} has no terminals: expected directories that contain otp.bin", folder.display()),
         ));
     }
     homes.iter().map(|home| TerminalSpec::read(home, codes.pop())).collect()

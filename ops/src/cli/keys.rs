@@ -19,18 +19,18 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(crate) enum KeysCommand {
-    /// Make the factory's key: it signs lots and certifies stations
+    /// Create the factory key, which signs lots and certifies stations
     Create {
         /// The factory's directory (mode 0700); an existing key is never overwritten
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Make the update key: it signs update offers (`muster update sign`) and nothing else
+    /// Create the update key, which signs only update offers (`muster update sign`)
     ///
-    /// Create it on an offline machine, and keep it there. Terminals pin the public key in their configuration
-    /// (`[update] keys`); the cluster never gets the private key.
+    /// Create and keep the key on an offline machine. Terminals pin the public key in their configuration
+    /// (`[update] keys`). The cluster never receives the private key.
     Update {
-        /// The directory for it (mode 0700); an existing key is never overwritten
+        /// Directory for the key (mode 0700); an existing key is never overwritten
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
@@ -40,19 +40,19 @@ pub(crate) enum KeysCommand {
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Step 1 of a rotation: add a key to the keyring that nodes can decrypt with, but do not use yet
+    /// Key rotation, step 1: add a key that nodes can decrypt with but do not encrypt with yet
     Stage(rotation::RotateArguments),
-    /// Step 2: encrypt new data with the staged key
+    /// Key rotation, step 2: encrypt new data with the staged key
     Promote(rotation::RotateArguments),
     Retire(rotation::RetireArguments),
     /// Show the keys in the keyring, and how many secrets the cluster still encrypts with each
     Status(rotation::StatusArguments),
-    /// Write the cluster's public keys, for stations and agents, from its keyring
+    /// Export the cluster's public keys from its keyring, for stations and agents
     Public {
         /// The cluster's keyring
         #[arg(long, value_name = "FILE")]
         keyring: PathBuf,
-        /// Where to write them
+        /// Output file
         #[arg(long, value_name = "FILE", default_value = CLUSTER_PUBLIC_FILE)]
         out: PathBuf,
     },
@@ -65,8 +65,8 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
             let public_key = HEXLOWER.encode(key.public().as_bytes());
             let (public_file, secret_file) = (dir.join(FACTORY_PUBLIC_FILE), dir.join(FACTORY_KEY_FILE));
             let text = format!(
-                "The factory's key is in {}: keep it there, and a copy in a safe; whoever has it can certify \
-                 stations.\nNext: muster lot create --factory {} --sku …",
+                "The factory key is in {}. Keep it there, and store a copy in a safe: anyone who has it \
+                 can certify stations.\nNext: muster lot create --factory {} --sku …",
                 secret_file.display(),
                 shell_word(public_file.parent().unwrap_or(&dir))
             );
@@ -77,9 +77,9 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
             let public_key = HEXLOWER.encode(key.public().as_bytes());
             let (public_file, secret_file) = (dir.join(UPDATE_PUBLIC_FILE), dir.join(UPDATE_KEY_FILE));
             let text = format!(
-                "The update key is in {}: keep it offline, and a copy in a safe; whoever has it can install \
-                 anything on every terminal that pins it.\nPin it in the terminals' agent.toml:\n\n[update]\n\
-                 keys = [\"{public_key}\"]",
+                "The update key is in {}. Keep it offline, and store a copy in a safe: anyone who has it \
+                 can install any software on every terminal that pins it.\nPin it in the terminals' \
+                 agent.toml:\n\n[update]\nkeys = [\"{public_key}\"]",
                 secret_file.display()
             );
             global.answer(fields! { public_key, public_file, secret_file }, &text)

@@ -15,33 +15,33 @@ const PATH: &str = "/v1/large-changes";
 
 #[derive(Subcommand)]
 pub(crate) enum LargeChangeCommand {
-    /// List large changes, the latest first
+    /// List bulk changes, newest first
     List {
-        /// Only those that wait for a second person
+        /// List only changes that are waiting for a second approver
         #[arg(long)]
         waiting: bool,
     },
-    /// Show whom a change hits, and who asked for it, confirmed it or undid it
+    /// Show which devices a change affects, and who requested, confirmed or undid it
     Show {
-        /// The change's number
+        /// Number of the change
         change: LogIndex,
     },
-    /// Make a change that another person asked for
+    /// Approve and apply a change that another user requested
     Confirm {
         #[command(flatten)]
         decision: DecisionArguments,
         #[command(flatten)]
         consent: Consent,
     },
-    /// End a change that waits, without effect
+    /// Reject a pending change without applying it
     Reject(DecisionArguments),
-    /// Give back what a change took, as far as nobody changed it again
+    /// Undo a change, except where a later change has replaced its effect
     Undo(DecisionArguments),
 }
 
 #[derive(Args)]
 pub(crate) struct DecisionArguments {
-    /// The change's number
+    /// Number of the change
     change: LogIndex,
     #[command(flatten)]
     signature: Signature,
@@ -53,7 +53,7 @@ pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<
         LargeChangeCommand::List { waiting } => {
             let query = Vec::from_iter(waiting.then(|| ("standing", "waiting".to_owned())));
             let listing = Listing::new(global.format(), COLUMNS);
-            return listing.print::<LargeChangePage>(&api, PATH, &query, usize::MAX, "large change").await;
+            return listing.print::<LargeChangePage>(&api, PATH, &query, usize::MAX, "bulk change").await;
         }
         LargeChangeCommand::Show { change } => {
             return global.print(&api.get(&format!("{PATH}/{change}")).await?, in_lines);
@@ -66,7 +66,7 @@ pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<
     let done: LargeChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
-        let left_alone = done.left_alone.iter().map(|what| format!("\nleft alone: {what}"));
+        let left_alone = done.left_alone.iter().map(|what| format!("\nleft unchanged: {what}"));
         in_lines(&done.large_change) + &left_alone.collect::<String>()
     })
 }
@@ -78,23 +78,23 @@ fn in_lines(change: &LargeChangeView) -> String {
         format!("{name} at {at} by {by}: {reason}")
     };
     let until = if change.standing == LargeChangeStanding::Undone { ", until it was undone" } else { "" };
-    let mut lines = vec![format!("large change {id}, {standing}: {what}"), format!("{}{until}", impact.says)];
+    let mut lines = vec![format!("bulk change {id}, {standing}: {what}"), format!("{}{until}", impact.says)];
     lines.extend(change.impact_now.iter().map(|now| format!("if it is confirmed now: {}", now.says)));
     lines.extend(change.changed_since.iter().map(|what| format!("since the request: {what}")));
     lines.extend(change.steps.iter().map(|step| format!("  {step}")));
     lines.extend(warnings(impact).iter().map(|warning| format!("  {warning}")));
     if !impact.devices.is_empty() {
-        lines.push(format!("  the first devices: {}", joined(impact.devices.iter().take(3), ", ")));
+        lines.push(format!("  first devices: {}", joined(impact.devices.iter().take(3), ", ")));
     }
     lines.push(step("asked", &change.asked));
     lines.extend(change.confirmed.iter().map(|confirmed| step("confirmed", confirmed)));
     lines.extend(change.ended.iter().map(|ended| step(&standing, ended)));
     lines.extend(change.rules.clone());
     lines.extend(change.waits_until.map(|until| {
-        format!("it waits until {until} for another person's `muster large-change confirm {id} --reason …`")
+        format!("another user must run `muster large-change confirm {id} --reason …` before {until}")
     }));
     lines.extend(
-        change.can_be_undone.then(|| format!("`muster large-change undo {id} --reason …` undoes it")),
+        change.can_be_undone.then(|| format!("to undo it, run `muster large-change undo {id} --reason …`")),
     );
     lines.join("\n")
 }

@@ -15,16 +15,16 @@ const READ_BYTES: usize = 64 * 1024;
 /// The most pieces of data that are under way in one direction. More data waits at the sender.
 const PIECES_MAX: usize = 1_024;
 
-/// Forward TCP connections to another host with a delay, to simulate a distant region on one machine.
+/// Forward TCP connections with a delay, to simulate a distant region on one machine
 ///
-/// For tests only: `ops/deploy/compose/regions.yaml` runs one between any two of its regions. Stopping it cuts the
-/// regions off.
+/// For testing only. `ops/deploy/compose/regions.yaml` runs one link between each pair of regions. Stopping a
+/// link partitions those regions from each other.
 #[derive(Args)]
 pub(crate) struct LinkArguments {
-    /// Listen on a port and forward to another host: PORT=HOST:PORT; may be given again
+    /// Listen on a port and forward to another host: PORT=HOST:PORT; can be repeated
     #[arg(value_name = "PORT=HOST:PORT", required = true)]
     ways: Vec<String>,
-    /// Round trip in milliseconds
+    /// Round-trip time in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 100, value_parser = round_trip)]
     round_trip: u64,
 }
@@ -57,7 +57,7 @@ pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()
     tokio::select! {
         () = stop => Ok(()),
         _ = terminate.recv() => Ok(()),
-        _ = listening.join_next() => anyhow::bail!("a port accepts no connections any more"),
+        _ = listening.join_next() => anyhow::bail!("a port has stopped accepting connections"),
     }
 }
 

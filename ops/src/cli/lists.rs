@@ -25,10 +25,10 @@ const LONG_ROWS: usize = 1_000;
 
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Consent {
-    /// Do not ask before a large or harmful change; without a terminal nobody is asked
+    /// Skip the confirmation prompt for a bulk or harmful change; there is no prompt without a TTY
     #[arg(long)]
     yes: bool,
-    /// Only say whom it would hit, and change nothing
+    /// Show which devices would be affected, and change nothing
     #[arg(long = "dry-run", conflicts_with = "yes")]
     impact_only: bool,
 }
@@ -47,10 +47,10 @@ impl Consent {
 // What the lists of devices and licenses share.
 #[derive(Args)]
 pub(crate) struct Changed {
-    /// Only what changed since this time, such as yesterday or 2h
+    /// List only what has changed since this time, such as yesterday or 2h
     #[arg(long, value_name = "TIME", value_parser = changed_since)]
     changed_since: Option<Timestamp>,
-    /// The other way round
+    /// Reverse the sort order
     #[arg(long)]
     descending: bool,
 }
@@ -79,7 +79,7 @@ pub(super) async fn send_in_parts<'a, T: 'a>(
     parts: impl Iterator<Item = &'a [T]>,
     mut send: impl AsyncFnMut(&'a [T]) -> Result<()>,
 ) -> Result<()> {
-    let interrupt = Interrupt::watch("a part of the list may be done, and is not done twice")?;
+    let interrupt = Interrupt::watch("part of the list may have been applied; running the command again does not apply it twice")?;
     let mut progress = Progress::counting(global, !global.json && rows >= LONG_ROWS, rows as u64);
     let mut done = 0;
     let sent = async {
@@ -93,7 +93,7 @@ pub(super) async fn send_in_parts<'a, T: 'a>(
     };
     let sent = sent.await;
     progress.end();
-    let again = "give the same command again: nothing is done twice";
+    let again = "run the same command again: nothing is applied twice";
     match sent {
         Err(error) if done == 0 && code_of(&error) == REFUSED => Err(error),
         sent => sent.with_context(|| format!("{} of {} done; {again}", thousands(done), counted(rows, noun))),

@@ -28,25 +28,26 @@ use std::path::PathBuf;
 #[derive(Subcommand)]
 pub(crate) enum LogCommand {
     Verify(verify::VerifyArguments),
-    /// Print committed entries, one a line
+    /// Print committed entries, one per line
     Cat(CatArguments),
     /// Print the last committed entries, and new ones with --follow
     ///
-    /// It reads a folder, also that of a running node. The operators' API has no log entries, because they contain
-    /// data that terminals sealed for the nodes. But any node sends the changes (legitimacy, flags, operations,
-    /// licenses, leader) live at GET /v1/events, from any recent log index on:
+    /// This command reads a data directory, even while the node is running. The operator API does not serve
+    /// log entries, because they contain data that terminals encrypted for the nodes. However, every node
+    /// streams changes (legitimacy, flags, operations, licenses, leader) at GET /v1/events, starting from any
+    /// recent log index:
     ///
     ///   curl -N --cacert ca.pem -H @<(echo "Authorization: Bearer $(cat operator.token)") 'https://NODE:7500/v1/events?after=4711'
     #[command(verbatim_doc_comment)]
     Tail(tail::TailArguments),
-    /// Count the events in a log by kind, and their size
+    /// Show the number and size of the events in a log, by kind
     Stat(LogArguments),
     Index(index::IndexArguments),
     Checkpoint(CheckpointArguments),
     Prove(ProveArguments),
-    /// Check a proof or a checkpoint offline, with only the public checkpoint key
+    /// Verify a proof or a checkpoint offline, using only the public checkpoint key
     Check(CheckArguments),
-    /// Generate the log of a simulated fleet, for measurements
+    /// Generate the log of a simulated fleet, for benchmarks
     Make(make::MakeArguments),
 }
 
@@ -55,10 +56,10 @@ pub(crate) struct LogArguments {
     /// The node's data directory
     #[arg(long, value_name = "DIR")]
     pub(super) data: PathBuf,
-    /// The cluster's keyring [default: the one that the context names]
+    /// The cluster's keyring [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     pub(super) keyring: Option<PathBuf>,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long)]
     pub(super) progress: bool,
 }
@@ -67,10 +68,10 @@ pub(crate) struct LogArguments {
 pub(crate) struct CatArguments {
     #[command(flatten)]
     log: LogArguments,
-    /// Begin at this moment: a log index (4711), a time (yesterday 14:34) or a span before now (-2h)
+    /// Start at this point: a log index (4711), a time (yesterday 14:34) or a relative time (-2h)
     #[arg(long, visible_alias = "since", value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     from: Option<Moment>,
-    /// End with this moment; a day includes all of it
+    /// Stop at this point, inclusive; a date includes the whole day
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
 }
@@ -199,7 +200,7 @@ impl Line {
 
     fn human(&self) -> String {
         match &self.body {
-            Body::Blank => format!("{:>8}  a leader of term {} began", self.index, self.term),
+            Body::Blank => format!("{:>8}  a leader started term {}", self.index, self.term),
             Body::Membership => format!("{:>8}  membership", self.index),
             Body::Batch { stamp, batch, events, unknown, heartbeats } => {
                 let names = events.iter().map(|event| event.name().to_owned());
@@ -233,7 +234,7 @@ fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
                 progress.make_way();
                 global.format().print(&Gap::of(from, through), Gap::human)?;
                 if let Some(cold) = logs.in_cold_storage(from, through) {
-                    say(&format!("muster: warning: {cold}; put those files back from cold storage"));
+                    say(&format!("muster: warning: {cold}; restore those files from cold storage"));
                 }
                 continue;
             }

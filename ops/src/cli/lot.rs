@@ -26,24 +26,26 @@ const PAGE: usize = 500;
 #[derive(Subcommand)]
 pub(crate) enum LotCommand {
     Create(CreateArguments),
-    /// Register a lot in the cluster before its first manifest
+    /// Register a lot with the cluster before importing its first manifest
     Register {
-        /// The lot's folder at the factory
+        /// The lot's directory at the factory
         #[arg(value_name = "DIR")]
         lot: PathBuf,
     },
-    /// List the lots and stations that the cluster knows
+    /// List the lots and stations that are registered with the cluster
     List,
 }
 
-/// Create a lot at the factory, with an id, a secret, and the required hardware of its terminals
+/// Create a lot at the factory, with an ID, a secret and the hardware requirements of its terminals
 ///
-/// The lot gets its own folder. Its `lot.firmware.json` is secret and belongs into the lot's firmware and to its stations.
+/// Each lot has its own directory. Its `lot.firmware.json` is secret: include it in the lot's firmware and
+/// give it to the lot's stations.
 ///
-/// A record only opens if all required components match, and `--threshold` of the optional ones.
+/// A terminal can decrypt its OTP record only if all required components match, and at least `--threshold` of
+/// the optional ones.
 #[derive(Args)]
 pub(crate) struct CreateArguments {
-    /// The factory's directory [default: the one that the context names]
+    /// The factory's directory [default: the directory in the context]
     #[arg(long, value_name = "DIR")]
     factory: Option<PathBuf>,
     /// The product name (SKU) of the lot's terminals
@@ -58,7 +60,7 @@ pub(crate) struct CreateArguments {
     /// How many optional components must match
     #[arg(long, value_name = "N", default_value_t = 0)]
     threshold: u8,
-    /// Register it in the cluster at once
+    /// Also register the lot with the cluster
     #[arg(long)]
     register: bool,
 }
@@ -102,7 +104,7 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
         true => {
             let done = interrupt.or_result_of(async { register(&global.api()?, lot.firmware()).await }).await;
             let again = global.command(&["lot", "register", &lot.folder().to_string_lossy()]);
-            Some(done.context(format!("the lot is created; tell the cluster of it with `{again}`"))?)
+            Some(done.context(format!("the lot was created; register it with the cluster by running `{again}`"))?)
         }
         false => None,
     };
@@ -132,8 +134,8 @@ pub(crate) async fn register(api: &Api, firmware: &LotFirmware) -> Result<Done> 
 
 fn registered(lot: LotId, done: &Done) -> String {
     match done.duplicate {
-        true => format!("the cluster knew {lot} already, since log index {}", done.index),
-        false => format!("the cluster knows {lot} since log index {}", done.index),
+        true => format!("{lot} was already registered at log index {}", done.index),
+        false => format!("registered {lot} at log index {}", done.index),
     }
 }
 

@@ -15,12 +15,13 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(crate) enum ManifestCommand {
-    /// Import a station's manifest with its lot, station and units; importing it twice changes nothing
+    /// Import a station's manifest, including its lot, station and units; repeating an import changes nothing
     Import {
-        /// The file from `muster station export`, or several; with --json several get a list of answers
+        /// One or more files from `muster station export`; with --json, several files produce a list of
+        /// results
         #[arg(value_name = "FILE", required = true)]
         manifests: Vec<PathBuf>,
-        /// The factory's public key, `factory.pub`, which you trust [default: that of the context's factory]
+        /// The trusted factory public key, `factory.pub` [default: the key of the factory in the context]
         #[arg(long, value_name = "FILE")]
         factory_key: Option<PathBuf>,
     },
@@ -63,7 +64,7 @@ pub(crate) async fn run(global: &Global, command: ManifestCommand) -> Result<()>
 fn name_factory(refused: Error, manifest: &Manifest, factory: &PublicKey, file: &Path) -> Error {
     match manifest.clone().verify(factory) {
         Err(ManifestError::Declaration(DeclarationError::Signature)) => refused.context(format!(
-            "{} is the key of another factory than that of {}: give --factory-key with the right one",
+            "{} is not the key of the factory that signed {}: pass the correct key with --factory-key",
             file.display(),
             manifest.lot()
         )),
@@ -78,7 +79,7 @@ fn human(report: &ImportReport) -> String {
         .map(|unit| format!("  unit {} ({}): {}", unit.unit, unit.device, unit.why))
         .collect();
     format!(
-        "{} of {} burned at {} imported, {} known already, {} refused\n{}",
+        "{} of {} provisioned at {} imported, {} already known, {} refused\n{}",
         counted(report.imported, "unit"),
         report.lot,
         report.station,

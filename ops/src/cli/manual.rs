@@ -8,11 +8,12 @@ use clap_complete::Shell;
 use control::files::{create_dir, write_public};
 use std::path::{Path, PathBuf};
 
-/// Write man pages and shell completions of `muster` and `muster-agent` into a folder: `man1/*.1`, and one file per
-/// shell in `completions`.
+/// Generate man pages and shell completions for `muster` and `muster-agent`
+///
+/// The command writes `man1/*.1`, and one file per shell in `completions`.
 #[derive(Args)]
 pub(crate) struct ManualArguments {
-    /// Folder to write into
+    /// Output directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
 }

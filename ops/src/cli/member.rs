@@ -11,40 +11,41 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(crate) enum MemberCommand {
-    /// List the members: which ones vote, join or leave, and how much of the log each has
+    /// List the cluster members, whether they are voting, joining or leaving, and their replication progress
     List,
-    /// Add a node as a member: it gets the log, and then votes
+    /// Add a node to the cluster; it becomes a voter after it has replicated the log
     ///
-    /// `muster cluster extend` creates its files; start it before or after this. Until it votes, the others go on
-    /// without it. To replace a lost node: extend, start, add, and remove the lost one.
+    /// Create the node's files with `muster cluster extend`. You can start the node before or after you add
+    /// it. Until it votes, the other members operate without it. To replace a lost node, run `extend`, start
+    /// and add the new node, and then remove the lost one.
     Add(AddArguments),
-    /// Remove a member for ever, lost or not
+    /// Permanently remove a member, whether it is running or lost
     ///
-    /// It leaves as soon as the others are a majority without it; if it still works, it stays until a newly added
-    /// node has the log. Afterwards the others ignore it, and no other node ever gets its id. Stop it when `muster
-    /// member list` no longer shows it.
+    /// The member leaves as soon as the other members form a majority without it. If it is still working, it
+    /// stays until a newly added node has replicated the log. After that, the other members ignore it, and
+    /// its ID is never reused. Stop the node when `muster member list` no longer shows it.
     Remove(RemoveArguments),
 }
 
 #[derive(Args)]
 pub(crate) struct AddArguments {
-    /// The node's `node.toml`, with its id, name, region and address
+    /// The node's `node.toml`, which contains its ID, name, region and address
     #[arg(value_name = "FILE")]
     config: PathBuf,
-    /// It gets the log and serves its region, but never votes
+    /// Add a non-voting member that replicates the log and serves its region
     #[arg(long)]
     learner: bool,
-    /// Why; the log keeps it
+    /// Reason for the change, which is recorded in the log
     #[arg(long, value_name = "TEXT")]
     reason: String,
 }
 
 #[derive(Args)]
 pub(crate) struct RemoveArguments {
-    /// The member's id
+    /// ID of the member
     #[arg(value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     node: NodeId,
-    /// Why; the log keeps it
+    /// Reason for the change, which is recorded in the log
     #[arg(long, value_name = "TEXT")]
     reason: String,
 }
@@ -57,9 +58,10 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
             let remove = RemoveMember { by: None, reason };
             let done: Done = global.api()?.post(&format!("/v1/members/{node}/remove"), &remove).await?;
             global.print(&done, |done| match done.duplicate {
-                true => format!("node {node} was removed before, at log index {}", done.index),
+                true => format!("node {node} was already removed at log index {}", done.index),
                 false => format!(
-                    "node {node} leaves as soon as the others are a majority without it; see `muster member list`"
+                    "node {node} will leave as soon as the other members form a majority without it; see \
+                     `muster member list`"
                 ),
             })
         }
@@ -73,7 +75,7 @@ async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
     let (id, name, region, address) = (own.id, own.name, own.region, own.address);
     let add = AddMember { id, name, region, address, votes: !learner, by: None, reason };
     let done: Done = global.api()?.post("/v1/members", &add).await?;
-    global.print(&done, |_| format!("node {id} gets the log as soon as it runs; see `muster member list`"))
+    global.print(&done, |_| format!("node {id} will replicate the log as soon as it is running; see `muster member list`"))
 }
 
 async fn list(global: &Global) -> Result<()> {

@@ -23,35 +23,35 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Set the label that is printed on a unit's case, so that `muster find` finds the unit by it.
+/// Record the label printed on a terminal, so that `muster find` can look the device up by it
 ///
-/// An erased label is removed from the state and from every answer; it stays in the log, which is encrypted.
+/// An erased label is removed from the state and from all responses, but remains in the encrypted log.
 #[derive(Args)]
 pub(crate) struct LabelArguments {
-    /// The device's id (dev_…)
+    /// Device ID (dev_…)
     #[arg(value_name = "DEVICE", required_unless_present = "list")]
     device: Option<DeviceId>,
-    /// The label on the case
+    /// The label printed on the terminal
     #[arg(value_name = "LABEL", required_unless_present_any = ["list", "erase"])]
     label: Option<String>,
     /// Erase the label
     #[arg(long, conflicts_with = "label")]
     erase: bool,
-    /// Labels of many units: a CSV file with the columns device,label; an empty label erases
+    /// Set many labels from a CSV file with the columns device,label; an empty label erases the existing one
     #[arg(long, value_name = "FILE", conflicts_with_all = ["device", "label", "erase"])]
     list: Option<PathBuf>,
     #[command(flatten)]
     consent: Consent,
 }
 
-/// Set the reference of a customer or an order for a license, so that `muster find` finds the license by it.
+/// Record a customer or order reference for a license, so that `muster find` can look the license up by it
 ///
-/// An erased reference is removed from the state and from every answer; it stays in the log, which is encrypted.
+/// An erased reference is removed from the state and from all responses, but remains in the encrypted log.
 #[derive(Args)]
 pub(crate) struct LicenseReferenceArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
-    /// The reference of the customer or the order
+    /// The customer or order reference
     #[arg(value_name = "REFERENCE", required_unless_present = "erase")]
     reference: Option<String>,
     /// Erase the reference
@@ -125,12 +125,13 @@ impl NamingTotals {
         self.lines_rounded.sort_unstable();
         if !self.lines_rounded.is_empty() {
             control::output::say(&format!(
-                "muster: warning: {}: a spreadsheet has probably rounded these numbers; export the column as text, and give the list again",
+                "muster: warning: {}: a spreadsheet has probably rounded these numbers; export the column \
+                 as text, and submit the list again",
                 control::output::lines_in_words(&self.lines_rounded)
             ));
         }
         global.print(&self, |totals| {
-            let done = format!("{} named, at log index {}", counted(totals.named, unit), totals.index);
+            let done = format!("{} updated at log index {}", counted(totals.named, unit), totals.index);
             let refused =
                 by_reason(totals.refused.iter().map(|refused| (refused.line, refused.why.as_str())));
             [vec![done], refused].concat().join("\n")
@@ -139,7 +140,7 @@ impl NamingTotals {
             0 => Ok(()),
             left => Err(answered(
                 REFUSED,
-                format!("{left} lines are not done; correct them and give the list again"),
+                format!("{left} lines were not applied; correct them and submit the list again"),
             )),
         }
     }
@@ -147,7 +148,7 @@ impl NamingTotals {
 
 pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<()> {
     let Some(list) = &arguments.list else {
-        let device = arguments.device.ok_or_else(|| usage("give a device and its label, or --list"))?;
+        let device = arguments.device.ok_or_else(|| usage("specify a device and its label, or --list"))?;
         let body = LabelUnits { labels: vec![DeviceLabel { device, label: arguments.label }], by: None };
         let done: Done = global.api()?.post("/v1/labels", &body).await?;
         return NamingTotals { named: 1, index: done.index, ..NamingTotals::default() }
@@ -190,7 +191,7 @@ fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
     });
     let labels: Vec<_> = labels.collect::<Result<_>>()?;
     match labels.is_empty() {
-        true => Err(usage(format!("{} lists no unit", list.display()))),
+        true => Err(usage(format!("{} lists no units", list.display()))),
         false => Ok(labels),
     }
 }
@@ -200,7 +201,7 @@ pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenc
     let body = ReferToLicense { reference: arguments.reference, by: None };
     let done: Done = global.api()?.post(&path, &body).await?;
     global.print(&done, |done| match (&body.reference, done.duplicate) {
-        (_, true) => "this was already so, and nothing changed".to_owned(),
+        (_, true) => "already up to date; nothing changed".to_owned(),
         (Some(reference), false) => format!("reference {reference} set at log index {}", done.index),
         (None, false) => format!("erased at log index {}", done.index),
     })

@@ -19,10 +19,11 @@ use std::time::Duration;
 /// The time limit for a health check. Programs that run this command must wait longer.
 pub const HEALTH_WITHIN: Duration = Duration::from_secs(5);
 
-/// Run one node of a cluster in the foreground, until SIGTERM or Ctrl-C.
+/// Run a cluster node in the foreground until SIGTERM or Ctrl-C
 ///
-/// The configuration comes from `muster cluster init`. On a clean stop the node transfers the leadership, answers the
-/// requests that it accepted, and ends. Acknowledged data is on the disks of a majority in any case.
+/// Create the configuration with `muster cluster init`. On a graceful shutdown, the node transfers
+/// leadership, completes the requests that it has accepted, and exits. Acknowledged data is always on the
+/// disks of a majority, even after a crash.
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct NodeArguments {
@@ -34,35 +35,38 @@ pub(crate) struct NodeArguments {
 
 #[derive(Args)]
 pub(crate) struct RunArguments {
-    /// The node's configuration (TOML)
+    /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
-    /// Read and check the configuration and the files it names, and end. An archive directory is tested with an empty
-    /// file; if it cannot be written, this prints a warning and no error, because the node starts without it
+    /// Validate the configuration and the files that it references, then exit. The archive directory is
+    /// tested by writing an empty file. A failure there is only a warning, because the node can start without
+    /// the archive
     #[arg(long)]
     check: bool,
 }
 
 #[derive(Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Ask the node on this machine whether it is ready for terminals and operators: exit code 0, 5 if it is not, 3 if it
-    /// does not answer
+    /// Check whether the local node is ready to serve terminals and operators
+    ///
+    /// Exits with status 0 if the node is ready, 5 if it is not, and 3 if it does not respond.
     Health {
-        /// The node's configuration (TOML)
+        /// Node configuration file (TOML)
         #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
         config: PathBuf,
-        /// Check only whether the process works, whatever the state of the cluster. For supervisors that restart the
-        /// node; load balancers need readiness
+        /// Check only liveness, regardless of the state of the cluster. Intended for supervisors that restart
+        /// the node; load balancers should check readiness
         #[arg(long, conflicts_with = "api")]
         live: bool,
-        /// Check only whether the operators' API works, also without NATS. For load balancers in front of the API
+        /// Check only whether the operator API is ready, even if NATS is down. Intended for load balancers in
+        /// front of the API
         #[arg(long)]
         api: bool,
     },
     Birth(super::birth::BirthArguments),
-    /// Print the OpenAPI 3.1 document of the operators' API
+    /// Print the OpenAPI 3.1 document of the operator API
     Openapi,
-    /// Create a bearer token, and its digest for a node's configuration
+    /// Create a bearer token, and its digest for the node configuration
     Token(super::token::TokenArguments),
 }
 
@@ -88,13 +92,13 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
             if check {
                 let warnings = nodes::node::check(&config).map_err(usage)?;
                 // With these problems the node still starts.
-                let but: String = warnings.iter().map(|warning| format!("\nbut {warning}")).collect();
-                let text = format!("{} is valid, and so are the files that it names{but}", path.display());
+                let but: String = warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
+                let text = format!("{} and the files that it references are valid{but}", path.display());
                 return global.answer(fields! { ok: true, config: path, warnings }, &text);
             }
             nodes::node::run(config).await.map_err(with_code)
         }
-        (None, None) => Err(usage("give --config FILE, or a verb: health, birth, openapi, token")),
+        (None, None) => Err(usage("specify --config FILE or a subcommand: health, birth, openapi, token")),
     }
 }
 
@@ -157,7 +161,7 @@ async fn ask(config: &NodeConfig, path: &str) -> Result<(bool, Vec<u8>)> {
     let shown = response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate);
     ensure!(
         nodes::api::is_same_host(shown.unwrap_or_default(), &config.api.certificate)?,
-        "the program at its port has a certificate for other hosts than {}",
+        "the server on its port has a certificate that is not valid for {}",
         config.api.certificate.display()
     );
     Ok((response.status().is_success(), response.bytes().await?.to_vec()))

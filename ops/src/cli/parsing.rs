@@ -44,7 +44,7 @@ pub(super) fn parse<P: Parser>(arguments: impl IntoIterator<Item = OsString>) ->
             Guess::This(instead) => arguments = instead,
             Guess::OneOf(commands) => {
                 let _ = error.print();
-                let _ = writeln!(std::io::stderr(), "There is {}.", commands.join(" and "));
+                let _ = writeln!(std::io::stderr(), "Matching commands: {}.", commands.join(" and "));
                 std::process::exit(error.exit_code());
             }
             Guess::Nothing => error.exit(),

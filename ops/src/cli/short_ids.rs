@@ -75,7 +75,7 @@ impl ShortIds {
             .map_err(|error| format!("{wrong}; it could not be looked up: {}", in_words(&error)))?;
         let needs_care = name.is_some() && !self.only_reads;
         let id = candidates.the_one(needs_care, letters.len())?;
-        let id = id.ok_or_else(|| format!("{wrong}; the cluster knows none that begins so"))?;
+        let id = id.ok_or_else(|| format!("{wrong}; no ID in the cluster starts with this prefix"))?;
         say(&format!("muster: `{text}` is {id}"));
         id.parse().map_err(|wrong: IdError| wrong.to_string())
     }
@@ -97,15 +97,15 @@ impl Candidates {
     fn the_one(&self, needs_care: bool, letters: usize) -> Result<Option<&str>, String> {
         let ids: Vec<_> = self.by_id.union(&self.by_name).map(String::as_str).collect();
         match ids[..] {
-            _ if self.more => Err("it matches too much; give more of the id".to_owned()),
+            _ if self.more => Err("it has too many matches; enter more of the ID".to_owned()),
             [] => Ok(None),
             [id] if needs_care && (letters < LETTERS_TO_CHANGE || !self.by_name.is_empty()) => Err(format!(
-                "this command changes something, so it does not guess; if you mean {id}, give this id"
+                "this command makes a change, so it requires an exact match; if you mean {id}, enter that ID"
             )),
             [id] => Ok(Some(id)),
             _ => {
                 let some = ids[..ids.len().min(SHOWN_MAX)].join(", ");
-                Err(format!("it may mean {} ids, such as {some}; give more of the id", ids.len()))
+                Err(format!("it matches {} IDs, such as {some}; enter more of the ID", ids.len()))
             }
         }
     }

@@ -12,13 +12,13 @@ use nodes::entropy::OsEntropy;
 
 #[derive(Args)]
 pub(crate) struct TokenArguments {
-    /// The caller's name, as the audit log will show it
+    /// Name of the caller, as shown in the audit log
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// The role, for a program [default: viewer]
+    /// Role for a service token [default: viewer]
     #[arg(long, value_name = "ROLE", value_parser = PossibleValuesParser::new(AccessRole::ALL.map(AccessRole::as_str)))]
     role: Option<String>,
-    /// A job, for a person; may be given again
+    /// Role (job) for a personal token; can be repeated
     #[arg(long, visible_alias = "jobs", value_name = "JOB", value_delimiter = ',', conflicts_with = "role",
         value_parser = PossibleValuesParser::new(Job::ALL.map(Job::as_str)))]
     job: Vec<String>,
@@ -35,8 +35,8 @@ pub(super) fn run(global: &Global, TokenArguments { name, role, job }: TokenArgu
         None => format!("role = \"{}\"", role.as_deref().unwrap_or("viewer")),
     };
     let text = format!(
-        "token   {token}\nGive it to the client; the node's configuration gets only the digest:\n\n\
-         [[api.tokens]]\nname = {}\n{rights}\nsha256 = \"{sha256}\"",
+        "token   {token}\nGive the token to the client. Add only its digest to the node's \
+         configuration:\n\n[[api.tokens]]\nname = {}\n{rights}\nsha256 = \"{sha256}\"",
         toml::Value::from(name.as_deref().unwrap_or("…"))
     );
     global.answer(fields! { token, sha256, name, role, jobs }, &text)

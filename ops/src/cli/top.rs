@@ -10,9 +10,10 @@ use std::time::Duration;
 /// The time between two readings, from which the rate of heartbeats is computed.
 const BETWEEN_READINGS: Duration = Duration::from_millis(1_100);
 
-/// A live overview of the fleet: devices, heartbeats, flags, silent regions, nodes, and what to do about problems.
+/// Show a live overview of the fleet
 ///
-/// With --json it reads once and ends.
+/// The overview shows devices, heartbeats, flags, silent regions, nodes, and how to resolve health issues.
+/// With --json, the command prints one sample and exits.
 #[derive(Args)]
 pub(crate) struct TopArguments {}
 

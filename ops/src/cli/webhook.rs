@@ -19,18 +19,19 @@ use std::path::PathBuf;
 pub(crate) enum WebhookCommand {
     /// Create a secret for signing deliveries; the receiver verifies them with the same secret
     Secret {
-        /// File for the secret, which only its owner can read; otherwise it is printed
+        /// Write the secret to this file, readable only by its owner, instead of printing it
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// Send a signed `webhook.test` to the receivers in a node's configuration, and print the answers
+    /// Send a signed `webhook.test` event to the receivers in a node's configuration, and print the responses
     ///
-    /// Each gets one attempt. Exit code 5 if one did not accept it.
+    /// The command makes one attempt per receiver. It exits with status 5 if any receiver does not accept the
+    /// event.
     Test {
-        /// The node's configuration (TOML)
+        /// Node configuration file (TOML)
         #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
         config: PathBuf,
-        /// Only the webhook of this name
+        /// Test only the webhook with this name
         #[arg(long)]
         name: Option<String>,
     },
@@ -49,10 +50,10 @@ fn secret(global: &Global, out: Option<PathBuf>) -> Result<()> {
     let text = SigningSecret::text(&bytes);
     let Some(file) = out else { return global.answer(fields! { secret: text.as_str() }, &text) };
     if file.exists() {
-        return Err(usage(format!("{} exists already; a receiver may use it", file.display())));
+        return Err(usage(format!("{} already exists, and a receiver may be using it", file.display())));
     }
     control::files::write_secret(&file, text.as_bytes())?;
-    let next = "Give the same secret to the receiver; for nodes it is the `secret_file` of a [[webhooks]].";
+    let next = "Give the same secret to the receiver. On the nodes, set this file as `secret_file` in a [[webhooks]] table.";
     global.answer(fields! { file }, &format!("wrote {}\n{next}", file.display()))
 }
 
@@ -71,7 +72,7 @@ async fn test(global: &Global, config: &std::path::Path, name: Option<&str>) -> 
         let known: Vec<&str> = config.webhooks.iter().map(|hook| hook.name.as_str()).collect();
         let why = match known[..] {
             [] => "the configuration has no [[webhooks]]".to_owned(),
-            _ => format!("no webhook has this name; there are: {}", known.join(", ")),
+            _ => format!("no webhook has this name; the configured webhooks are: {}", known.join(", ")),
         };
         return Err(usage(why));
     }
@@ -98,13 +99,14 @@ async fn attempt(cluster: events::ids::ClusterId, hook: &WebhookConfig) -> Deliv
     let event = CloudEvent::test(cluster, now);
     match receiver.post(&event.id, now.as_millis() / 1000, &event.body()).await {
         Answer::Taken => said(true, "taken".to_owned()),
-        Answer::Refused(status) => said(false, format!("refused with {status}; look at the receiver's log")),
+        Answer::Refused(status) => said(false, format!("refused with {status}; check the receiver's log")),
         Answer::Doubted => said(
             false,
-            "refused with 400; it verifies with another secret, or does not know the type `webhook.test`"
+            "refused with 400; the receiver uses a different secret, or does not recognize the type \
+             `webhook.test`"
                 .to_owned(),
         ),
-        Answer::Gone => said(false, "410, gone: nodes ask such a receiver once a day".to_owned()),
+        Answer::Gone => said(false, "410 Gone: nodes retry such a receiver once a day".to_owned()),
         Answer::Failed { why, .. } => said(false, why),
     }
 }

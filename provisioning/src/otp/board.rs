@@ -59,7 +59,7 @@ impl Board {
         match board.run(&copied).and_then(|dump| bytes_of(&dump)) {
             Ok(bytes) if *bytes == probe => Ok(board),
             Err(lost) if board.shell.borrow().is_none() => Err(lost),
-            _ => Err(io::Error::other("it needs `printf`, `od`, and a `dd` that knows ibs, obs and conv")),
+            _ => Err(io::Error::other("it needs `printf`, `od`, and a `dd` that supports ibs, obs and conv")),
         }
     }
 
@@ -82,7 +82,7 @@ impl Board {
 
     /// The lines that a command printed. They are the error if it failed.
     fn run(&self, command: &str) -> io::Result<Vec<Line>> {
-        let mut shell = self.shell.take().ok_or_else(|| io::Error::other("the link to the board is lost"))?;
+        let mut shell = self.shell.take().ok_or_else(|| io::Error::other("the connection to the board was lost"))?;
         let (code, lines) = shell.run(command)?;
         self.shell.replace(Some(shell));
         match code.as_str() {
@@ -91,7 +91,7 @@ impl Board {
             _ => {
                 let said: Vec<_> =
                     lines.iter().take(3).map(|line| line.replace(char::is_control, " ")).collect();
-                Err(io::Error::other(format!("the board says: {}", said.join("; "))))
+                Err(io::Error::other(format!("the board reported: {}", said.join("; "))))
             }
         }
     }
@@ -100,7 +100,7 @@ impl Board {
 impl Shell {
     /// The exit code and the output. Marks set them apart from a greeting, a prompt and an echo of the command.
     fn run(&mut self, command: &str) -> io::Result<(String, Vec<Line>)> {
-        let ended = || io::Error::other("the link to the board ended");
+        let ended = || io::Error::other("the connection to the board was closed");
         let line = Zeroizing::new(format!(
             "echo muster-'begin'; ( {command} ) </dev/null 2>&1; echo \"muster-\"\"end $?\"\n"
         ));
@@ -229,7 +229,7 @@ fn bytes_of(dump: &[Line]) -> io::Result<Zeroizing<Vec<u8>>> {
 
 /// It does not quote the answer, which may have secrets.
 fn unexpected() -> io::Error {
-    io::Error::other("the board's answer cannot be read: does something else write to this shell?")
+    io::Error::other("the board's output cannot be parsed: is something else writing to this shell?")
 }
 
 #[cfg(test)]

@@ -62,11 +62,11 @@ impl OtpMemory for FileOtp {
         slot.resize(self.size, BLANK);
         // Writes in place, as fuses are burned: after a power cut the file has nothing, a part or all of it.
         let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&self.path);
-        let mut file = file.map_err(self.failed("open for burning"))?;
+        let mut file = file.map_err(self.failed("open for writing"))?;
         file.write_all(&slot).map_err(self.failed("burn"))?;
         file.set_permissions(Permissions::from_mode(0o400)).map_err(self.failed("lock"))?;
         file.sync_all().map_err(self.failed("fsync"))?;
-        sync_folder_of(&self.path).map_err(self.failed("fsync the folder of"))
+        sync_folder_of(&self.path).map_err(self.failed("fsync the directory of"))
     }
 
     fn size(&self) -> usize {

@@ -83,7 +83,7 @@ impl Host for ThisMachine {
         let path = file.to_owned();
         let file = match OpenOptions::new().write(true).open(file) {
             Ok(file) => file,
-            Err(source) => return Err(OtpMemoryError::Io { doing: "open for burning", path, source }),
+            Err(source) => return Err(OtpMemoryError::Io { doing: "open for writing", path, source }),
         };
         write_words(bytes, |word, at| file.write_at(word, (offset + at) as u64))
             .map_err(|(burned, source)| OtpMemoryError::Word { path, at: offset + burned, burned, source })

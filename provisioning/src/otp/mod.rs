@@ -55,28 +55,30 @@ pub trait OtpMemory {
 /// Why memory could not be read or burned, and what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum OtpMemoryError {
-    #[error("{place} does not exist: check the path. `muster station burn` makes the file")]
+    #[error("{place} does not exist: check the path. `muster station burn` creates the file")]
     Missing { place: String },
-    #[error("{place} was burned before and is never burned again: connect a blank terminal")]
+    #[error("{place} is already burned and cannot be burned again: connect a blank terminal")]
     NotBlank { place: String },
     #[error(
         "{place} is blank for {used} bytes, but other data follows: a terminal reads up to {size} bytes and refuses a record with other data after it. Choose another offset"
     )]
     RestNotBlank { place: String, used: usize, size: usize },
-    #[error("{place} has {size} bytes, {need} are needed: choose another offset or memory")]
+    #[error("{place} has {size} bytes, but {need} are needed: choose another offset or memory")]
     TooSmall { place: String, size: usize, need: usize },
     #[error(
         "{place} is written in words of 4 bytes, but offset {offset} or length {length} is not a multiple of 4"
     )]
     Misaligned { place: String, offset: usize, length: usize },
     #[error(
-        "{place} is of type `{found}`, which can be rewritten: burn the seed profile into fuses instead, and keep its sealed record there"
+        "{place} is of type `{found}`, which can be rewritten: burn the seed profile into fuses instead, \
+         and store its encrypted record there"
     )]
     Rewritable { place: String, found: String },
-    #[error("{place} is not an nvmem device; there are: {present}")]
+    #[error("{place} is not an nvmem device; available devices: {present}")]
     NoDevice { place: String, present: String },
     #[error(
-        "could not burn the word at byte {at} of {path}: {source}. {burned} bytes before it are burned; this driver may need words of another size"
+        "could not burn the word at byte {at} of {path}: {source}. {burned} bytes before it are burned; \
+         this driver may need a different word size"
     )]
     Word { path: PathBuf, at: usize, burned: usize, source: io::Error },
     #[error("could not {doing} {path}: {source}")]

@@ -57,7 +57,7 @@ impl NvmemOtp {
             Err(e) if e.kind() == ErrorKind::NotFound => {
                 return Err(OtpMemoryError::NoDevice { place: otp.place(), present: otp.neighbours() });
             }
-            Err(e) => return Err(otp.failed("look at", &otp.contents())(e)),
+            Err(e) => return Err(otp.failed("inspect", &otp.contents())(e)),
         };
         otp.check_aligned(least)?;
         let end = offset.saturating_add(least);

@@ -52,29 +52,31 @@ pub struct BurnedUnit {
 /// Why no unit was burned, and what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum BurnError {
-    #[error("{place} is permanent: a burn can never be undone. Give --burn-permanently if you want this")]
+    #[error("{place} is permanent: burning it can never be undone. Pass --burn-permanently to proceed")]
     NeedsConsent { place: String },
-    #[error("this station may burn until {until}, and it is {now}: ask the factory to certify a new station")]
+    #[error("this station's certificate expired at {until}, and it is now {now}: ask the factory to certify a new station")]
     TermOver { until: Timestamp, now: Timestamp },
-    #[error("all {quota} units of this station are burned: ask the factory to certify a new station")]
+    #[error("this station has used its quota of {quota} units: ask the factory to certify a new station")]
     QuotaUsed { quota: u32 },
-    #[error("this terminal is unit {unit}, which is {state}: it is never burned again")]
+    #[error("this terminal is unit {unit}, which is {state}: it cannot be provisioned again")]
     AlreadyUnit { unit: UnitNumber, state: UnitState },
     #[error(
-        "unit {unit} was burned on a terminal with the same components: check how components are read; on real hardware they differ"
+        "unit {unit} was provisioned on a terminal with the same components: check how components are \
+         read, because they differ on real hardware"
     )]
     SameHardware { unit: UnitNumber },
     #[error(
-        "unit {unit} is unfinished and this is not its terminal: connect that one, or give the unit up with `muster station give-up` if its terminal is gone"
+        "unit {unit} is unfinished and belongs to a different terminal: connect that terminal, or run \
+         `muster station give-up` if it is no longer available"
     )]
     OtherTerminal { unit: UnitNumber },
     #[error("unit {unit} is void, because {reason}: scrap this terminal")]
     Scrap { unit: UnitNumber, reason: VoidReason },
     #[error("{place} is still blank after {attempts} burns{}: check power and write protection", last(.why))]
     StaysBlank { place: String, attempts: u32, why: Option<String> },
-    #[error("could not seal the record: {0}")]
+    #[error("could not encrypt the record: {0}")]
     Seal(#[from] SealError),
-    #[error("could not seal the manifest entry: {0}")]
+    #[error("could not encrypt the manifest entry: {0}")]
     Entry(#[from] ManifestError),
     #[error(transparent)]
     Terminal(#[from] TerminalError),
@@ -241,5 +243,5 @@ impl Station {
 }
 
 fn last(why: &Option<String>) -> String {
-    why.as_ref().map(|why| format!(" (the last one: {why})")).unwrap_or_default()
+    why.as_ref().map(|why| format!(" (last attempt: {why})")).unwrap_or_default()
 }

@@ -29,11 +29,11 @@ pub struct ExportedUnits {
 /// Why nothing is exported, and what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
-    #[error("no unit is burned yet: burn some first")]
+    #[error("no units have been provisioned yet: run `muster station burn` first")]
     NothingBurned,
-    #[error("this station has the manifests 1 to {last}; there is no manifest {number}")]
+    #[error("this station has manifests 1 to {last}; there is no manifest {number}")]
     NoSuchManifest { number: ManifestNumber, last: ManifestNumber },
-    #[error("nothing is exported: {0}")]
+    #[error("nothing was exported: {0}")]
     Unwritable(FileError),
     #[error(
         "manifest {number} is in the journal, but its file was not written: {source}. Correct this, then run `muster station export --manifest {number}`"

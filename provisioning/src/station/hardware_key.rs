@@ -20,7 +20,8 @@ pub enum HardwareKeyError {
     #[error("the hardware key's command `{command}`: {why}")]
     Command { command: &'static str, why: String },
     #[error(
-        "the signature of the hardware key does not fit its public key: `sign` must sign the digest without hashing it again"
+        "the signature of the hardware key does not match its public key: `sign` must sign the digest \
+         without hashing it again"
     )]
     WrongSignature,
     #[error(

@@ -29,7 +29,7 @@ pub enum JournalError {
         "{path}: line {line} is damaged although later lines are not: the disk is failing. Keep the file, stop this station, and have its terminals checked with `muster station verify`"
     )]
     Damaged { path: PathBuf, line: usize },
-    #[error("{path}: line {line} {source}: the file was changed by hand; restore it from a copy")]
+    #[error("{path}: line {line} {source}: the file was edited manually; restore it from a backup")]
     Contradiction { path: PathBuf, line: u64, source: LedgerError },
     #[error(transparent)]
     OutOfOrder(#[from] LedgerError),

@@ -49,7 +49,7 @@ impl FileMedium {
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(e)) => return Err(io_error("lock", path)(e)),
         }
-        sync_folder_of(path).map_err(io_error("fsync the folder of", path))?;
+        sync_folder_of(path).map_err(io_error("fsync the directory of", path))?;
         Ok(Some(FileMedium { file, path: path.to_owned() }))
     }
 }

@@ -38,11 +38,13 @@ pub enum OpenError {
     #[error(transparent)]
     Cluster(#[from] CeremonyError),
     #[error(
-        "{lot} has no certificate for {station}: this is another station's key, or the factory has not certified it yet"
+        "{lot} has no certificate for {station}: this is another station's key, or the factory has not \
+         certified it yet"
     )]
     NotCertified { station: StationId, lot: LotId },
     #[error(
-        "the journal belongs to {got} and {got_lot}, the key to {expected} and {expected_lot}: restore the right files"
+        "the journal belongs to {got} and {got_lot}, but the key belongs to {expected} and \
+         {expected_lot}: restore the correct files"
     )]
     OtherJournal { expected: StationId, expected_lot: LotId, got: StationId, got_lot: LotId },
     #[error("{path} is in use by another process")]

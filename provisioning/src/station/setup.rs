@@ -39,15 +39,15 @@ pub enum SetupError {
     #[error(transparent)]
     Certificate(#[from] FirmwareError),
     #[error(
-        "this firmware file of {lot} has no certificate for {station}: have the factory certify `{PUBLIC_FILE}`, and take \
-         the lot's `lot.firmware.json` as it is after that"
+        "this firmware file of {lot} has no certificate for {station}: have the factory certify \
+         `{PUBLIC_FILE}`, and then use the lot's updated `lot.firmware.json`"
     )]
     NotCertified { station: StationId, lot: LotId },
-    #[error("this station belongs to {expected}, not to {got}: set up another folder for another lot")]
+    #[error("this station belongs to {expected}, not to {got}: set up a separate directory for each lot")]
     OtherLot { expected: LotId, got: LotId },
-    #[error("this station seals for {expected}, not for {got}: set up another folder for another cluster")]
+    #[error("this station encrypts for {expected}, not for {got}: set up a separate directory for each cluster")]
     OtherCluster { expected: ClusterId, got: ClusterId },
-    #[error("the certificate belongs to {got}, this station is {expected}")]
+    #[error("the certificate belongs to {got}, but this station is {expected}")]
     OtherStation { expected: StationId, got: StationId },
 }
 

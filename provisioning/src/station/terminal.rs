@@ -43,7 +43,7 @@ pub(super) struct PlannedContents {
 pub enum TerminalError {
     #[error(transparent)]
     Memory(#[from] OtpMemoryError),
-    #[error("the sealed record: {0}")]
+    #[error("the encrypted record: {0}")]
     Record(#[from] FileError),
     #[error("the unfinished unit has the profile `{expected}`: connect its terminal with that profile")]
     Profile { expected: &'static str },

@@ -56,24 +56,26 @@ pub enum BoardListError {
     #[error(transparent)]
     Table(#[from] TableError),
     #[error(
-        "the lot asks for `{0}`, and no column has that name: say which one it is with --column {0}=NAME"
+        "the lot requires `{0}`, but no column has that name: select one with --column {0}=NAME"
     )]
     NoColumn(ComponentKind),
-    #[error("the columns `{1}` and `{2}` could both be `{0}`: say which one it is with --column {0}=NAME")]
+    #[error("the columns `{1}` and `{2}` could both be `{0}`: select one with --column {0}=NAME")]
     SeveralColumns(ComponentKind, String, String),
     #[error(
-        "lines {first} and {line} have the same {kind}, which ends in zeros after 15 digits, so a spreadsheet probably rounded \
-         them. Export the column as text, or say --raw-components if these are the real values"
+        "lines {first} and {line} have the same {kind}, which ends in zeros after 15 digits, so a \
+         spreadsheet probably rounded them. Export the column as text, or pass --raw-components if these \
+         are the real values"
     )]
     Rounded { first: usize, line: usize, kind: ComponentKind },
-    #[error("the lot does not ask for `{0}`")]
+    #[error("the lot does not use `{0}`")]
     NotOfLot(ComponentKind),
-    #[error("there is no board in it")]
+    #[error("it contains no boards")]
     Empty,
     #[error("line {line}: {why}")]
     Value { line: usize, why: FingerprintError },
     #[error(
-        "line {line}, {kind}: {why}. Write it as the board reads it, or say --raw-components if it reads just this"
+        "line {line}, {kind}: {why}. Write the value as the board reads it, or pass --raw-components if \
+         the board reads exactly this"
     )]
     Doubtful { line: usize, kind: ComponentKind, why: Doubt },
     #[error("lines {first} and {line} have the same {kind}, and differ in another component")]
@@ -85,17 +87,18 @@ pub enum BoardListError {
 pub enum Doubt {
     #[error(transparent)]
     Unlikely(UnlikelyValue),
-    #[error("this does not look like such a value")]
+    #[error("this does not look like a value of that kind")]
     NoValue,
-    #[error("a spreadsheet rounded it or set its digits in groups; export the column as text")]
+    #[error("a spreadsheet rounded it or added digit separators; export the column as text")]
     Formatted,
     #[error(
-        "it is shorter than the others, so a spreadsheet probably removed zeros before it; export the column as text"
+        "it is shorter than the others, so a spreadsheet probably removed leading zeros; export the \
+         column as text"
     )]
     Shortened,
-    #[error("it has capitals, and others have small letters")]
+    #[error("it is in uppercase, but the others are in lowercase")]
     Capitals,
-    #[error("the column counts the rows (1, 2, …); --column names another one")]
+    #[error("the column contains row numbers (1, 2, …); select another with --column")]
     RowNumbers,
 }
 

@@ -250,23 +250,23 @@ mod tests {
     #[test]
     fn a_row_that_leaves_open_which_device_is_meant_is_refused_with_its_line() {
         for (text, why) in [
-            ("{A}\n{X},{B}\n", "line 2 names several devices"),
-            ("{A} replaced by {X}\n", "line 1 names several devices"),
-            ("{X},#4711,{A}\n", "line 1 names several devices"),
-            ("{X},dev_qe3s\n", "line 1 names several devices"),
-            ("device\n{A} {B}\n", "line 2 names several devices"),
-            ("old device,new device\n{A},{X}\n", "line 2 names several devices"),
-            ("Device list\n{X}, {A}\n", "line 2 names several devices"),
-            ("replacement  device\n{X}  {A}\n{X}\n", "line 3 names several devices"),
-            ("replacement,device\n{X},\n", "line 2: expected the id of one device"),
-            ("replacement,device\n{X}\n", "line 2: expected the id of one device"),
-            ("ticket,device\n#4711,SN-7\n", "line 2: expected the id of one device"),
-            ("device,note\n,replaced by,{X}\n", "line 2: expected the id of one device"),
+            ("{A}\n{X},{B}\n", "line 2 contains several devices"),
+            ("{A} replaced by {X}\n", "line 1 contains several devices"),
+            ("{X},#4711,{A}\n", "line 1 contains several devices"),
+            ("{X},dev_qe3s\n", "line 1 contains several devices"),
+            ("device\n{A} {B}\n", "line 2 contains several devices"),
+            ("old device,new device\n{A},{X}\n", "line 2 contains several devices"),
+            ("Device list\n{X}, {A}\n", "line 2 contains several devices"),
+            ("replacement  device\n{X}  {A}\n{X}\n", "line 3 contains several devices"),
+            ("replacement,device\n{X},\n", "line 2: expected exactly one device ID"),
+            ("replacement,device\n{X}\n", "line 2: expected exactly one device ID"),
+            ("ticket,device\n#4711,SN-7\n", "line 2: expected exactly one device ID"),
+            ("device,note\n,replaced by,{X}\n", "line 2: expected exactly one device ID"),
             ("note,device\nreplaced by,{X},{A}\n", "line 2 has more cells"),
-            ("device,note\n{A},\"lost\n{B},stolen\n", "line 2: a quotation mark"),
+            ("device,note\n{A},\"lost\n{B},stolen\n", "line 2: a quoted cell"),
             ("device\n{A}\n{B}x\n", "line 3: expected 26 base32"),
-            ("{A}\n\nshelf 4\n", "line 3: expected the id of a device"),
-            ("shelf 4\nshelf 5\n{A}\n", "line 1: expected the id of a device"),
+            ("{A}\n\nshelf 4\n", "line 3: expected a device ID"),
+            ("shelf 4\nshelf 5\n{A}\n", "line 1: expected a device ID"),
         ] {
             let refused = read(text).unwrap_err().to_string();
             assert!(refused.starts_with(why), "{refused}\n{text}");

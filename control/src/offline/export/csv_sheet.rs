@@ -22,10 +22,10 @@ impl CsvSheet {
         for_spreadsheet: bool,
     ) -> Result<Self> {
         if for_spreadsheet {
-            out.write_all(BYTE_ORDER_MARK).context("writing the head")?;
+            out.write_all(BYTE_ORDER_MARK).context("writing the header")?;
         }
         let mut writer = csv::Writer::from_writer(out);
-        writer.write_record(columns.iter().map(|column| column.name)).context("writing the head")?;
+        writer.write_record(columns.iter().map(|column| column.name)).context("writing the header")?;
         Ok(CsvSheet { writer, for_spreadsheet })
     }
 }

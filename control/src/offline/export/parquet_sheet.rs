@@ -33,7 +33,7 @@ impl ParquetSheet {
             .set_created_by(concat!("muster ", env!("CARGO_PKG_VERSION")).to_owned())
             .build();
         let writer = SerializedFileWriter::new(out, schema(columns)?, Arc::new(properties))
-            .context("beginning a Parquet file")?;
+            .context("starting a Parquet file")?;
         Ok(ParquetSheet { columns, writer, gathered: gathered(columns), rows: 0 })
     }
 
@@ -71,8 +71,8 @@ impl Sheet for ParquetSheet {
         if self.rows > 0 {
             self.write_group().context("writing the last rows")?;
         }
-        let mut out = self.writer.into_inner().context("ending the Parquet file")?;
-        out.flush().context("ending the Parquet file")
+        let mut out = self.writer.into_inner().context("finishing the Parquet file")?;
+        out.flush().context("finishing the Parquet file")
     }
 }
 

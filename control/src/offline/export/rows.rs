@@ -21,9 +21,9 @@ pub enum Table {
     Heartbeats,
     /// The state of devices
     Devices,
-    /// Flags, also cleared ones
+    /// Flags, including cleared ones
     Flags,
-    /// Operations, also finished ones
+    /// Commands (operations), including completed ones
     Operations,
     /// The state of licenses
     Licenses,

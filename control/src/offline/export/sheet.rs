@@ -6,11 +6,11 @@ use events::time::Timestamp;
 /// The format of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum FileFormat {
-    /// One JSON object a line
+    /// One JSON object per line
     Jsonl,
     /// Comma-separated, with a header
     Csv,
-    /// Apache Parquet, in columns, compressed with Snappy
+    /// Apache Parquet, columnar, compressed with Snappy
     Parquet,
 }
 

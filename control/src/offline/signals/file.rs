@@ -229,7 +229,7 @@ fn nonce(part: u8) -> Nonce<Aes256Gcm> {
 }
 
 fn sealing() -> io::Error {
-    io::Error::other("a part is too long to seal")
+    io::Error::other("a part is too long to encrypt")
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ fn nodes_that_this_program_does_not_reach_are_not_taken_for_a_lost_quorum() {
     assert!(
         dark[0]
             .to_string()
-            .starts_with("failure REGION_DARK: no node of region r3 answers; the others go on")
+            .starts_with("failure REGION_DARK: no node of region r3 answers; the other regions continue")
     );
 }
 

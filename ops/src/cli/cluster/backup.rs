@@ -25,44 +25,51 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Copy one node's data and archive while it runs; later runs copy only what is new
+/// Back up a running node's data and archive; later runs copy only new data
 ///
-/// Run it on the node's machine. Each run makes a complete backup in a new folder below DIR/node-<n>, and shares unchanged
-/// files with the one before by hard links; you may delete any of them. Each run also verifies a part of the shared files,
-/// and copies damaged ones again. An interrupted run is continued by the next. The backup is encrypted, and the keyring is
-/// not in it. Exit code 5: the archive is not mounted, or files are missing or damaged. See docs/backups.md.
+/// Run this command on the node's host. Each run creates a complete backup in a new directory under
+/// DIR/node-<n>. Unchanged files are hard links to the previous backup, so you can delete any backup. Each
+/// run also verifies some of the shared files and copies damaged ones again. If a run is interrupted, the
+/// next run resumes it.
+///
+/// The backup is encrypted and does not contain the keyring. The command exits with status 5 if the archive
+/// is not mounted, or if files are missing or damaged. See docs/backups.md.
 #[derive(Args)]
 pub(crate) struct BackupArguments {
-    /// The node's configuration (TOML)
+    /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
-    /// The folder of all backups
+    /// Directory that contains all backups
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Copy every file, and share none with earlier backups
+    /// Copy every file instead of linking to earlier backups
     #[arg(long)]
     full: bool,
-    /// Afterwards delete this node's backups, except for the newest N and those of --keep-daily
+    /// After the backup, delete this node's backups except the newest N and those that --keep-daily retains
     #[arg(long, value_name = "N")]
     keep_last: Option<usize>,
-    /// Afterwards delete this node's backups, except for the newest of each of N days (UTC) and those of --keep-last
+    /// After the backup, delete this node's backups except the newest on each of N days (UTC) and those that
+    /// --keep-last retains
     #[arg(long, value_name = "N")]
     keep_daily: Option<usize>,
-    /// Run this program with the folder of the new backup as its argument. The backup counts as good only if it succeeds
+    /// Run this program with the directory of the new backup as its argument. The backup counts as successful
+    /// only if the program succeeds
     #[arg(long, value_name = "PROGRAM", env = "MUSTER_BACKUP_UPLOAD")]
     upload: Option<PathBuf>,
-    /// The node raises the health issue BACKUP_OLD if no good backup follows within this time
+    /// The node raises the health issue BACKUP_OLD if no successful backup follows within this time
     #[arg(long, value_name = "TIME", default_value = "25h", value_parser = events::span::read)]
     max_age: Duration,
 }
 
-/// Accept the folder in `retention.archive_directory` as the node's archive, after the real one was lost or replaced
+/// Accept the directory in `retention.archive_directory` as the node's archive, after the original was lost
+/// or replaced
 ///
-/// A node writes only to the archive that it knows, so that a disk which is not mounted causes no loss. This command gives up
-/// on all history that the folder lacks, and creates the folder if it is missing. The node may run.
+/// A node writes only to the archive that it recognizes, so that an unmounted disk cannot cause data loss.
+/// This command gives up all history that is missing from the directory, and creates the directory if it does
+/// not exist. You can run it while the node is running.
 #[derive(Args)]
 pub(crate) struct AdoptArchiveArguments {
-    /// The node's configuration (TOML)
+    /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
 }
@@ -160,7 +167,8 @@ pub(super) fn run_adopt_archive(global: &Global, arguments: &AdoptArchiveArgumen
     let (node, archive, lacks_history) = (config.node, &identity.archive, lost.own > 0 || lost.fetched > 0);
     let loss = match lacks_history {
         true => {
-            ". It lacks older history, which this node's backups will lack too. Keep its earlier backups, and back up another node"
+            ". It is missing older history, which this node's new backups will also be missing. Keep its \
+             earlier backups, and back up another node"
         }
         false => "",
     };

@@ -10,30 +10,31 @@ use control::times::this_year;
 use events::ids::RegionName;
 use std::path::PathBuf;
 
-/// Create a new certificate for a member, for a region's nats-servers or for the authorities: before the old one ends,
-/// or for another host
+/// Issue a new certificate for a member, a region's nats-servers or the certificate authorities
 ///
-/// Needs `ca.key` or `nats-ca.key`, which must not be on any node. Peers check the name `node-<n>.<cluster>.muster` in a
-/// member's certificate, operators the host.
+/// Use this command before a certificate expires, or when a host changes. It requires `ca.key` or
+/// `nats-ca.key`, which must not be stored on any node. In a member's certificate, peers verify the name
+/// `node-<n>.<cluster>.muster`, and operators verify the host.
 #[derive(Args)]
 #[command(group(ArgGroup::new("whose").required(true).args(["node", "nats", "authorities"])))]
 pub(crate) struct CertifyArguments {
-    /// Folder with `ca.key`, `ca.pem` and `context.json` of `muster cluster init`
+    /// Directory with the `ca.key`, `ca.pem` and `context.json` from `muster cluster init`
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// The member's id; writes `node.pem` and `node.key`
+    /// ID of the member; writes `node.pem` and `node.key`
     #[arg(long, value_name = "N", requires = "host", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
-    /// Where operators reach the member: a host name or an address
+    /// Host name or IP address at which operators reach the member
     #[arg(long, value_name = "HOST", conflicts_with_all = ["nats", "authorities"])]
     host: Option<String>,
-    /// The region of the nats-servers; writes `tls.pem` and `tls.key`, for their names in DIR/cluster.toml
+    /// Region of the nats-servers; writes `tls.pem` and `tls.key` for the server names in DIR/cluster.toml
     #[arg(long, value_name = "REGION")]
     nats: Option<RegionName>,
-    /// Write `ca.pem` and `nats-ca.pem` with a later end. Their keys stay, so all that they signed stays valid
+    /// Write `ca.pem` and `nats-ca.pem` with a later expiration date. Their keys do not change, so every
+    /// certificate that they signed remains valid
     #[arg(long)]
     authorities: bool,
-    /// Folder for the new files; older ones in it are renamed to `.old`
+    /// Directory for the new files; existing files are renamed to `.old`
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
@@ -42,13 +43,14 @@ pub(super) fn run(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let CertifyArguments { dir, out, .. } = arguments;
     if let (Some(node), Some(host)) = (arguments.node, &arguments.host) {
         let (certificate, key) = renew_certificate(dir, node, host, out, this_year())?;
-        let next = "Put both in the place of the node's old files. It uses them for each new connection";
+        let next = "Replace the node's old files with these two. The node uses them for each new connection";
         let text = format!("node {node}: {} and {}\n{next}", certificate.display(), key.display());
         return global.answer(fields! { node, certificate, key }, &text);
     }
     if let Some(region) = &arguments.nats {
         let (certificate, key) = renew_nats_certificate(dir, region, out, this_year())?;
-        let next = "Give both to each server and reload it, one server after the other: a reload disconnects its terminals";
+        let next = "Install both files on each server, and reload the servers one at a time: a reload disconnects \
+         that server's terminals";
         let text =
             format!("nats-servers of {region}: {} and {}\n{next}", certificate.display(), key.display());
         return global.answer(fields! { region, certificate, key }, &text);
@@ -56,6 +58,6 @@ pub(super) fn run(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let certificates = renew_authorities(dir, out, this_year())?;
     let files = joined(certificates.iter().map(|file| file.display()), " and ");
     let next =
-        "Replace every copy of the old files. At nats-servers and terminals, nats-ca.pem has the name ca.pem";
+        "Replace every copy of the old files. On nats-servers and terminals, nats-ca.pem is named ca.pem";
     global.answer(fields! { certificates }, &format!("{files}\n{next}"))
 }

@@ -11,28 +11,31 @@ use control::times::this_year;
 use nodes::entropy::OsEntropy;
 use std::path::PathBuf;
 
-/// Create the files of new nodes that replace all members of a lost cluster, on any number of other hosts
+/// Create the files for new nodes that replace all members of a lost cluster
 ///
-/// The cluster keeps its id, keys, logins and NATS servers. The nodes get new ids, certificates, and a configuration like that
-/// of an old node. They start only after `muster cluster restore --until latest`. DIR is not changed. See docs/recovery.md.
+/// You can use any number of new hosts. The cluster keeps its ID, keys, credentials and NATS servers. The
+/// nodes get new IDs, new certificates, and a configuration based on that of an old node. They can start only
+/// after `muster cluster restore --until latest`. DIR is not modified. See docs/recovery.md.
 #[derive(Args)]
 pub(crate) struct ReplaceArguments {
-    /// Your copy of the folder of `muster cluster init`, with `ca.key`
+    /// Your copy of the directory that `muster cluster init` created, including `ca.key`
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// The folder to create, which takes the place of DIR from now on
+    /// Directory to create; use it instead of DIR from now on
     #[arg(long, value_name = "NEW")]
     out: PathBuf,
-    /// Host under which peers and operators reach a node, and its region: HOST or HOST@REGION; once per node
+    /// Host at which peers and operators reach a node, and its region: HOST or HOST@REGION; once per node
     #[arg(long, value_name = "HOST[@REGION]", required = true)]
     host: Vec<String>,
-    /// Configuration to copy from [default: that of the first node in DIR/nodes]
+    /// Configuration file to use as a template [default: that of the first node in DIR/nodes]
     #[arg(long, value_name = "FILE")]
     like: Option<PathBuf>,
-    /// Peers' port of the first node; nodes on the same host count up from it [default: as the old nodes]
+    /// Peer port of the first node; incremented for further nodes on the same host [default: same as the old
+    /// nodes]
     #[arg(long, value_name = "PORT")]
     peers_port: Option<u16>,
-    /// API port of the first node; nodes on the same host count up from it [default: as the old nodes]
+    /// API port of the first node; incremented for further nodes on the same host [default: same as the old
+    /// nodes]
     #[arg(long, value_name = "PORT")]
     api_port: Option<u16>,
 }
@@ -48,13 +51,13 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
     };
     let (nodes, context) = (replace(&wanted, &OsEntropy, this_year())?, arguments.out.join("context.json"));
     let mut lines = Vec::from_iter(even(nodes.len()));
-    lines.push("Copy each node's folder with the shared files to its host, and restore it there:".to_owned());
+    lines.push("Copy each node's directory and the shared files to its host, and restore it there:".to_owned());
     let restore = |config: &PathBuf| {
         format!("  muster cluster restore --config {} --from BACKUPS --until latest", shell_word(config))
     };
     lines.extend(nodes.iter().map(restore));
     lines.push(format!(
-        "Then start all nodes, and look at them:\n  muster cluster status --context {}",
+        "Then start all nodes, and check their status:\n  muster cluster status --context {}",
         shell_word(&context)
     ));
     global.answer(fields! { nodes, context }, &lines.join("\n"))

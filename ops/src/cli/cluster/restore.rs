@@ -22,36 +22,43 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// Restore a node from a backup, after a majority of the nodes was lost
+/// Restore a node from a backup after a majority of the nodes was lost
 ///
-/// With --until, one backup of any node is enough: run the same command for every node of the new cluster, whose members are
-/// those of the configuration. Without it, each lost node gets its own backup's files back, and the nodes that survived keep
-/// their data. Then start all nodes in any order.
+/// With --until, one backup of any node is enough: run the same command for every node of the new cluster,
+/// whose members are those listed in the configuration. Without --until, restore each lost node from its own
+/// backup; the surviving nodes keep their data. Then start all nodes in any order.
 ///
-/// The command first prints what it will keep and what will be lost. It overwrites nothing. Exit code 2: the backup does
-/// not fit, a file that the node needs is missing, or the data directory is not empty. 4: a member still leads. 5: the
-/// backup is cut off or damaged. See docs/recovery.md.
+/// The command first prints what will be kept and what will be lost. It never overwrites data. See
+/// docs/recovery.md.
+///
+/// Exit status 2: the backup does not match the node, a file that the node needs is missing, or the data
+/// directory is not empty.
+///
+/// Exit status 4: a member is still the leader.
+///
+/// Exit status 5: the backup is truncated or damaged.
 #[derive(Args)]
 pub(crate) struct RestoreArguments {
-    /// The node's configuration (TOML)
+    /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
-    /// The folder of all backups, for the newest one; or the folder of one backup
+    /// Directory of one backup, or the directory that contains all backups to use the newest one
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
-    /// Point-in-time recovery: `latest`, a time or a log index. Later entries are also taken from archives that have survived
+    /// Point-in-time recovery: `latest`, a time or a log index. Entries newer than the backup are also read
+    /// from surviving archives
     #[arg(long, value_name = "WHEN")]
     until: Option<String>,
-    /// Another place with later entries: a data directory, an archive or a backup of any node; may be given again
+    /// Another source of newer entries: a data directory, archive or backup of any node; can be repeated
     #[arg(long, value_name = "DIR", requires = "until")]
     also: Vec<PathBuf>,
-    /// A member that does not come back, so the node does not wait for it; may be given again
+    /// A member that will not return, so that the node does not wait for it; can be repeated
     #[arg(long, value_name = "N", value_delimiter = ',')]
     without: Vec<NodeId>,
     /// Run all checks and print what would be kept and lost, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Only read the whole backup and check it; the node may run
+    /// Only read and verify the whole backup; the node can be running
     #[arg(long, conflicts_with_all = ["without", "dry_run", "also"])]
     check: bool,
 }
@@ -94,7 +101,7 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
     if arguments.check {
         skipped.into_iter().next().map_or(Ok(()), |error| Err(with_code(error)))?;
         with_progress(global, |progress| backup.check(progress))?;
-        return print(None, "every file is as it was backed up");
+        return print(None, "every file matches what was backed up");
     }
     control::tls::install_provider();
     check_before_restore(&config)
@@ -124,7 +131,7 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
     if let Some(waiting) = waiting.filter(|_| !arguments.dry_run) {
         backup::update_note(&config, &RestoreNote { without: note.without, ..waiting }).map_err(with_code)?;
         let text = format!(
-            "node {} was restored before; only the members that it waits for have changed. Start it",
+            "node {} was already restored; only the list of members that it waits for has changed. Start it",
             config.node
         );
         return print(None, &text);
@@ -154,7 +161,7 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
     })?;
     let archive = match outcome {
         RestoreOutcome::NoArchive => String::new(),
-        RestoreOutcome::KeptArchive => ", and its archive was kept as it is".to_owned(),
+        RestoreOutcome::KeptArchive => ", and its archive was left unchanged".to_owned(),
         RestoreOutcome::MovedArchive(to) => format!(", and its old archive is now {}", to.display()),
     };
     let next = match is_rebuild {
@@ -183,8 +190,8 @@ fn check_majority(voters: &BTreeSet<NodeId>, without: &[NodeId], has_new_members
     }
     let advice = if has_new_members { "" } else { ", and restore each of them with `--until latest`" };
     Err(usage(format!(
-        "without these members, {left} of {} voters remain, which cannot elect a leader. Create the nodes of a new cluster with \
-         `muster cluster replace`{advice} (docs/recovery.md)",
+        "without these members, {left} of {} voters remain, which is too few to elect a leader. Create \
+         the nodes of a new cluster with `muster cluster replace`{advice} (docs/recovery.md)",
         voters.len()
     )))
 }
@@ -195,11 +202,12 @@ async fn refuse_running_cluster(config: &NodeConfig, roster: &Roster) -> Result<
     };
     let why = match has_majority {
         true => format!(
-            "the cluster works, and node {node} leads it. To restore the whole cluster, stop all nodes first. To replace one lost \
-             node, use `muster cluster extend`, `muster member add` and `muster member remove`"
+            "the cluster is running, and node {node} is its leader. To restore the whole cluster, stop \
+             all nodes first. To replace one lost node, use `muster cluster extend`, `muster member add` \
+             and `muster member remove`"
         ),
         false => {
-            format!("node {node} still leads. Stop it, restore, and then start all nodes")
+            format!("node {node} is still the leader. Stop it, restore, and then start all nodes")
         }
     };
     Err(coded(REFUSED, why))
@@ -208,8 +216,9 @@ async fn refuse_running_cluster(config: &NodeConfig, roster: &Roster) -> Result<
 fn refuse_removed_ids(voters: &BTreeSet<NodeId>, roster: &Roster, plan: &RestorePlan<'_>) -> Result<()> {
     match voters.iter().find(|voter| roster.was_removed(**voter) || plan.removed_members.contains(voter)) {
         Some(node) => Err(usage(format!(
-            "`[[members]]` lists node {node}, which was removed from the cluster, and an id is never used again. Give every node the \
-             same list without it, or create new nodes with `muster cluster replace`"
+            "`[[members]]` lists node {node}, which was removed from the cluster, and IDs are never \
+             reused. Remove it from the list on every node, or create new nodes with `muster cluster \
+             replace`"
         ))),
         None => Ok(()),
     }
@@ -235,7 +244,8 @@ impl Preview {
             )
         }));
         notes.extend(plan.backup.keys_missing_from(keyring).iter().map(|(purpose, key)| {
-            format!("the keyring is older than the backup: it lacks {purpose} key {key}, so terminals will be refused. Use its newest copy")
+            format!("the keyring is older than the backup: it lacks {purpose} key {key}, so terminals will be \
+             refused. Use the newest copy of the keyring")
         }));
         match target {
             RestoreTarget::BackupFiles if plan.left_out.is_some() => notes.push(

@@ -92,11 +92,11 @@ fn human_status(cluster: &ClusterStatus) -> String {
     };
     let leader = match cluster.leader {
         Some(leader) => format!("leader: node {leader}\n"),
-        None => "leader: none agreed on\n".to_owned(),
+        None => "leader: no agreed leader\n".to_owned(),
     };
     let (nodes, regions) = (human_nodes(&reached), human_regions(&cluster.regions));
     let archives: String = reached.iter().copied().map(human_archive).collect();
-    let troubles = if troubles.is_empty() { "troubles: none\n".to_owned() } else { format!("\n{troubles}") };
+    let troubles = if troubles.is_empty() { "health issues: none\n".to_owned() } else { format!("\n{troubles}") };
     format!(
         "{head}{leader}{nodes}{regions}{}{archives}{}{}{troubles}",
         human_upgrade(&reached),
@@ -151,12 +151,12 @@ fn human_nodes(reached: &[&Status]) -> Table {
 /// What is worth knowing of a node's archive, and is no trouble.
 fn human_archive(status: &Status) -> String {
     let (name, Some(archive)) = (&status.name, &status.archive) else { return String::new() };
-    let earlier = |folder| format!("{name}: the history before a restore is kept in {folder}\n");
+    let earlier = |folder| format!("{name}: the history from before a restore is kept in {folder}\n");
     let mut text: String = archive.earlier_histories.iter().map(earlier).collect();
     if archive.waiting_segments > 0 {
         text.push_str(&format!(
-            "{name}: not archived yet: {}. A start still reads a segment until a snapshot is `raft.keep_entries` past its end, \
-             and another segment is begun\n",
+            "{name}: not archived yet: {}. The node needs a segment at startup until a snapshot is \
+             `raft.keep_entries` past its end and a new segment has been started\n",
             counted(archive.waiting_segments, "sealed segment")
         ));
     }
@@ -196,7 +196,7 @@ fn human_upgrade(reached: &[&Status]) -> String {
             .collect();
         let older = if older.is_empty() { String::new() } else { format!("; upgrade {}", older.join(", ")) };
         text.push_str(&format!(
-            "the rules of state level {in_force} are in force until every member has level {level}{older}\n"
+            "the cluster stays at feature level {in_force} until every member supports level {level}{older}\n"
         ));
     }
     text

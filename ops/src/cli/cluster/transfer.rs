@@ -9,9 +9,10 @@ use events::ids::{NodeId, RegionName};
 use nodes::api::shapes::{LeaderTransfer, Status, TransferLeader};
 use std::time::Duration;
 
-/// Make another node the leader: before maintenance of a region
+/// Transfer leadership to another node, for example before maintenance in a region
 ///
-/// With `raft.leader_regions` in the nodes' configuration, the leadership returns to the preferred region after --hold.
+/// If the nodes' configuration sets `raft.leader_regions`, leadership returns to the preferred region after
+/// --hold.
 #[derive(Args)]
 pub(crate) struct TransferArguments {
     /// The new leader [default: the node with the newest log]
@@ -20,7 +21,7 @@ pub(crate) struct TransferArguments {
     /// The region of the new leader
     #[arg(long, value_name = "NAME")]
     region: Option<RegionName>,
-    /// How long the leadership stays there, whatever the preferred region is: 30m, 4h, at most 7d
+    /// How long leadership stays there, regardless of the preferred region: for example 30m or 4h, at most 7d
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = times::lasting)]
     hold: Duration,
 }
@@ -47,7 +48,8 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
             .map(|seconds| format!(" for {}", times::in_words(seconds.into())))
             .unwrap_or_default();
         format!(
-            "node {} asked node {} to lead{hold}; `muster cluster status` says who does{warning}",
+            "node {} asked node {} to take over leadership{hold}; `muster cluster status` shows the \
+             current leader{warning}",
             done.from, done.to
         )
     })

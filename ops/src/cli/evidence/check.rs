@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 
 #[derive(Args)]
 pub(crate) struct CheckArguments {
-    /// A proof, or a checkpoint
+    /// File with a proof or a checkpoint
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The checkpoint key: hexadecimal, or the cluster's public file, which contains it
+    /// Public checkpoint key, in hexadecimal or as the cluster's public key file
     #[arg(long, value_name = "KEY")]
     key: String,
-    /// The older checkpoint, for a proof of growth
+    /// The older checkpoint, for a consistency proof
     #[arg(long, value_name = "CHECKPOINT")]
     since: Option<PathBuf>,
 }
@@ -72,7 +72,7 @@ pub(crate) fn check(global: &Global, arguments: CheckArguments) -> Result<()> {
             CheckReport::at(open_note(file, &text, &key)?, ProvenFact::Checkpoint)
         }
         None => {
-            let why = format!("{} is neither a proof nor a checkpoint, or damaged", file.display());
+            let why = format!("{} is neither a proof nor a checkpoint, or it is damaged", file.display());
             return Err(coded(USAGE, why));
         }
     };
@@ -153,8 +153,8 @@ fn human(report: &CheckReport) -> String {
             )
         }
         ProvenFact::Heartbeat { index, item, batch, slot, sequence, .. } => format!(
-            "item {item} of entry {index} of {cluster} stands in the log of {size} entries{}\nheartbeat {sequence} of \
-             the device in slot {slot}",
+            "item {item} of entry {index} of {cluster} is in the log of {size} entries{}\nheartbeat \
+             {sequence} of the device in slot {slot}",
             human_batch(batch)
         ),
     }
@@ -162,7 +162,7 @@ fn human(report: &CheckReport) -> String {
 
 fn human_batch(batch: &BatchSummary) -> String {
     format!(
-        "\nstamped {} in term {}; made by node {} of {} events and {} heartbeats",
+        "\nstamped {} in term {}; created by node {} from {} events and {} heartbeats",
         batch.stamp, batch.term, batch.node, batch.events, batch.heartbeats
     )
 }

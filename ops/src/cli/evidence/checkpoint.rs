@@ -10,25 +10,26 @@ use control::offline::read_keyring;
 use nodes::api::shapes::{CheckpointAnswer, CheckpointList, SignCheckpoint};
 use std::path::PathBuf;
 
-/// Sign the number of committed entries and their Merkle root
+/// Sign a checkpoint: the number of committed entries and their Merkle root
 ///
-/// Without --data the cluster signs a checkpoint now and commits it as an event, so that every node compares its own
-/// root. With --data this command signs the log in the folders, with the checkpoint key in the keyring.
+/// Without --data, the cluster signs a checkpoint now and commits it as an event, so that every node compares
+/// it with its own root. With --data, this command signs the log in the given directories with the checkpoint
+/// key from the keyring.
 #[derive(Args)]
 pub(crate) struct CheckpointArguments {
-    /// A node's data directory; several nodes' of one cluster are read as one history
+    /// A node's data directory; directories of several nodes in one cluster are read as one history
     #[arg(long, value_name = "DIR", num_args = 1..)]
     data: Vec<PathBuf>,
-    /// The cluster's keyring, for --data [default: the one that the context names]
+    /// The cluster's keyring, for --data [default: the keyring in the context]
     #[arg(long, value_name = "FILE", requires = "data")]
     keyring: Option<PathBuf>,
     /// Show the cluster's last checkpoint instead of signing a new one
     #[arg(long, conflicts_with = "data")]
     last: bool,
-    /// Write it to this file instead of printing it
+    /// Write to this file instead of standard output
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long, requires = "data")]
     progress: bool,
 }
@@ -44,7 +45,7 @@ pub(crate) async fn checkpoint(global: &Global, arguments: CheckpointArguments) 
             let kept: CheckpointList = global.api()?.get("/v1/checkpoints").await?;
             let last = kept.checkpoints.into_iter().next();
             let last = last.ok_or_else(|| {
-                coded(REFUSED, "the log has no checkpoint yet; leave out --last to sign one")
+                coded(REFUSED, "the log has no checkpoint yet; omit --last to sign one")
             })?;
             (last.note, last.size)
         }

@@ -15,38 +15,40 @@ use events::log::prover::ProofRequest;
 use nodes::api::shapes::ProofAnswer;
 use std::path::{Path, PathBuf};
 
-/// Prove that an entry or one item of it is in the log, or that the log only grew since a checkpoint
+/// Create an inclusion proof for a log entry or item, or a consistency proof since a checkpoint
 ///
-/// The proof refers to the newest checkpoint of the cluster that covers the entry. With --data, if there is none,
-/// this command signs the head of the log in the folders with the checkpoint key in the keyring. `muster log check`
-/// checks the proof with the public key.
+/// A consistency proof shows that entries were only appended. The proof refers to the cluster's newest
+/// checkpoint that covers the entry. With --data, if there is no such checkpoint, this command signs one for
+/// the log in the given directories with the checkpoint key from the keyring. Use `muster log check` to
+/// verify the proof with the public key.
 #[derive(Args)]
 pub(crate) struct ProveArguments {
-    /// A node's data directory, instead of asking a node; several nodes' of one cluster are read as one history
+    /// Read a node's data directory instead of querying a node; directories of several nodes in one cluster
+    /// are read as one history
     #[arg(long, value_name = "DIR", num_args = 1..)]
     data: Vec<PathBuf>,
-    /// The cluster's keyring, for --data [default: the one that the context names]
+    /// The cluster's keyring, for --data [default: the keyring in the context]
     #[arg(long, value_name = "FILE", requires = "data")]
     keyring: Option<PathBuf>,
     /// The entry to prove
     #[arg(value_name = "INDEX", required_unless_present = "since", conflicts_with = "since")]
     index: Option<LogIndex>,
-    /// Only this item of a batch: events first, then heartbeats, counted from 0
+    /// Prove only this item of a batch; items are numbered from 0, events first and then heartbeats
     #[arg(long, value_name = "NUMBER", requires = "index")]
     item: Option<u32>,
-    /// Only the item of a batch that concerns this device (needs --data)
+    /// Prove only the item of a batch that concerns this device (requires --data)
     #[arg(long, value_name = "DEVICE", requires = "index", requires = "data", conflicts_with = "item")]
     device: Option<DeviceId>,
-    /// Prove that the log only grew since this checkpoint
+    /// Prove that entries were only appended since this checkpoint
     #[arg(long, value_name = "CHECKPOINT")]
     since: Option<PathBuf>,
-    /// Sign the head of the log in the folders, even if the cluster has signed one
+    /// Sign a new checkpoint for the log in the given directories, even if the cluster has signed one
     #[arg(long, requires = "data")]
     sign: bool,
-    /// Write it to this file instead of printing it
+    /// Write to this file instead of standard output
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long, requires = "data")]
     progress: bool,
 }
@@ -74,7 +76,7 @@ fn query(arguments: &ProveArguments, since: Option<&str>) -> Result<String> {
                 size.ok_or_else(|| coded(USAGE, "--since: this is not a checkpoint"))?
             )
         }
-        (None, _, None) => return Err(coded(USAGE, "give an index, or --since")),
+        (None, _, None) => return Err(coded(USAGE, "specify a log index or --since")),
     })
 }
 
@@ -91,7 +93,7 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
             let path = arguments.since.as_deref().unwrap_or(Path::new("--since"));
             ProofRequest::Growth(open_note(path, since, &key)?.size)
         }
-        (None, _, _, None) => return Err(coded(USAGE, "give an index, or --since")),
+        (None, _, _, None) => return Err(coded(USAGE, "specify a log index or --since")),
     };
     let history = FolderHistory::new(global, arguments.progress, &arguments.data, &keyring)?;
     let mut tree = history.tree();
@@ -129,7 +131,7 @@ fn the_item(
                 let numbers: Vec<_> = items.iter().map(ToString::to_string).collect();
                 let numbers = numbers.join(", ");
                 let why =
-                    format!("items {numbers} of entry {index} are about {device}; give one with --item");
+                    format!("items {numbers} of entry {index} are about {device}; select one with --item");
                 Err(coded(USAGE, why))
             }
         };

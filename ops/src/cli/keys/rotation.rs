@@ -20,9 +20,9 @@ use std::path::{Path, PathBuf};
 /// The purposes of key-encryption keys.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Purpose {
-    /// Devices' and lots' secrets in events
+    /// Device and lot secrets in events
     Device,
-    /// Sessions' secrets in events
+    /// Session secrets in events
     Session,
     /// Segments and snapshots on disk
     Segment,
@@ -30,39 +30,41 @@ pub(crate) enum Purpose {
 
 #[derive(Args)]
 pub(crate) struct RotateArguments {
-    /// The cluster's keyring; every node has the same one [default: the one in the context]
+    /// The cluster's keyring, which is the same on every node [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
-    /// Purpose of the key; may be given again
+    /// Purpose of the key; can be repeated
     #[arg(long, value_enum, required = true)]
     purpose: Vec<Purpose>,
 }
 
-/// Step 3: remove an old key from the keyring
+/// Key rotation, step 3: remove an old key from the keyring
 ///
-/// This refuses a device key while the cluster has secrets that are encrypted with it; the leader encrypts them with the
-/// new key by itself. It refuses a session key while terminals speak under it; each terminal gets a new session when it renews its
-/// license token. A segment key is needed as long as old segments exist.
+/// The command refuses to remove a device key while any secret is still encrypted with it; the leader
+/// re-encrypts those secrets automatically. It refuses to remove a session key while terminals have sessions
+/// that use it; each terminal gets a new session when it renews its license token. A segment key is needed
+/// for as long as old segments exist.
 #[derive(Args)]
 pub(crate) struct RetireArguments {
-    /// The cluster's keyring [default: the one that the context names]
+    /// The cluster's keyring [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
     /// Purpose of the key
     #[arg(long, value_enum)]
     purpose: Purpose,
-    /// Its number
+    /// Number of the key
     #[arg(long, value_name = "NUMBER")]
     key: u32,
-    /// Do not ask the cluster whether it still uses the key. Secrets under a removed device key are lost; terminals
-    /// with sessions under a removed session key stay silent until they re-key, for up to an hour
+    /// Do not check whether the cluster still uses the key. Secrets encrypted with a removed device key are
+    /// lost. Terminals whose sessions use a removed session key stay silent until they re-key, for up to an
+    /// hour
     #[arg(long)]
     danger_unasked: bool,
 }
 
 #[derive(Args)]
 pub(crate) struct StatusArguments {
-    /// The cluster's keyring [default: the one that the context names]
+    /// The cluster's keyring [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
 }
@@ -86,12 +88,12 @@ impl From<Purpose> for KeyList {
 }
 
 pub(super) fn stage(global: &Global, arguments: &RotateArguments) -> Result<()> {
-    let next = "Give every node this file and restart one after the other; then: muster keys promote";
+    let next = "Install this file on every node and restart the nodes one at a time; then run: muster keys promote";
     rotate(global, arguments, next, |keyring, list| keyring.stage(list, &mut EntropyRng(&OsEntropy)))
 }
 
 pub(super) fn promote(global: &Global, arguments: &RotateArguments) -> Result<()> {
-    let next = "Give every node this file and restart one after the other; later: muster keys retire";
+    let next = "Install this file on every node and restart the nodes one at a time; later, run: muster keys retire";
     rotate(global, arguments, next, Keyring::promote)
 }
 
@@ -137,7 +139,7 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
         if api.old_state().is_some() {
             return Err(coded(
                 UNREACHABLE,
-                "the key stays: only a node with a quorum knows whether it is in use",
+                "the key was not removed: only a node with a quorum knows whether it is in use",
             ));
         }
         let kept = uses.iter().find(|one| one.purpose == list.as_str() && one.key == key);
@@ -147,7 +149,8 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
     }
     write_secret(&path, keyring.to_json().as_bytes())?;
     let next =
-        "Give every node this file and restart one after the other; then destroy all copies of the old one";
+        "Install this file on every node and restart the nodes one at a time; then destroy all copies of \
+         the old file";
     let said = KeyChange { purpose: list.as_str(), key, keyring: path, next };
     global.print(&said, |said| {
         format!("{} key {} is no longer in {}\n{next}", said.purpose, said.key, said.keyring.display())
@@ -158,15 +161,16 @@ fn still_used(list: KeyList, kept: &KeyUse) -> String {
     let KeyUse { key, secrets, terminals, .. } = kept;
     if list == KeyList::Device {
         return format!(
-            "the cluster keeps {secrets} secrets under device key {key}; the leader wraps them anew once a newer key is \
-             promoted: look again with `muster keys status`"
+            "{secrets} secrets are still encrypted with device key {key}. The leader re-encrypts them \
+             after a newer key is promoted; check the progress with `muster keys status`"
         );
     }
     let silenced = terminals.unwrap_or(*secrets);
     format!(
-        "{silenced} terminals speak under session key {key}: without the \
-         key they are silent until they re-key. Each leaves the key when it resumes, at the latest when its license token is \
-         renewed or its agent starts: look again with `muster keys status`. For those that never come back: --danger-unasked"
+        "{silenced} terminals still use session key {key}, and without it they would be silent until they \
+         re-key. A terminal stops using the key when it resumes, at the latest when it renews its \
+         license token or its agent restarts; check the progress with `muster keys status`. If some \
+         terminals will never return, pass --danger-unasked"
     )
 }
 
@@ -211,7 +215,7 @@ pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Resu
             ("purpose", |key| key.purpose.to_owned()),
             ("key", |key| key.key.to_string()),
             ("role", |key| key.role.to_owned()),
-            ("secrets under it", |key| or_dash(key.secrets)),
+            ("secrets encrypted", |key| or_dash(key.secrets)),
             ("terminals", |key| or_dash(key.terminals)),
         ];
         table(keys, columns)

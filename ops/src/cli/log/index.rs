@@ -26,24 +26,26 @@ use std::sync::Arc;
 /// What stays free on the disk for a node that writes its log there, in bytes.
 const RESERVE_BYTES: u64 = 1 << 30;
 
-/// Make the starting points of a log, so that reading the past need not begin at the first entry
+/// Create replay snapshots, so that history queries do not have to start at the first log entry
 ///
-/// A starting point is the state at a past entry. Nodes make them by themselves; use this for a copy of a log, for a
-/// generated log, and for the past of a fleet above `api.whole_story_devices_max`. Points that are damaged or of
-/// another history are made again. The log is not changed, and its node may run meanwhile: run this as the node's user.
-/// If no node runs, the hashes for proofs are completed too.
+/// A replay snapshot is the state at a past log entry. Nodes create these snapshots automatically. Use this
+/// command for a copied or generated log, and for the history of a fleet larger than
+/// `api.whole_story_devices_max`. It recreates snapshots that are damaged or belong to a different history.
+///
+/// The command does not modify the log, and the node can keep running. Run it as the node's user. If no node
+/// is running, it also computes the missing hashes for proofs.
 #[derive(Args)]
 pub(crate) struct IndexArguments {
-    /// A node's data directory, and then its archive if it has one
+    /// A node's data directory, followed by its archive if it has one
     #[arg(long, value_name = "DIR", required = true, num_args = 1..)]
     data: Vec<PathBuf>,
-    /// The cluster's keyring [default: the one that the context names]
+    /// The cluster's keyring [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
-    /// Make only a point just before this moment, which is never thinned; may be given again
+    /// Create only a snapshot just before this point, and never prune it; can be repeated
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     before: Vec<Moment>,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long)]
     progress: bool,
 }
@@ -75,7 +77,7 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     let through = readers.iter().filter_map(LogReader::last_committed).max().ok_or_else(|| {
         coded(
             CHECK_FAILED,
-            "the end of the log cannot be read with this keyring; `muster log verify` says why",
+            "the end of the log cannot be read with this keyring; run `muster log verify` for details",
         )
     })?;
     let points = starting_points(&arguments.data, &keyring, RESERVE_BYTES)?;
@@ -85,21 +87,22 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     let asked = Arc::new(());
     let log = &HistoryReader::new(&history, &asked).without_rest();
 
-    let interrupt = Interrupt::watch("the points that are done stay, and the next run goes on from them")?;
+    let interrupt = Interrupt::watch("completed replay snapshots are kept, and the next run continues from them")?;
     let mut progress = Progress::counting(global, arguments.progress, through);
     let explain = |error| match (interrupt.check(), error) {
         (Err(interrupted), _) => interrupted,
         (Ok(()), cold @ HistoryError::MovedAway { .. }) => {
-            coded(CHECK_FAILED, format!("{cold}; put those files back from cold storage"))
+            coded(CHECK_FAILED, format!("{cold}; restore those files from cold storage"))
         }
         (Ok(()), HistoryError::Incomplete { missing }) => coded(
             CHECK_FAILED,
             format!(
-                "entry {missing} is damaged or in none of these folders; name the archive as one more --data"
+                "entry {missing} is damaged or is not in any of these directories; pass the archive as an \
+                 additional --data"
             ),
         ),
         (Ok(()), altered @ HistoryError::Altered { .. }) => {
-            coded(CHECK_FAILED, format!("{altered}; `muster log verify` says more"))
+            coded(CHECK_FAILED, format!("{altered}; run `muster log verify` for details"))
         }
         (Ok(()), other) => other.into(),
     };
@@ -154,12 +157,12 @@ fn index_tree(
 fn human(report: &IndexReport) -> String {
     let removed: String = report.removed.iter().map(|why| format!("removed {why}\n")).collect();
     if report.starting_points.is_empty() {
-        return format!("{removed}no starting points: so short a log needs none");
+        return format!("{removed}no replay snapshots: the log is too short to need any");
     }
     let mut table = Table::with_head(&["log index", "log time", "bytes", ""]);
     for Point { index, stamp, pinned, bytes, .. } in &report.starting_points {
         let pinned = if *pinned { "pinned" } else { "" };
         table.row([index.to_string(), stamp.to_string(), bytes.to_string(), pinned.to_owned()]);
     }
-    format!("{removed}{table}{} starting points, {} bytes", report.starting_points.len(), report.bytes)
+    format!("{removed}{table}{} replay snapshots, {} bytes", report.starting_points.len(), report.bytes)
 }

@@ -10,58 +10,62 @@ use events::time::Timestamp;
 use std::path::PathBuf;
 use testbed::generated::{BEGIN, GeneratedLog, LogPlan, LogProgress, make};
 
-/// Generate the log of a simulated fleet, with the writer of the nodes, for measurements.
+/// Generate the log of a simulated fleet, for benchmarks
 ///
-/// The new folder is a node's data directory for `muster replay`, `log verify` and `log stat`, with the keyring
-/// beside it. Every device is burned, imported, activated with its code, and sends a first heartbeat; then all of
-/// them send one heartbeat per interval, with jitter. About one heartbeat in a thousand is lost, late, repeated,
-/// comes from another source, reports a clock that went back, or follows a reboot or an outage. The same numbers and
-/// seed give the same state digest on every machine; the keyring's keys are new. The devices' keys and secrets are
-/// random bytes, which no terminal could use.
+/// The log is written by the same code that nodes use. The new directory is a node data directory for
+/// `muster replay`, `log verify` and `log stat`, with the keyring next to it.
+///
+/// Every device is provisioned, imported and activated with its code, and sends a first heartbeat. After
+/// that, each device sends one heartbeat per interval, with jitter. About one heartbeat in a thousand is
+/// lost, is late, is repeated, comes from another source, reports a clock that moved backward, or follows a
+/// reboot or an outage.
+///
+/// The same arguments and seed produce the same state digest on every machine, but the keyring is new each
+/// time. The device keys and secrets are random bytes that no real terminal could use.
 ///
 ///   muster log make --devices 10000 --heartbeats 1000000 --out /tmp/fleet
 ///   muster replay --data /tmp/fleet --keyring /tmp/fleet.keyring.json
 ///
-/// A device takes about 1.4 kB of log until its first heartbeat, and a heartbeat about 21 bytes.
+/// A device takes about 1.4 kB of log up to its first heartbeat, and each heartbeat about 21 bytes.
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct MakeArguments {
-    /// Devices of the fleet, at most 10,000,000
+    /// Number of devices, at most 10,000,000
     #[arg(long, value_name = "N")]
     devices: u32,
-    /// Routine heartbeats of all devices together
+    /// Total number of routine heartbeats across all devices
     #[arg(long, value_name = "M")]
     heartbeats: u64,
-    /// The data folder to create; it appears only when it is complete
+    /// Data directory to create; it appears only when it is complete
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// The keyring to make [default: DIR.keyring.json]
+    /// Keyring file to create [default: DIR.keyring.json]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
     /// Heartbeats per log entry; a busy cluster has many, an idle one few
     #[arg(long, value_name = "N", default_value_t = 256)]
     batch: u32,
-    /// Interval of the heartbeats of a device, in seconds
+    /// Heartbeat interval of each device, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = crate::cli::seconds::<u32>)]
     interval: u32,
     /// One heartbeat in this many is lost, late, repeated, from another source, or follows a reboot or an outage
     #[arg(long, value_name = "N", default_value_t = 1024)]
     incidents: u32,
-    /// Copy so many devices at the end; each gets the flag `clone`. Nobody reacts in this log, so a back-test shows each
-    /// reaction as new
+    /// Clone this many devices at the end; each gets the flag `clone`. The log contains no reactions, so a
+    /// backtest reports every reaction as new
     #[arg(long, value_name = "N", default_value_t = 0)]
     copied: u32,
-    /// Log time of the first entry; for a node that is started on the log, the time since its last entry counts as
+    /// Log time of the first entry. If you start a node on this log, the time since the last entry counts as
     /// silence
     #[arg(long, value_name = "TIME", value_parser = crate::cli::replay::past_time)]
     begin: Option<Timestamp>,
-    /// Determines what happens to which device
+    /// Random seed, which determines what happens to each device
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
     /// Seal segments at this size, so that a small log has several; for benchmarks
     #[arg(long, hide = true, value_name = "BYTES", default_value_t = SEGMENT_BYTES_TARGET, value_parser = clap::value_parser!(u64).range(4_096..=SEGMENT_BYTES_TARGET))]
     segment_bytes: u64,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long)]
     progress: bool,
 }
@@ -115,10 +119,9 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
 fn human(made: &GeneratedLog) -> String {
     let (data, keyring) = (made.data.display(), made.keyring.display());
     format!(
-        "made        {data}: {} devices, {} heartbeats and {} other events in {} entries, {} bytes, in {:.1} s\n\
-         keyring     {keyring}\n\
-         log time    until {}\n\
-         fold it     muster replay --data {data} --keyring {keyring}",
+        "created     {data}: {} devices, {} heartbeats and {} other events in {} entries, {} bytes, in \
+         {:.1} s\nkeyring     {keyring}\nlog time    until {}\nreplay it   muster replay --data {data} \
+         --keyring {keyring}",
         made.devices, made.heartbeats, made.events, made.entries, made.bytes, made.seconds, made.until,
     )
 }

@@ -21,7 +21,7 @@ pub(crate) struct TailArguments {
     /// Number of entries
     #[arg(short = 'n', long, value_name = "N", default_value_t = 10)]
     lines: usize,
-    /// Also print new entries of a running node, until Ctrl-C
+    /// Keep printing new entries from a running node until Ctrl-C
     #[arg(short, long)]
     follow: bool,
 }

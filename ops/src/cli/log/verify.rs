@@ -32,30 +32,34 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// Check logs frame by frame, entry by entry, and against all signed heads
+/// Verify every frame and entry of a log, and check the log against all signed checkpoints
 ///
-/// An error has a file and an offset. If somebody with the keys altered the log, the error has the range of entries
-/// that contains the change. Signed heads are checked only on the whole history: if retention removed its beginning, name the
-/// archive as one more --data, or check only what is new with --since.
+/// Each error gives a file and an offset. If someone with the keys altered the log, the error gives the range
+/// of entries that contains the change.
+///
+/// Signed checkpoints can be verified only against the complete history. If retention has removed the start
+/// of the log, pass the archive as an additional --data, or use --since to verify only new entries.
 #[derive(Args)]
 pub(crate) struct VerifyArguments {
-    /// A node's data directory; several nodes' of one cluster are checked one by one and against each other
+    /// A node's data directory; directories of several nodes in one cluster are verified separately and
+    /// against each other
     #[arg(long, value_name = "DIR", required = true, num_args = 1..)]
     data: Vec<PathBuf>,
-    /// The cluster's keyring [default: the one that the context names]
+    /// The cluster's keyring [default: the keyring in the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
-    /// A checkpoint from outside the log, which the log must match; may be given again
+    /// A checkpoint kept outside the log, which the log must match; can be repeated
     #[arg(long, value_name = "FILE")]
     checkpoint: Vec<PathBuf>,
-    /// Check only what came after this checkpoint, up to which an earlier run checked the log. Older segments are not
-    /// read, so they may be in cold storage, and new damage in them is not found
+    /// Verify only the entries after this checkpoint, which an earlier run verified. Older segments are not
+    /// read, so they can be in cold storage, but new damage in them is not detected
     #[arg(long, value_name = "CHECKPOINT")]
     since: Option<PathBuf>,
-    /// Fold the log too, and compare the state's digests with those that the cluster's nodes report now
+    /// Also replay the log, and compare the state digests with those that the cluster's nodes currently
+    /// report
     #[arg(long)]
     cluster: bool,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long)]
     progress: bool,
 }
@@ -210,13 +214,14 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
 /// Where the oldest entries are, and what could not be checked without them.
 fn unchecked(through: LogIndex, folders: &[Folder]) -> String {
     let what_to_do = match folders.iter().find_map(|folder| folder.absent.as_ref()) {
-        Some(absent) => format!("{absent}; put back what was moved to colder storage"),
+        Some(absent) => format!("{absent}; restore any files that were moved to cold storage"),
         None => {
-            "name the archive as one more --data (`node-<id>` in `retention.archive_directory`)".to_owned()
+            "pass the archive as an additional --data (`node-<id>` in `retention.archive_directory`)".to_owned()
         }
     };
     format!(
-        "Entries 0 to {through} are archived. No signed head and no digest was checked without them: {what_to_do}"
+        "Entries 0 to {through} are archived. Signed checkpoints and digests cannot be verified without \
+         them: {what_to_do}"
     )
 }
 
@@ -286,7 +291,7 @@ fn read_history(
         let index = entry.entry.at.index;
         if index != next {
             broken = Some(format!(
-                "the history begins with entry {index}; earlier entries are not in these folders"
+                "the history begins with entry {index}; earlier entries are not in these directories"
             ));
             break;
         }
@@ -333,7 +338,7 @@ fn compare(
     let differs = both.iter().find(|(at, own)| at.digest.to_string() != **own);
     let differs_at = differs.map(|(at, _)| at.index);
     let why = differs.map(|(at, own)| {
-        format!("at log index {} its state has the digest {}, but the log gives {own}", at.index, at.digest)
+        format!("at log index {} its state digest is {}, but replaying the log gives {own}", at.index, at.digest)
     });
     NodeComparison { url, node: Some(status.node), compared: both.len() as u64, differs_at, why }
 }
@@ -350,12 +355,13 @@ impl NodeComparison {
 
 fn described(head: &HeadCheck) -> String {
     let HeadCheck { from, size, why, altered_among, .. } = head;
-    let why = why.as_deref().unwrap_or("it does not hold");
+    let why = why.as_deref().unwrap_or("verification failed");
     match altered_among {
         Some((first, last)) => format!(
-            "the head of {size} entries in {from} is wrong: {why}. What was altered lies among entries \
-             {first} to {last}; another node's folder beside this one (--data) names the entry"
+            "the checkpoint of {size} entries in {from} does not match the log: {why}. The alteration is \
+             in entries {first} to {last}; to find the exact entry, pass another node's directory as an \
+             additional --data"
         ),
-        None => format!("the head of {size} entries that {from} carries does not hold: {why}"),
+        None => format!("the checkpoint of {size} entries in {from} is not valid: {why}"),
     }
 }

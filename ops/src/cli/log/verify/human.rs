@@ -9,10 +9,10 @@ pub(super) fn human(report: &VerifyReport) -> String {
         _ if !report.faults.is_empty() => {
             report.faults.iter().map(|fault| format!("{}: {fault}\n", heading(fault))).collect()
         }
-        Some(through) => format!("The log is sound from entry {} on.\n", through + 1),
+        Some(through) => format!("The log is intact from entry {} on.\n", through + 1),
         None => match report.checked_from {
-            Some(from) => format!("The log is sound from entry {from} on, and continues the checkpoint.\n"),
-            None => "The log is sound.\n".to_owned(),
+            Some(from) => format!("The log is intact from entry {from} on, and continues the checkpoint.\n"),
+            None => "The log is intact.\n".to_owned(),
         },
     };
     if let Some(unchecked) = &report.unchecked {
@@ -27,7 +27,7 @@ pub(super) fn human(report: &VerifyReport) -> String {
     let held: Vec<_> = report.heads.iter().filter(|head| head.holds).collect();
     if let Some(last) = held.iter().max_by_key(|head| head.size) {
         text.push_str(&format!(
-            "{} signed heads are right, the largest with {} entries ({})\n",
+            "{} signed checkpoints are valid, the largest with {} entries ({})\n",
             held.len(),
             last.size,
             last.from
@@ -35,7 +35,7 @@ pub(super) fn human(report: &VerifyReport) -> String {
     }
     for head in report.heads.iter().filter(|head| head.unknown) {
         let why = head.why.as_deref().unwrap_or_default();
-        text.push_str(&format!("the head of {} entries in {}: {why}\n", head.size, head.from));
+        text.push_str(&format!("the checkpoint of {} entries in {}: {why}\n", head.size, head.from));
     }
     for node in report.nodes.iter().filter(|node| node.why.is_none()) {
         let number = node.node.unwrap_or_default();
