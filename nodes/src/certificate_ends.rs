@@ -66,8 +66,8 @@ impl Validity {
     #[must_use]
     pub fn in_words(&self, now: Timestamp) -> String {
         match self.end.as_millis().checked_sub(now.as_millis()) {
-            Some(left) => format!("ends at {}, in {}", self.end, roughly(Duration::from_millis(left))),
-            None => format!("ended at {}", self.end),
+            Some(left) => format!("expires at {}, in {}", self.end, roughly(Duration::from_millis(left))),
+            None => format!("expired at {}", self.end),
         }
     }
 }

@@ -60,9 +60,9 @@ impl ClockVerdict {
 /// Why there is no stamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoStamp {
-    #[error("this node's clock was not compared with a majority's yet")]
+    #[error("this node's clock has not been compared with a majority of the members yet")]
     Unjudged,
-    #[error("this node's clock is {by_millis} ms off the others'; set it right")]
+    #[error("this node's clock differs from the other members' by {by_millis} ms; correct it")]
     Off { by_millis: i64 },
 }
 

@@ -31,17 +31,18 @@ const LOOKS_AGAIN_AFTER: Duration = Duration::from_millis(5);
 /// Why the log gave no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    #[error("whoever asked has gone")]
+    #[error("the caller cancelled the request")]
     NobodyAsks,
     #[error("entry {missing} of the log is not on this node")]
     Incomplete { missing: LogIndex },
     #[error("entries {} to {} of the log are not on this node: {absent}", absent.from, absent.through)]
     MovedAway { absent: MissingSegments },
     #[error(
-        "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {0}"
+        "the cluster has {0} devices, and this node replays its log for a query only up to \
+         `api.whole_story_devices_max`"
     )]
     TooManyDevices(usize),
-    #[error("the entries before entry {checkpoint} do not have the root that the checkpoint in it signs")]
+    #[error("the entries before entry {checkpoint} do not match the Merkle root that its checkpoint signs")]
     Altered { checkpoint: LogIndex },
     #[error(transparent)]
     Unreadable(#[from] StorageError),
@@ -90,7 +91,7 @@ impl HistoryReader {
             entry_at,
             |point| point.load(&is_early),
             |point, why| {
-                tracing::warn!(file = %point.path.display(), %why, "a starting point is passed over");
+                tracing::warn!(file = %point.path.display(), %why, "skipping a replay snapshot");
             },
         );
         Ok(found?.unwrap_or_default())

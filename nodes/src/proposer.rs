@@ -118,7 +118,7 @@ impl Proposer {
 
     async fn wait_for<T>(&self, lane: impl Future<Output = T>) -> Result<T, ProposeError> {
         tokio::time::timeout(self.0.deps.within, lane).await.map_err(|_| ProposeError::Unavailable {
-            why: "earlier proposals of this node still wait for a majority".to_owned(),
+            why: "earlier proposals from this node are still waiting for a quorum".to_owned(),
         })
     }
 
@@ -132,7 +132,7 @@ impl Proposer {
         // The batch was applied before, and its first answer is lost. It may have been a refusal, so the caller must
         // look at the state or ask again.
         if outcomes.duplicate {
-            let why = "it was committed, but its first answer was lost".to_owned();
+            let why = "it was committed, but the original response was lost".to_owned();
             return Err(ProposeError::Unknown { why });
         }
         Ok(outcomes)
@@ -171,7 +171,7 @@ impl Proposer {
         let within = deps.within;
         match tokio::time::timeout(within, self.stamp_and_write(&batch)).await {
             Ok(result) => result,
-            Err(_) => Err(ProposeError::Unknown { why: format!("no answer in {} ms", within.as_millis()) }),
+            Err(_) => Err(ProposeError::Unknown { why: format!("no response within {} ms", within.as_millis()) }),
         }
     }
 
@@ -180,7 +180,7 @@ impl Proposer {
             Leadership::Here { .. } | Leadership::HereSoon => {
                 match tokio::time::timeout_at(deadline, self.propose_here(batch)).await {
                     Ok(result) => result,
-                    Err(_) => Err(ProposeError::Unknown { why: "no majority answered in time".to_owned() }),
+                    Err(_) => Err(ProposeError::Unknown { why: "timed out waiting for a quorum".to_owned() }),
                 }
             }
             Leadership::Elsewhere(leader) => self.forward(&leader, batch, deadline).await,
@@ -203,13 +203,13 @@ impl Proposer {
             // A leader that was cut off would be waited for until the time for this attempt is over. One that handed over may
             // still answer.
             () = self.another_leads_for(deps.attempt_within / 5, leader.node) => {
-                return Err(ProposeError::Unknown { why: "another node leads by now".to_owned() });
+                return Err(ProposeError::Unknown { why: "another node is now the leader".to_owned() });
             }
         };
         match answer {
             Ok(PeerReply::Forward(result)) => result,
             Ok(PeerReply::Stopped(why) | PeerReply::Refused(why)) => Err(ProposeError::Unknown { why }),
-            Ok(_) => Err(ProposeError::Unknown { why: "the leader's reply is of another kind".to_owned() }),
+            Ok(_) => Err(ProposeError::Unknown { why: "the leader's reply has an unexpected type".to_owned() }),
             Err(error @ PeerError::Refused { .. }) => {
                 Err(ProposeError::Unavailable { why: error.to_string() })
             }
@@ -238,7 +238,7 @@ impl Proposer {
             return Err(ProposeError::NotLeader);
         };
         if !deps.projector.read(|fold| fold.has_level(level)) {
-            let why = format!("an event needs state level {level}, which not every member is known to have");
+            let why = format!("an event requires feature level {level}, which not every member is known to support");
             return Err(ProposeError::Unavailable { why });
         }
         deps.clock_guard.judged().await;
@@ -253,10 +253,10 @@ impl Proposer {
             Ok(Ok(written)) => Ok(written.data.0),
             Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
             Ok(Err(ClientWriteError::LogEntryDiscarded(_))) => {
-                Err(stopped("the leader changed while it was under way".to_owned()))
+                Err(stopped("the leader changed while the request was in progress".to_owned()))
             }
             Ok(Err(error)) => Err(ProposeError::Unavailable { why: error.to_string() }),
-            Err(_) => Err(stopped("this node's raft stopped".to_owned())),
+            Err(_) => Err(stopped("Raft has stopped on this node".to_owned())),
         }
     }
 

@@ -38,11 +38,11 @@ impl<T: Clone> Reloadable<T> {
             last.0 = digest;
             match (self.make)() {
                 Ok(value) => {
-                    tracing::info!(files = ?self.files, "renewed files are used from now on");
+                    tracing::info!(files = ?self.files, "reloaded the changed files");
                     last.1 = value;
                 }
                 Err(why) => {
-                    tracing::warn!(why, "changed files cannot be used: their earlier content stays in use")
+                    tracing::warn!(why, "cannot use the changed files; keeping their previous contents")
                 }
             }
         }

@@ -14,16 +14,16 @@ use zeroize::Zeroizing;
 pub enum TlsError {
     #[error("{}: expected {expected} in PEM: {why}", file.display())]
     File { file: PathBuf, expected: &'static str, why: String },
-    #[error("certificate {} and its key do not fit: {why}", file.display())]
+    #[error("certificate {} does not match its key: {why}", file.display())]
     Unfit { file: PathBuf, why: String },
     #[error(
-        "the other members would refuse the certificate {}: {why}. Put this node's own certificate and key and the \
-         cluster's ca.pem in place. `muster cluster certify --dir DIR --node {node} --host HOST --out FOLDER` makes new ones, \
-         where ca.key is",
+        "the other members would reject the certificate {}: {why}. Install this node's own certificate and \
+         key, and the cluster's ca.pem. To issue new ones, run `muster cluster certify --dir DIR --node \
+         {node} --host HOST --out FOLDER` on the machine that has ca.key",
         file.display()
     )]
     Foreign { file: PathBuf, node: u64, why: String },
-    #[error("this host has no trusted authorities (an image FROM scratch has none); set `{field}`")]
+    #[error("this host has no trusted CA certificates (an image built FROM scratch has none); set `{field}`")]
     NobodyBelieved { field: &'static str },
 }
 
@@ -46,14 +46,14 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErro
     let expected = "a certificate";
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem(file, expected)?.as_bytes()).collect();
     let found = found.map_err(|e| file_error(file, expected, &e))?;
-    if found.is_empty() { Err(file_error(file, expected, &"there is none")) } else { Ok(found) }
+    if found.is_empty() { Err(file_error(file, expected, &"none was found")) } else { Ok(found) }
 }
 
 /// The authorities of a PEM file, at least one.
 pub fn roots(file: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(file)? {
-        roots.add(certificate).map_err(|e| file_error(file, "an authority", &e))?;
+        roots.add(certificate).map_err(|e| file_error(file, "a CA certificate", &e))?;
     }
     Ok(roots)
 }

@@ -128,7 +128,7 @@ fn load(dir: &Path, cluster: ClusterId, authorizer: &Authorizer) -> Result<Optio
         read => read?,
     };
     // The parser's message could quote a secret.
-    let keys: AuthorizerKeys = serde_json::from_slice(&keys).ok().context("keys.json is damaged")?;
+    let keys: AuthorizerKeys = serde_json::from_slice(&keys).ok().context("keys.json is corrupt")?;
     anyhow::ensure!(keys.cluster == cluster, "it belongs to cluster {}", keys.cluster);
     authorizer.set_keys(KeySet::new(&keys)?);
     let (mut reader, mut line, mut cursor) =
@@ -136,7 +136,7 @@ fn load(dir: &Path, cluster: ClusterId, authorizer: &Authorizer) -> Result<Optio
     while reader.read_until(b'\n', &mut line)? > 0 {
         let Some(Record { page, received, .. }) = decode(&line).filter(|record| record.cluster == cluster)
         else {
-            tracing::warn!("{DEVICES_FILE} has a damaged line; the cluster will send what follows it");
+            tracing::warn!("{DEVICES_FILE} has a corrupt line; the cluster will resend the state that follows it");
             break;
         };
         authorizer.apply(&page, received);

@@ -61,7 +61,7 @@ impl Follower {
                 }
                 explain(error)
             })?;
-        ensure!(self.api.old_state().is_none(), "no node with a quorum answers");
+        ensure!(self.api.old_state().is_none(), "no node with a quorum is reachable");
         // A restore can change the keys without changing their version.
         if page.reset || self.keys_version != Some(page.keys_version) {
             let keys = fetch_keys(&self.api, self.cluster).await?;

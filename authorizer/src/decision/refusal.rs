@@ -76,7 +76,7 @@ impl Refusal {
             Refusal::NonceExpired => {
                 (401, "nonce_expired", "the nonce has expired, or the clocks of the authorizers differ")
             }
-            Refusal::NonceUsed => (401, "nonce_used", "the nonce was used already"),
+            Refusal::NonceUsed => (401, "nonce_used", "the nonce was already used"),
             Refusal::InvalidLicenseToken => {
                 (401, "invalid_license_token", "the license token was not issued by this cluster")
             }
@@ -106,36 +106,36 @@ impl Refusal {
                      support must unbind the device",
                 ),
                 ServiceReason::Other => {
-                    (403, "other", "the device may not play; a newer authorizer can name the reason")
+                    (403, "other", "the device is not authorized; upgrade the authorizer to see the reason")
                 }
             },
             Refusal::LicenseTokenSuperseded => (
                 403,
                 "license_token_superseded",
-                "a newer license token exists for this device; connect the terminal, or type its activation code",
+                "a newer license token exists for this device; connect the terminal, or enter its activation code",
             ),
             Refusal::EntitlementMissing => {
                 (403, "entitlement_missing", "the plan does not include this content")
             }
             Refusal::AppNotAllowed => {
-                (403, "app_not_allowed", "the authorizer's setting `apps` does not list this app")
+                (403, "app_not_allowed", "this app is not listed in the authorizer's `apps` setting")
             }
             Refusal::NotFound => (404, "not_found", "there is no such route"),
-            Refusal::MethodNotAllowed => (405, "method_not_allowed", "this route needs another method"),
+            Refusal::MethodNotAllowed => (405, "method_not_allowed", "this route does not support this HTTP method"),
             Refusal::Timeout => (408, "timeout", "the body did not arrive within 5 seconds"),
             Refusal::TooLarge => (413, "too_large", "the body is larger than 4096 bytes"),
-            Refusal::RateLimited => (429, "rate_limited", "the device sends too many requests"),
+            Refusal::RateLimited => (429, "rate_limited", "the device is sending too many requests"),
             Refusal::TooManySessions => (
                 429,
                 "too_many_sessions",
-                "the device has too many sessions; if others use its identity, type its activation code",
+                "the device has too many sessions; if others are using its identity, enter its activation code",
             ),
             Refusal::TooManyAttempts => {
                 (429, "too_many_attempts", "too many session requests from this address")
             }
             Refusal::NotReady => (503, "not_ready", "the authorizer has not reached the cluster yet"),
             Refusal::StateTooOld => {
-                (503, "state_too_old", "the authorizer has not reached the cluster for too long")
+                (503, "state_too_old", "the authorizer has been disconnected from the cluster for too long")
             }
             Refusal::Busy => (503, "busy", "too many session requests are waiting"),
         }

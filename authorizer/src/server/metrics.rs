@@ -60,11 +60,11 @@ impl Metrics {
         ] {
             violations.get_or_create(&[("limit", limit)]).inc_by(count.load(Ordering::Relaxed));
         }
-        registry.register("limit_violations", "Requests above a limit, enforced or not", violations);
+        registry.register("limit_violations", "Requests that exceeded a limit, whether or not it was enforced", violations);
         let failures = ConstCounter::new(self.cache_failures.load(Ordering::Relaxed));
         registry.register("cache_write_failures", "Failed writes to the state directory", failures);
         let gauges = [
-            ("ready", "1 while the authorizer can decide", Some(authorizer.ready(now).is_ok().into())),
+            ("ready", "1 if the authorizer is ready to authorize requests", Some(authorizer.ready(now).is_ok().into())),
             ("connected", "1 if the last request to the cluster succeeded", Some(is_connected.into())),
             (
                 "state_age_seconds",
@@ -73,10 +73,10 @@ impl Metrics {
             ),
             (
                 "max_state_age_seconds",
-                "The setting max_state_age",
+                "Value of the max_state_age setting",
                 Some(authorizer.config().max_state_age.into()),
             ),
-            ("devices", "Devices that the authorizer knows", Some(authorizer.device_count() as u64)),
+            ("devices", "Devices known to the authorizer", Some(authorizer.device_count() as u64)),
             (
                 "active_devices",
                 "Devices with a session",

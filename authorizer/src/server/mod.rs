@@ -90,7 +90,7 @@ impl Server {
 
     /// Resolves only if a task ended without a stop. The process must then exit, since it would serve stale state.
     pub async fn failed(&mut self) -> anyhow::Error {
-        anyhow::anyhow!("a task of the authorizer ended: {:?}", self.tasks.join_next().await)
+        anyhow::anyhow!("an authorizer task exited unexpectedly: {:?}", self.tasks.join_next().await)
     }
 
     /// Answers the requests in progress, and writes the cache.
@@ -120,7 +120,7 @@ async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: Cancellat
         let before = std::mem::replace(&mut *shared.problem.lock(), problem.clone());
         match &problem {
             None if before.is_some() => tracing::info!("connected to the cluster"),
-            Some(problem) if pause == RETRY_FIRST => tracing::warn!("cannot follow the cluster: {problem}"),
+            Some(problem) if pause == RETRY_FIRST => tracing::warn!("cannot sync with the cluster: {problem}"),
             None | Some(_) => {}
         }
         if problem.is_none() {
@@ -157,7 +157,8 @@ async fn report(shared: Arc<Shared>, api: Api, stopping: CancellationToken) {
         match &sent {
             Ok(receipt) if std::mem::replace(&mut has_rules, receipt.has_rules) && !receipt.has_rules => {
                 tracing::warn!(
-                    "no adopted scenario counts usage reports, so attacks are limited but not flagged; see docs/authorizer.md"
+                    "no adopted detection rule (scenario) counts usage reports, so attacks are limited but \
+                     not flagged; see docs/authorizer.md"
                 );
             }
             Err(error) if !has_failed => tracing::warn!("{}", format!("{error:#}").replace('\n', " ")),

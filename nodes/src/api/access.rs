@@ -81,8 +81,8 @@ impl Caller {
                 ("job", Job::ALL.into_iter().filter(|job| job.may(right)).map(Job::as_str).collect())
             }
         };
-        let why = format!("{} has the {kind} {}, which may not do this", self.name, self.role);
-        Err(forbidden(state, why, format!("ask somebody with the {kind} {}", able.join(" or "))))
+        let why = format!("{} has the {kind} {}, which does not permit this request", self.name, self.role);
+        Err(forbidden(state, why, format!("ask someone with the {kind} {}", able.join(" or "))))
     }
 
     /// The name by which limits and approvals go: the first one of a person who has several.
@@ -147,8 +147,8 @@ pub(super) async fn identify(state: ApiState, mut request: Request, next: Next) 
     let Some(caller) = caller else {
         state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
         let what_to_do =
-            "send a token as `Authorization: Bearer …`, or come with a certificate of the clients' authority";
-        let why = "the request has no token or certificate that this node knows";
+            "send a token as `Authorization: Bearer …`, or use a client certificate signed by the client CA";
+        let why = "the request has no token or certificate that this node accepts";
         return Refused::new(RefusalCode::Unauthorized, why, what_to_do).into_response();
     };
     let caller = match acting_for(&state, caller, request.headers()) {
@@ -164,12 +164,12 @@ pub(super) async fn identify(state: ApiState, mut request: Request, next: Next) 
 fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<Caller, Refused> {
     let Some(named) = headers.get(PERSON_HEADER) else { return Ok(caller) };
     if caller.role != CallerRole::Role(AccessRole::Console) {
-        let why = format!("{} has not the role console, and may not act in another's name", caller.name);
-        return Err(forbidden(state, why, "leave out the head `Muster-Person`"));
+        let why = format!("{} does not have the role console, so it cannot act on behalf of another user", caller.name);
+        return Err(forbidden(state, why, "omit the `Muster-Person` header"));
     }
     let person = named.to_str().map_err(|error| error.to_string()).and_then(str::parse);
     let Person { name, jobs } =
-        person.map_err(|why| Refused::malformed(format!("head `Muster-Person`: {why}")))?;
+        person.map_err(|why| Refused::malformed(format!("header `Muster-Person`: {why}")))?;
     Ok(Caller { name, role: CallerRole::Person(jobs), console: Some(caller.name) })
 }
 
@@ -196,11 +196,11 @@ pub(super) async fn allow(
 ) -> Result<Response, Refused> {
     let caller = request.extensions().get::<Caller>();
     let caller =
-        caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "nobody asks", "send a token"))?;
+        caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token"))?;
     if let Some(revoked) = caller.logins(&state).into_iter().find(|login| login.is_revoked) {
         state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
         let why = format!("the login of {} was revoked", revoked.name);
-        return Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin: `muster access restore`"));
+        return Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin to run `muster access restore`"));
     }
     if !(matches!(requirement, Requirement::OrSales(_)) && caller.may(Right::Sales)) {
         caller.require(&state, requirement.right())?;
@@ -234,14 +234,14 @@ pub(super) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Event]) ->
         Event::LicenseResumed(LicenseResumed { license, .. })
         | Event::LicenseSuspended(LicenseSuspended { license, .. }) => {
             state.read(|fold| fold.is_suspended_by_order(license)).then(|| {
-                format!("change the suspension of {license}, which a policy or an operator has ordered")
+                format!("change the suspension of {license}, which was imposed by a policy or an operator")
             })
         }
         _ => None,
     };
     match events.iter().find_map(obstacle) {
         Some(what) => {
-            Err(forbidden(state, format!("{caller} may not {what}"), "ask somebody with the job support"))
+            Err(forbidden(state, format!("{caller} may not {what}"), "ask someone with the job support"))
         }
         None => Ok(()),
     }
@@ -264,13 +264,13 @@ pub(super) fn limit_reach(state: &ApiState, caller: &Caller, events: &[Event]) -
         (devices.len().max(let_in.sum()).max(1), before)
     });
     let why = if now > FEW_DEVICES_AT_ONCE {
-        format!("this changes {now} devices, and {caller} may change {FEW_DEVICES_AT_ONCE} at once")
+        format!("this request changes {now} devices, but {caller} may change only {FEW_DEVICES_AT_ONCE} at once")
     } else if before + now > FEW_DEVICES_AN_HOUR {
-        format!("{caller} made {before} changes in the last hour, and may make {FEW_DEVICES_AN_HOUR}")
+        format!("{caller} made {before} changes in the last hour, and the limit is {FEW_DEVICES_AN_HOUR}")
     } else {
         return Ok(());
     };
-    Err(forbidden(state, why, "ask somebody with the job operator"))
+    Err(forbidden(state, why, "ask someone with the job operator"))
 }
 
 fn forbidden(state: &ApiState, why: String, what_to_do: impl Into<String>) -> Refused {

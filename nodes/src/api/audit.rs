@@ -11,8 +11,8 @@ use axum::Json;
 use projector::Projector;
 use projector::view::AuditFilter;
 
-/// The changes that people and programs made, the latest first. It has at least the last 50000 of each name, from state
-/// level 11 on.
+/// Lists the audit log, newest first. From feature level 11, it contains at least the last 50000 changes made
+/// by each user or API client.
 #[utoipa::path(get, path = "/v1/audit", tag = "access", operation_id = "list_audit", params(AuditQuery),
     responses((status = 200, body = AuditPage)))]
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<AuditQuery>) -> Answer<AuditPage> {

@@ -15,8 +15,8 @@ use events::vocabulary::{SourceBanned, SourceUnbanned};
 use projector::view::{BanView, FlagSubject};
 use projector::{Ban, Projector, names};
 
-/// Bans a source: its messages are refused, NATS refuses its logins, and its connections are closed within a second.
-/// A terminal that came through the gate is `gate.<device>`.
+/// Bans a source (a NATS connection identity). Its messages and NATS logins are rejected, and its connections are closed within
+/// a second. A terminal that connects through NATS auth callout has the source `gate.<device>`.
 #[utoipa::path(post, path = "/v1/sources/{id}/ban", tag = "sources", request_body = BanSource,
     params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn ban(
@@ -42,20 +42,20 @@ fn ban_warning(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<
         let used = fold.device(fold.slot_of(&device)?)?.source()?;
         return (!used.is_gate() && used.at_gate().is_none()).then(|| {
             format!(
-                "{device} connects through the source {used} and not through the gate, so this ban does not stop it; \
-                 `muster device restrict` does"
+                "{device} connects through the source {used} and not through NATS auth callout, so this ban \
+                 does not stop it; use `muster device restrict`"
             )
         });
     };
     let region =
         source.region().filter(|_| source.at_gate().is_none()).and_then(|region| region.parse().ok());
     Some(match region.and_then(|region| unknown_names::region(state, fold, &region)) {
-        Some(no_region) => format!("{unknown}, and this ban cannot work: {no_region}"),
-        None => format!("{unknown}, so this ban stops nobody who was heard so far"),
+        Some(no_region) => format!("{unknown}, and this ban can have no effect: {no_region}"),
+        None => format!("{unknown}, so this ban affects no terminal seen so far"),
     })
 }
 
-/// Ends the ban of a source.
+/// Lifts the ban on a source.
 #[utoipa::path(post, path = "/v1/sources/{id}/unban", tag = "sources", request_body = UnbanSource,
     params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn unban(
@@ -72,11 +72,11 @@ pub(super) async fn unban(
     });
     let count = state.read(|fold| fold.cut_off_by_ban(&source));
     let Json(done) = commit(&state, key, SourceUnbanned { source, by, reason }.into()).await?;
-    let many = (count > 1).then(|| format!("this lets {count} terminals in again"));
+    let many = (count > 1).then(|| format!("this allows {count} terminals to connect again"));
     Ok(Json(Done { warning: if done.duplicate { warning } else { many }, ..done }))
 }
 
-/// The sources that are banned.
+/// Lists banned sources.
 #[utoipa::path(get, path = "/v1/bans", tag = "sources", params(BanQuery),
     responses((status = 200, body = BanPage)))]
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQuery>) -> Answer<BanPage> {
@@ -102,7 +102,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQue
 fn check(state: &ApiState, source: &SourceId) -> Result<(), Refused> {
     if source.is_gate() {
         return Err(Refused::malformed(format!(
-            "`{source}` is every terminal that came through the gate; ban `gate.<device>`"
+            "`{source}` covers every terminal that connects through NATS auth callout; ban `gate.<device>` instead"
         )));
     }
     if source.at_gate().is_none() && !source.as_str().contains('.') {

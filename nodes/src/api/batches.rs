@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 /// Codes per read of the projection, where only their batch number is compared.
 const CODES_AT_ONCE: u32 = 65_536;
 
-/// Code batches: how many codes were issued, used and voided.
+/// Lists code batches, with the number of issued, used and voided codes.
 #[utoipa::path(get, path = "/v1/codes", tag = "factory", operation_id = "codes", params(BatchQuery),
     responses((status = 200, body = CodePage)))]
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BatchQuery>) -> Answer<CodePage> {
@@ -48,7 +48,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BatchQ
     Ok(Json(CodePage { batches, next, warning }))
 }
 
-/// One code batch, and what became of each of its codes.
+/// Returns a code batch and the status of each of its codes.
 #[utoipa::path(get, path = "/v1/code-batches/{id}", tag = "licenses", operation_id = "show_code_batch",
     params(("id" = CodeBatchId, Path), PageQuery), responses((status = 200, body = BatchPage)))]
 pub(super) async fn show(
@@ -71,7 +71,7 @@ pub(super) async fn show(
     Ok(Json(BatchPage { batch, codes, next }))
 }
 
-/// Resellers: how many of their codes were issued, used and voided. A reissued code counts once.
+/// Lists resellers, with the number of issued, used and voided codes. A reissued code counts once.
 #[utoipa::path(get, path = "/v1/resellers", tag = "licenses", operation_id = "list_resellers", params(PageQuery),
     responses((status = 200, body = ResellerPage)))]
 pub(super) async fn resellers(

@@ -7,8 +7,8 @@ use super::shapes::{Done, SetBreaker};
 use super::write::{author_and_reason, commit};
 use events::vocabulary::{BreakerReset, BreakerTripped};
 
-/// Lets automation continue after the blast-radius breaker or a person stopped it, and a person checked what it
-/// restricted.
+/// Resets the circuit breaker, so that automation resumes. Review the devices that automation restricted
+/// first.
 #[utoipa::path(post, path = "/v1/breaker/reset", tag = "operations", request_body = SetBreaker,
     responses((status = 200, body = Done)))]
 pub(super) async fn reset_breaker(
@@ -19,7 +19,8 @@ pub(super) async fn reset_breaker(
     commit(&state, key, BreakerReset { by, reason }.into()).await
 }
 
-/// Stops automation until a person resets the breaker. Flags are raised all the same, and people may order what they want.
+/// Stops automation until an operator resets the circuit breaker. Flags are still raised, and operators can
+/// still issue commands.
 #[utoipa::path(post, path = "/v1/breaker/trip", tag = "operations", request_body = SetBreaker,
     responses((status = 200, body = Done)))]
 pub(super) async fn trip_breaker(

@@ -21,7 +21,7 @@ use projector::{CaseStanding, CaseView, Decline, Outcome};
 /// The most cases that one request may decide.
 const CASES_MAX: usize = 1000;
 
-/// Cases, the latest first.
+/// Lists cases, newest first.
 #[utoipa::path(get, path = "/v1/cases", tag = "cases", params(CaseQuery),
     responses((status = 200, body = CasePage)))]
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<CaseQuery>) -> Answer<CasePage> {
@@ -45,7 +45,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<CaseQu
     Ok(Json(CasePage { cases, next, warning }))
 }
 
-/// One case, by the number that the terminal shows.
+/// Returns a case by the number that the terminal displays.
 #[utoipa::path(get, path = "/v1/cases/{number}", tag = "cases", params(("number" = CaseNumber, Path)),
     responses((status = 200, body = CaseDetail)))]
 pub(super) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> Answer<CaseDetail> {
@@ -59,7 +59,7 @@ pub(super) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> Answer<
     found.map(Json).ok_or_else(|| Refused::not_found(format!("case {number}")))
 }
 
-/// Decides cases: `reversed` gives the devices their rights back, `upheld` says that the reaction was right.
+/// Decides cases. `reversed` restores the devices' service, and `upheld` confirms that the reaction was correct.
 #[utoipa::path(post, path = "/v1/cases/decide", tag = "cases", request_body = DecideCases,
     responses((status = 200, body = DecidedCases)))]
 pub(super) async fn decide(
@@ -88,12 +88,12 @@ pub(super) async fn decide(
 /// What has the effect of a decision, if somebody decided the case otherwise.
 const fn instead_of(decision: Decision) -> &'static str {
     match decision {
-        Decision::Reversed => "; `muster device reinstate` gives back what was taken all the same",
-        Decision::Upheld => "; `muster device restrict` restricts the device again",
+        Decision::Reversed => "; to restore the device's service anyway, run `muster device reinstate`",
+        Decision::Upheld => "; to restrict the device again, run `muster device restrict`",
     }
 }
 
-/// Allows the step that automation asks for in this case. Where it needs two people, two different callers.
+/// Approves the step that automation proposes in this case. A step that needs two approvals needs two different callers.
 #[utoipa::path(post, path = "/v1/cases/{number}/approve", tag = "cases", request_body = StepDecision,
     params(("number" = CaseNumber, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn approve(
@@ -106,7 +106,7 @@ pub(super) async fn approve(
     commit(&state, key, StepApproved { case: number.at(), approver, by, reason }.into()).await
 }
 
-/// Does not allow the step that automation asks for in this case.
+/// Rejects the step that automation proposes in this case.
 #[utoipa::path(post, path = "/v1/cases/{number}/reject", tag = "cases", request_body = StepDecision,
     params(("number" = CaseNumber, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn reject(

@@ -16,8 +16,8 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);
 /// A week. For longer, set `raft.leader_regions`.
 const HOLD_SECONDS_MAX: u32 = 604_800;
 
-/// The leader, wherever it is, asks another voter to lead. It takes no `Idempotency-Key`: nothing is written to the
-/// log. With `to`, a repetition changes nothing more; without it, the then leader hands over again.
+/// Transfers leadership to another voter. Any node accepts this request. It ignores `Idempotency-Key`, because nothing is
+/// written to the log. With `to`, a retry has no further effect; without it, the new leader transfers leadership again.
 #[utoipa::path(post, path = "/v1/leader/transfer", tag = "cluster", request_body = TransferLeader,
     responses((status = 200, body = LeaderTransfer)))]
 pub(super) async fn transfer_leader(
@@ -25,7 +25,7 @@ pub(super) async fn transfer_leader(
     Write { body: request, .. }: Write<TransferLeader>,
 ) -> Answer<LeaderTransfer> {
     if request.hold_seconds.is_some_and(|seconds| seconds > HOLD_SECONDS_MAX) {
-        return Err(Refused::malformed(format!("`hold_seconds`: expected {HOLD_SECONDS_MAX} at most")));
+        return Err(Refused::malformed(format!("`hold_seconds`: expected at most {HOLD_SECONDS_MAX}")));
     }
     let members = state.deps.roster.members();
     if let Some(to) = request.to
@@ -56,14 +56,14 @@ pub(super) async fn transfer_leader(
         Leadership::Nobody => None,
     };
     let Some(mut asked) = asked else {
-        return Err(unavailable("no node leads, or there is nobody to hand over to".to_owned()));
+        return Err(unavailable("there is no leader, or no other voter to transfer leadership to".to_owned()));
     };
     // The transfer has begun, so a refusal would let clients ask for another one.
     if let Some(seconds) = request.hold_seconds
         && let Err(why) = hold(&state, asked.to, Duration::from_secs(seconds.into())).await
     {
         asked.warning = Some(format!(
-            "node {} was not told how long to lead, and may hand over to the preferred region: {why}",
+            "node {} did not receive the hold time, and may transfer leadership to the preferred region: {why}",
             asked.to
         ));
     }
@@ -77,7 +77,7 @@ async fn hold(state: &ApiState, leader: NodeId, within: Duration) -> Result<(), 
         return Ok(());
     }
     let peer = state.deps.roster.peers().into_iter().find(|peer| peer.node == leader);
-    let peer = peer.ok_or("it is no member any more")?;
+    let peer = peer.ok_or("it is no longer a member")?;
     let millis = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
     let ask = PeerRequest::HoldLeadership { millis };
     match state.deps.transport.call(&peer, ask, HAND_OVER_WITHIN).await {
@@ -87,7 +87,8 @@ async fn hold(state: &ApiState, leader: NodeId, within: Duration) -> Result<(), 
     }
 }
 
-/// This node makes a snapshot. It takes no `Idempotency-Key`: nothing is written to the log, and another snapshot does no harm.
+/// Creates a snapshot on this node. It ignores `Idempotency-Key`, because nothing is written to the log and
+/// an extra snapshot is harmless.
 #[utoipa::path(post, path = "/v1/snapshot", tag = "cluster",
     responses((status = 200, body = SnapshotAnswer)))]
 pub(super) async fn snapshot(state: ApiState) -> Answer<SnapshotAnswer> {
@@ -96,7 +97,7 @@ pub(super) async fn snapshot(state: ApiState) -> Answer<SnapshotAnswer> {
     Ok(Json(SnapshotAnswer { node: state.deps.config.node }))
 }
 
-/// The keys under which the present state's secrets are wrapped. A key may be retired once it is not listed.
+/// Lists the keys that encrypt secrets in the current state. You can retire a key once it is no longer listed.
 #[utoipa::path(get, path = "/v1/keys", tag = "cluster", responses((status = 200, body = Vec<KeyUse>)))]
 pub(super) async fn keys(state: ApiState) -> Answer<Vec<KeyUse>> {
     // Counted on a copy of the state, so that apply does not wait for it.
@@ -112,10 +113,10 @@ fn moves(from: NodeId, to: NodeId) -> LeaderTransfer {
 
 /// The leader may have handed over, although its answer did not come.
 fn perhaps_asked(why: String) -> Refused {
-    let what_to_do = "look at the status who leads; to ask again, name the new leader in `to`";
+    let what_to_do = "check the status to see which node is the leader; to retry, name the new leader in `to`";
     Refused::new(RefusalCode::Unknown, why, what_to_do)
 }
 
 fn unavailable(why: String) -> Refused {
-    Refused::new(RefusalCode::Unavailable, why, "look at the status, and try again")
+    Refused::new(RefusalCode::Unavailable, why, "check the status, and try again")
 }

@@ -30,7 +30,8 @@ const MADE_MAX: u32 = 1_000;
 const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
 
-/// Issues codes, each once: those that the caller made, or as many new ones as it wants.
+/// Issues activation codes. The caller either supplies the codes or asks the node to generate them. Each code
+/// is issued only once.
 #[utoipa::path(post, path = "/v1/codes", tag = "factory", request_body = IssueCodes,
     responses((status = 200, body = CodesDone)))]
 pub(super) async fn issue(
@@ -42,7 +43,7 @@ pub(super) async fn issue(
             (true, make(&state, seed.as_deref(), count))
         }
         (None, given) if !given.is_empty() => (false, given),
-        (None, _) => return Err(Refused::malformed("expected `codes`, at least one, or `count`")),
+        (None, _) => return Err(Refused::malformed("expected either a non-empty `codes` or `count`")),
         (Some(_), given) if !given.is_empty() => {
             return Err(Refused::malformed("expected `codes` or `count`, not both"));
         }
@@ -121,7 +122,7 @@ fn key_of(key: Option<&WriteKeyed>, part: usize) -> Option<WriteKeyed> {
     Some(own)
 }
 
-/// Voids a code that must not be redeemed any more.
+/// Voids a code, so that it can no longer be redeemed.
 #[utoipa::path(post, path = "/v1/codes/void", tag = "factory", request_body = VoidCode,
     responses((status = 200, body = Done)))]
 pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<VoidCode>) -> Answer<Done> {
@@ -133,7 +134,7 @@ pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<V
     commit(&state, key, CodeVoided { code, reason }.into()).await
 }
 
-/// Makes a void code valid again. A code that replaced it must be unused, and becomes void.
+/// Makes a void code valid again. If another code replaced it, that code must be unused, and is voided.
 #[utoipa::path(post, path = "/v1/codes/restore", tag = "factory", operation_id = "restore_code", request_body = UseCode,
     responses((status = 200, body = Done)))]
 pub(super) async fn restore(
@@ -145,7 +146,7 @@ pub(super) async fn restore(
     commit(&state, key, CodeRestored { code, by, reason }.into()).await.map_err(|refused| {
         if refused.is(Decline::NothingToUndo) {
             let why =
-                "the code was voided before 0.2.0, or its value went to another code, a license or a refund";
+                "the code was voided before 0.2.0, or its value was moved to another code, a license or a refund";
             Refused::conflict("not_restorable", why, "issue a new code")
         } else if refused.is(Decline::CodeUsed) {
             Refused::conflict(
@@ -164,7 +165,7 @@ pub(super) async fn named(state: &ApiState, request: &UseCode) -> Result<CodeDig
     let code = match (&request.code, &request.code_id) {
         (Some(code), None) => digest(state, code, None)?,
         (None, Some(id)) => of_id(id),
-        _ => return Err(Refused::malformed("expected `code` or `code_id`, and not both")),
+        _ => return Err(Refused::malformed("expected either `code` or `code_id`, not both")),
     };
     match super::unknown_items::codes(state, &[code]).await.is_empty() {
         true => Ok(code),
@@ -177,7 +178,7 @@ pub(super) fn of_id(id: &LicenseId) -> CodeDigest {
     CodeDigest::from_bytes(*id.as_bytes())
 }
 
-/// Voids many codes. Each row is done or refused by itself.
+/// Voids multiple codes. Each row succeeds or fails independently.
 #[utoipa::path(post, path = "/v1/codes/void-many", tag = "factory", request_body = VoidCodes,
     responses((status = 200, body = RowsDone)))]
 pub(super) async fn void_codes(
@@ -192,8 +193,8 @@ pub(super) async fn void_codes(
     commit_rows(&state, key, rows, Decline::UnknownCode).await.map(Json)
 }
 
-/// What became of a code: whether it was redeemed, and which license it created. It is a POST, so that the code
-/// stands in no log of addresses. Nothing is written.
+/// Looks up whether a code was redeemed, and which license it created. This read-only request is a POST so
+/// that the code does not appear in URL logs.
 #[utoipa::path(post, path = "/v1/codes/find", tag = "factory", request_body = FindCode,
     responses((status = 200, body = CodeFound)))]
 pub(super) async fn find(
@@ -226,7 +227,7 @@ pub(super) fn digest(
 ) -> Result<CodeDigest, Refused> {
     let code: ActivationCode = code.0.parse().map_err(|e| {
         let number = place.map_or_else(String::new, |n| format!(" number {n}, counted from 0"));
-        Refused::malformed(format!("the code{number} is no activation code: {e}"))
+        Refused::malformed(format!("the code{number} is not a valid activation code: {e}"))
             .because("not_a_code")
             .in_rows(place)
     })?;
@@ -258,7 +259,7 @@ fn checked(plan: Plan) -> Result<Plan, Refused> {
         Refused::new(
             RefusalCode::Malformed,
             why,
-            "shorten the plan's name or entitlements, or have fewer of them",
+            "shorten the plan's name or entitlements, or use fewer entitlements",
         )
     })?;
     Ok(plan)
@@ -283,7 +284,7 @@ pub(super) fn plan_for_change(
             Refused::conflict(
                 "unknown_plan",
                 why,
-                "check the name with `muster code show`, or give the entitlements",
+                "check the name with `muster code show`, or specify the entitlements",
             )
         })?,
     };

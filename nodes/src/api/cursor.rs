@@ -118,8 +118,8 @@ impl<P: Default> PageRequest<P> {
             None => P::default(),
             Some(cursor) => position_of(&query, cursor).as_deref().and_then(position).ok_or_else(|| {
                 Refused::malformed(
-                    "query: `after` is no cursor of this query; give `next` of the page before, unchanged. After a \
-                     restore of the cluster, begin with the first page",
+                    "query: `after` is not a cursor for this query; pass `next` from the previous page, \
+                     unchanged. After a cluster restore, start from the first page",
                 )
             })?,
         };

@@ -38,7 +38,7 @@ impl EarlyHealth {
             .first_request_timeout(serve::HEAD_WITHIN);
         let task = tokio::spawn(async move {
             if let Err(error) = server.serve(router().into_make_service()).await {
-                tracing::error!(%error, "health checks get no answer until the log is open");
+                tracing::error!(%error, "health checks are unavailable until the log is open");
             }
         });
         Ok(EarlyHealth { handle, task })
@@ -54,7 +54,7 @@ fn router() -> Router {
     let live = async || Json(Liveness { live: true, why: Some(STARTING.cause.to_owned()) });
     let ready = async || (StatusCode::SERVICE_UNAVAILABLE, Json(with_troubles(vec![STARTING.found()])));
     let rest =
-        async || Refused::new(RefusalCode::Unavailable, STARTING.cause, "ask another node, or again later");
+        async || Refused::new(RefusalCode::Unavailable, STARTING.cause, "try another node, or try again later");
     Router::new()
         .route("/health/live", get(live))
         .route("/health/api", get(ready))

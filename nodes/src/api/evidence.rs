@@ -20,7 +20,7 @@ use events::ids::ClusterId;
 use events::log::prover::{ProofRequest, ProverError};
 use projector::view::CheckpointView;
 
-/// The last signed heads of the log, and whether this node's own log has the same root.
+/// Lists the latest signed checkpoints, and whether this node's log has the same Merkle root.
 #[utoipa::path(get, path = "/v1/checkpoints", tag = "evidence",
     responses((status = 200, body = CheckpointList)))]
 pub(super) async fn checkpoints(state: ApiState) -> Json<CheckpointList> {
@@ -40,7 +40,7 @@ pub(super) async fn checkpoints(state: ApiState) -> Json<CheckpointList> {
     })
 }
 
-/// Signs the head of the log as this node applied it, and commits it.
+/// Signs and commits a checkpoint of the log as this node has applied it.
 #[utoipa::path(post, path = "/v1/checkpoints", tag = "evidence", request_body = SignCheckpoint,
     responses((status = 200, body = CheckpointAnswer)))]
 pub(super) async fn sign(
@@ -54,8 +54,8 @@ pub(super) async fn sign(
     Ok(Json(show(&signed, state.deps.config.cluster, &key)))
 }
 
-/// Proves against the last checkpoint that an entry stands in the log, one item of an entry's batch (nothing else of the
-/// batch is shown), or that the log only grew.
+/// Returns a Merkle proof against the latest checkpoint. It proves the inclusion of an entry, the inclusion
+/// of one item of an entry's batch (without revealing the rest), or that the log was only appended to.
 #[utoipa::path(get, path = "/v1/proofs", tag = "evidence",
     params(("index" = Option<u64>, Query), ("item" = Option<u32>, Query), ("since" = Option<u64>, Query)),
     responses((status = 200, body = ProofAnswer)))]
@@ -76,7 +76,7 @@ pub(super) async fn prove(
     let last = state.read(|fold| fold.checkpoints().next_back().cloned());
     let last = last.ok_or_else(|| {
         let why = "the log has no checkpoint yet";
-        Refused::new(RefusalCode::NotFound, why, "have one signed: `muster log checkpoint`")
+        Refused::new(RefusalCode::NotFound, why, "create one with `muster log checkpoint`")
     })?;
     let head = last.checkpoint(state.deps.config.cluster);
     let note = head.note(&last.signature, &state.deps.checkpoint_signer.key.public());
@@ -109,9 +109,9 @@ fn refused(error: SignCheckpointError) -> Refused {
     match error {
         SignCheckpointError::Propose(error) => error.into(),
         SignCheckpointError::Declined(decline) => Refused::declined(decline),
-        SignCheckpointError::NotServing => unavailable("ask again in a moment, or another node"),
-        SignCheckpointError::TreeUnknown => unavailable("ask another node"),
-        SignCheckpointError::LogDiffers => unavailable("look at the status of every node"),
+        SignCheckpointError::NotServing => unavailable("try again in a moment, or try another node"),
+        SignCheckpointError::TreeUnknown => unavailable("try another node"),
+        SignCheckpointError::LogDiffers => unavailable("check the status of every node"),
     }
 }
 
@@ -121,11 +121,11 @@ fn not_proven(error: ProverError) -> Refused {
         ProverError::NotCovered { .. } | ProverError::NotOlder { .. } => Refused::new(
             RefusalCode::NotFound,
             why,
-            "have a newer checkpoint signed: `muster log checkpoint`",
+            "create a newer checkpoint with `muster log checkpoint`",
         ),
-        ProverError::NoItem { .. } => Refused::new(RefusalCode::NotFound, why, "look at the entry's items"),
+        ProverError::NoItem { .. } => Refused::new(RefusalCode::NotFound, why, "check which items the entry contains"),
         ProverError::TooShort { .. } => {
-            Refused::new(RefusalCode::Unavailable, why, "its history is being fetched; ask another node")
+            Refused::new(RefusalCode::Unavailable, why, "this node is still fetching its history; try another node")
         }
         ProverError::OtherRoot | ProverError::OutOfOrder { .. } | ProverError::Entry { .. } => {
             Refused::new(RefusalCode::Unavailable, why, "run `muster log verify` on this node's log")

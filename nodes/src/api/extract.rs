@@ -51,7 +51,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, S: Send + Sync> FromReque
                 let (place, bytes) = (place.clone(), raw.bytes.clone());
                 let parse: Parse = Box::new(move || Ok(Box::new(read::<T>(&bytes)?)));
                 let parsed = place.work(parse).await??;
-                *parsed.downcast().map_err(|_| Refused::malformed("the body cannot be read"))?
+                *parsed.downcast().map_err(|_| Refused::malformed("cannot read the request body"))?
             }
             _ => read(&raw.bytes)?,
         };
@@ -78,7 +78,7 @@ impl RawWrite {
         let what_to_do = "send a token as `Authorization: Bearer …`";
         let caller = request.extensions().get::<Caller>().cloned();
         let caller =
-            caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "nobody asks", what_to_do))?;
+            caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", what_to_do))?;
         let key = key_of(&request)?;
         let large = request.extensions().get::<LargePlace>().cloned();
         let target = format!("{} {}", request.method(), request.uri().path());
@@ -86,10 +86,10 @@ impl RawWrite {
         let bytes = bytes.map_err(|rejection| match rejection.status() {
             axum::http::StatusCode::PAYLOAD_TOO_LARGE => Refused::new(
                 RefusalCode::Oversized,
-                format!("the body is larger than {}, the limit of this request", body_limit(large.as_ref())),
-                "split it",
+                format!("the body is larger than {}, the limit for this request", body_limit(large.as_ref())),
+                "split it into smaller requests",
             ),
-            _ => Refused::malformed("the body cannot be read"),
+            _ => Refused::malformed("cannot read the request body"),
         })?;
         Ok(RawWrite { caller, key, large, target, bytes })
     }
@@ -169,7 +169,7 @@ fn key_of(request: &Request) -> Result<Option<String>, Refused> {
     let text = value.to_str().ok().filter(|text| (1..=KEY_LENGTH_MAX).contains(&text.len()));
     text.map(|text| Some(text.to_owned())).ok_or_else(|| {
         Refused::malformed(format!(
-            "head `Idempotency-Key`: expected 1 to {KEY_LENGTH_MAX} visible characters"
+            "header `Idempotency-Key`: expected 1 to {KEY_LENGTH_MAX} visible characters"
         ))
     })
 }
@@ -195,7 +195,7 @@ impl<S: Send + Sync> FromRequestParts<S> for UnchangedSince {
         let Some(value) = parts.headers.get(UNCHANGED_SINCE_HEADER) else { return Ok(UnchangedSince(None)) };
         match value.to_str().ok().and_then(|text| text.parse().ok()) {
             Some(index) => Ok(UnchangedSince(Some(index))),
-            None => Err(Refused::malformed("head `Muster-Unchanged-Since`: expected a log index")),
+            None => Err(Refused::malformed("header `Muster-Unchanged-Since`: expected a log index")),
         }
     }
 }

@@ -15,7 +15,7 @@ use events::ids::StationId;
 use events::keyring::Purpose;
 use events::vocabulary::{LotCreated, StationCertified, StationRevoked};
 
-/// A lot that the factory signed.
+/// Registers a lot that the factory signed.
 #[utoipa::path(post, path = "/v1/lots", tag = "factory", request_body = CreateLot,
     responses((status = 200, body = Done)))]
 pub(super) async fn create_lot(
@@ -30,12 +30,12 @@ pub(super) async fn create_lot(
     let tamper_key = TamperKey::try_from(&create.tamper_key.0[..])
         .map_err(|_| malformed("tamper_key", &"expected 32 bytes as base64"))?;
     if !declaration.names_tamper_key(&tamper_key) {
-        return Err(malformed("tamper_key", &"it is not the one that the factory declared"));
+        return Err(malformed("tamper_key", &"it does not match the key that the factory declared"));
     }
     commit(&state, key, lot_created(&state, &declaration, &tamper_key).into()).await
 }
 
-/// A station that the factory certified.
+/// Registers a station that the factory certified.
 #[utoipa::path(post, path = "/v1/stations", tag = "factory", request_body = CertifyStation,
     responses((status = 200, body = StationAnswer)))]
 pub(super) async fn certify_station(
@@ -50,7 +50,7 @@ pub(super) async fn certify_station(
     Ok(Json(StationAnswer { station: station.station(), lot: station.lot(), index, duplicate }))
 }
 
-/// What a station signs from now on is refused.
+/// Revokes a station. Anything that it signs from now on is rejected.
 #[utoipa::path(post, path = "/v1/stations/{id}/revoke", tag = "factory", request_body = Reason,
     params(("id" = StationId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn revoke_station(
@@ -63,7 +63,7 @@ pub(super) async fn revoke_station(
 
 /// The factory key that a request names, if this node trusts it.
 pub(super) fn factory_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
-    let why = "the factory key is none of those that this node's configuration names";
+    let why = "the factory key is not listed in this node's configuration";
     let what_to_do = "check which factory signed it; add its key to `factory_keys` if it is yours";
     trusted_key("factory_key", given, &state.deps.config.factory_keys, why, what_to_do)
 }

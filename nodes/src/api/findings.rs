@@ -9,7 +9,7 @@ use axum::Json;
 use events::ids::FlagId;
 use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 
-/// One flag with its devices, its case and what comes next.
+/// Returns a flag with its devices, its case and the next steps.
 #[utoipa::path(get, path = "/v1/flags/{id}", tag = "flags", params(("id" = FlagId, Path)),
     responses((status = 200, body = FlagDetail)))]
 pub(super) async fn show(state: ApiState, Id(id): Id<FlagId>) -> Answer<FlagDetail> {
@@ -30,8 +30,9 @@ pub(super) async fn show(state: ApiState, Id(id): Id<FlagId>) -> Answer<FlagDeta
     detail.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// Says that a flag is right: it counts for the scenario that raised it, also if somebody closed it as wrong before. An
-/// open flag stays open, and a closed one stays closed. Refused if a person reversed its case.
+/// Confirms a flag as a true positive. It counts in favor of the scenario that raised it, even if it was
+/// closed as a false positive before. Confirming does not open or close the flag. The request is rejected if
+/// an operator reversed the flag's case.
 #[utoipa::path(post, path = "/v1/flags/{id}/confirm", tag = "flags", request_body = ClearFlag,
     params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn confirm(
@@ -43,7 +44,7 @@ pub(super) async fn confirm(
     commit(&state, key, FlagConfirmed { flag, by, reason }.into()).await
 }
 
-/// Takes back that a flag is right, for example if another one was meant. It then counts as if nobody had confirmed it.
+/// Withdraws the confirmation of a flag. The flag then counts as if nobody had confirmed it.
 #[utoipa::path(post, path = "/v1/flags/{id}/confirm/withdraw", tag = "flags", request_body = ClearFlag,
     operation_id = "withdraw_confirmation", params(("id" = FlagId, Path)),
     responses((status = 200, body = Done)))]
@@ -56,7 +57,7 @@ pub(super) async fn withdraw(
     commit(&state, key, ConfirmationWithdrawn { flag, by, reason }.into()).await
 }
 
-/// Closes a flag that a person looked at.
+/// Closes a flag after review.
 #[utoipa::path(post, path = "/v1/flags/{id}/clear", tag = "flags", request_body = ClearFlag,
     params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn clear_flag(

@@ -48,15 +48,15 @@ pub(super) async fn require_current(state: &ApiState) -> Result<(), Refused> {
     if matches!(timeout(CATCH_UP_WITHIN, catch_up(state)).await, Ok(true)) {
         return Ok(());
     }
-    let what_to_do = "nothing was changed; try again, or another node";
-    Err(Refused::new(RefusalCode::Unavailable, "this node is cut off or behind", what_to_do))
+    let what_to_do = "nothing was changed; try again, or try another node";
+    Err(Refused::new(RefusalCode::Unavailable, "this node is disconnected from the cluster or lagging", what_to_do))
 }
 
 /// A silent stream says that nothing changes. A node that is out of touch cannot know that, so it offers no stream.
 pub(super) async fn end_streams(state: ApiState, request: Request, next: Next) -> Response {
     if !is_in_touch_within(&state, CATCH_UP_WITHIN).await {
-        let why = format!("this node is cut off or behind: its state is {} s old", age_seconds(&state));
-        return Refused::new(RefusalCode::Unavailable, why, "ask another node").into_response();
+        let why = format!("this node is disconnected from the cluster or lagging: its state is {} s old", age_seconds(&state));
+        return Refused::new(RefusalCode::Unavailable, why, "try another node").into_response();
     }
     let out_of_touch = async move {
         let mut serving = state.deps.serving.clone();

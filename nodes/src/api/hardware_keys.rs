@@ -10,7 +10,8 @@ use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
 use events::vocabulary::{HardwareKeyBound, HardwareKeyUnbound};
 
-/// Binds a device to the hardware key that signed its latest session request. From then on it gets no session without that key.
+/// Binds a device to the hardware key that signed its latest session request. The device then cannot open a
+/// session without that key.
 #[utoipa::path(post, path = "/v1/devices/{id}/bind", tag = "devices", operation_id = "bind_device",
     request_body = BindDevice, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn bind(
@@ -24,7 +25,8 @@ pub(super) async fn bind(
     commit(&state, request, HardwareKeyBound { device, key, by, reason }.into()).await
 }
 
-/// Lets a device open sessions without its hardware key, as after a repair. Copies of it then can too.
+/// Unbinds a device from its hardware key, for example after a repair. The device, and any clone of it, can
+/// then open sessions without the key.
 #[utoipa::path(post, path = "/v1/devices/{id}/unbind", tag = "devices", operation_id = "unbind_device",
     request_body = SwitchLicense, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn unbind(
@@ -37,7 +39,7 @@ pub(super) async fn unbind(
     commit(&state, key, HardwareKeyUnbound { device, by, reason }.into()).await
 }
 
-/// Binds or unbinds up to 1000 devices. Each is changed or refused by itself.
+/// Binds or unbinds up to 1000 devices. Each device succeeds or fails independently.
 #[utoipa::path(post, path = "/v1/bindings", tag = "devices", request_body = ChangeBindings,
     responses((status = 200, body = OrderedMany)))]
 pub(super) async fn change_bindings(

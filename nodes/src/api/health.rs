@@ -14,7 +14,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use openraft::async_runtime::watch::WatchReceiver;
 
-/// The process answers and raft runs. A node without a quorum is alive too, since a restart would not help.
+/// Checks that the process responds and Raft is running. A node without a quorum passes too, because a restart would not help.
 #[utoipa::path(get, path = "/health/live", tag = "health", security(()),
     responses((status = 200, body = Liveness), (status = 503, body = Liveness)))]
 pub(super) async fn live(state: ApiState) -> (StatusCode, Json<Liveness>) {
@@ -27,15 +27,16 @@ pub(super) async fn live(state: ApiState) -> (StatusCode, Json<Liveness>) {
     }
 }
 
-/// It leads with a majority, or follows a leader that answers and is not far behind it. It serves operators even
-/// while NATS is down.
+/// Checks that the node can serve the API. It must be the leader with a quorum, or be close behind a
+/// responsive leader. This check passes even while NATS is down.
 #[utoipa::path(get, path = "/health/api", tag = "health", security(()),
     responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
 pub(super) async fn api(state: ApiState) -> (StatusCode, Json<Readiness>) {
     answer(judge(&state, |code| !matches!(code, NotReadyCode::NoBus | NotReadyCode::NotJoined)))
 }
 
-/// As `/health/api`, and NATS carries messages and brings this node its share of them.
+/// Checks that the node can serve terminals. In addition to passing `/health/api`, it must be connected to
+/// NATS and receive its share of messages.
 #[utoipa::path(get, path = "/health/ready", tag = "health", security(()),
     responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
 pub(super) async fn ready(state: ApiState) -> (StatusCode, Json<Readiness>) {

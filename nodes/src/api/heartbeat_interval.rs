@@ -10,7 +10,7 @@ use events::span::in_words;
 use events::vocabulary::HeartbeatIntervalSet;
 use projector::{Decline, Projector};
 
-/// Sets the heartbeat interval. Each terminal learns it from its next verdict.
+/// Sets the heartbeat interval. Each terminal receives it with its next verdict.
 #[utoipa::path(post, path = "/v1/heartbeat-interval", tag = "cluster", operation_id = "set_heartbeat_interval",
     request_body = SetHeartbeatInterval, responses((status = 200, body = Done)))]
 pub(super) async fn set(

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 /// The most findings that one request may answer.
 const FLAGS_MAX: usize = 1000;
 
-/// Steps that the breaker holds, those of the earliest findings first.
+/// Lists the steps that the circuit breaker is holding, oldest flag first.
 #[utoipa::path(get, path = "/v1/operations/held", tag = "operations", params(HeldQuery),
     responses((status = 200, body = HeldPage)))]
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<HeldQuery>) -> Answer<HeldPage> {
@@ -46,7 +46,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<HeldQu
     Ok(Json(HeldPage { count, steps, next, warning }))
 }
 
-/// Lets automation take the steps for these findings now. They do not count for the breaker, which goes on to hold the others.
+/// Releases the held steps for these flags. They do not count toward the circuit breaker's limit, and other steps remain held.
 #[utoipa::path(post, path = "/v1/operations/held/release", tag = "operations", request_body = ReleaseHeld,
     operation_id = "release_held", responses((status = 200, body = HeldStepsAnswer)))]
 pub(super) async fn release(
@@ -63,8 +63,8 @@ pub(super) async fn release(
     answer(&state, key, flags, allowed).await
 }
 
-/// Closes these findings, so that automation does not take their steps. They count as wrong, unless somebody confirmed them.
-/// A finding for which the breaker holds nothing is refused, and stays as it is.
+/// Closes these flags, so that automation does not take their held steps. They count as false positives
+/// unless they were confirmed. A flag without a held step is rejected and left unchanged.
 #[utoipa::path(post, path = "/v1/operations/held/drop", tag = "operations", request_body = DropHeld,
     operation_id = "drop_held", responses((status = 200, body = HeldStepsAnswer)))]
 pub(super) async fn drop_steps(

@@ -22,17 +22,17 @@ pub(super) async fn with_history<T: Send + 'static>(
 impl From<HistoryError> for Refused {
     fn from(error: HistoryError) -> Self {
         let (code, what_to_do) = match &error {
-            HistoryError::NobodyAsks => (RefusalCode::Unavailable, "ask again"),
+            HistoryError::NobodyAsks => (RefusalCode::Unavailable, "try again"),
             HistoryError::Incomplete { .. } => (
                 RefusalCode::Unavailable,
-                "its history is being fetched, or its archive is away; ask another node",
+                "this node is still fetching its history, or its archive is unavailable; try another node",
             ),
             HistoryError::MovedAway { .. } => {
-                (RefusalCode::Unavailable, "put those files back into the archive, or ask another node")
+                (RefusalCode::Unavailable, "copy those files back into the archive, or try another node")
             }
             HistoryError::TooManyDevices(_) => {
                 let what_to_do =
-                    "read it from files, on a machine with the memory: `muster replay export --data DIR`";
+                    "read the log files offline, on a machine with enough memory: `muster replay export --data DIR`";
                 return Refused::conflict("too_many_devices", error.to_string(), what_to_do);
             }
             HistoryError::Altered { .. } | HistoryError::Unreadable(_) | HistoryError::Unfoldable(_) => {

@@ -21,8 +21,8 @@ use projector::Outcome;
 /// Devices of one batch; far below what a batch may hold.
 const DEVICES_PER_BATCH: usize = 1_000;
 
-/// The units that a station burned. It takes no `Idempotency-Key`: units that are known already stay as they are, so
-/// an import may be repeated.
+/// Imports a manifest of the units that a station provisioned. It ignores `Idempotency-Key`: known units are
+/// left unchanged, so an import is safe to retry.
 #[utoipa::path(post, path = "/v1/manifests", tag = "factory", request_body = ImportManifest,
     responses((status = 200, body = ImportReport)))]
 pub(super) async fn manifest(
@@ -150,7 +150,7 @@ impl ImportReport {
             Outcome::Imported { .. } | Outcome::Accepted => self.imported += 1,
             Outcome::Duplicate => self.duplicate += 1,
             Outcome::Declined(decline) => self.refuse(entry, decline.to_string()),
-            other => self.refuse(entry, format!("the log answered {other:?}")),
+            other => self.refuse(entry, format!("unexpected outcome from the log: {other:?}")),
         }
     }
 

@@ -22,7 +22,8 @@ const CURRENT_MILLIS: u64 = 86_400_000;
 /// Terminals of one entry of an undo. Heartbeats wait while the fold applies it.
 const UNDONE_AT_ONCE: usize = 250;
 
-/// Writes that hit more than a few terminals, the latest first. The log has older ones.
+/// Lists recent bulk changes, newest first. A bulk change is a write that affects more than a few terminals.
+/// Older ones remain in the log.
 #[utoipa::path(get, path = "/v1/large-changes", tag = "large-changes", params(LargeChangeQuery),
     operation_id = "list_large_changes", responses((status = 200, body = LargeChangePage)))]
 pub(super) async fn list(
@@ -47,7 +48,7 @@ pub(super) async fn list(
     Ok(Json(LargeChangePage { large_changes, next: views.next().map(|view| ask.next(view.id)) }))
 }
 
-/// One large change: whom it hits, and who asked for it, confirmed it or undid it.
+/// Returns a bulk change, with what it affects and who requested, confirmed or undid it.
 #[utoipa::path(get, path = "/v1/large-changes/{id}", tag = "large-changes", params(("id" = u64, Path)),
     operation_id = "show_large_change", responses((status = 200, body = LargeChangeView)))]
 pub(super) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> Answer<LargeChangeView> {
@@ -55,7 +56,7 @@ pub(super) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> Answer<LargeC
     Ok(Json(with_actions(&state, state.read(|fold| fold.large_change_in_detail(id)).unwrap_or(brief))))
 }
 
-/// Makes a change that waits for a second person. It always needs the head `Muster-Confirmed`.
+/// Confirms and applies a bulk change that is waiting for a second approver. The `Muster-Confirmed` header is always required.
 #[utoipa::path(post, path = "/v1/large-changes/{id}/confirm", tag = "large-changes", params(("id" = u64, Path)),
     operation_id = "confirm_large_change", request_body = LargeChangeDecision,
     responses((status = 200, body = LargeChangeDone)))]
@@ -87,7 +88,7 @@ pub(super) async fn confirm(
     answer(&state, id, index, &outcomes).await
 }
 
-/// Ends a change that waits, without effect. Its author may do that too.
+/// Rejects a pending bulk change without applying it. Its author can also reject it.
 #[utoipa::path(post, path = "/v1/large-changes/{id}/reject", tag = "large-changes", params(("id" = u64, Path)),
     operation_id = "reject_large_change", request_body = LargeChangeDecision,
     responses((status = 200, body = LargeChangeDone)))]
@@ -103,8 +104,8 @@ pub(super) async fn reject(
     answer(&state, id, index, &outcomes).await
 }
 
-/// Takes a change back, as far as nobody changed it again. If it is interrupted, a repetition does the rest. An undo that
-/// takes service away, such as that of renewals, is a large change itself; any other needs no second person.
+/// Undoes a bulk change, except for items that have changed again since. If the undo is interrupted, retry it to finish. An
+/// undo that removes service, such as undoing renewals, is itself a bulk change; any other undo needs no second approver.
 #[utoipa::path(post, path = "/v1/large-changes/{id}/undo", tag = "large-changes", params(("id" = u64, Path)),
     operation_id = "undo_large_change", request_body = LargeChangeDecision,
     responses((status = 200, body = LargeChangeDone)))]
@@ -122,7 +123,7 @@ pub(super) async fn undo(
         let mut refused = Refused::declined(Decline::NothingToUndo);
         if let Some(first) = left_alone.first() {
             refused.0.what_to_do =
-                format!("undo later changes first. {} left alone, the first: {first}", left_alone.len());
+                format!("undo later changes first. {} left unchanged, the first: {first}", left_alone.len());
         }
         return Err(refused);
     }
@@ -182,7 +183,7 @@ async fn answer(
     let decided = done(index, outcomes.first().unwrap_or(&Outcome::Duplicate))?;
     let mut refused = outcomes.iter().filter_map(|outcome| done(index, outcome).err());
     let warning = refused.next().map(|Refused(first)| {
-        format!("{} of its parts were refused, the first because {}", 1 + refused.count(), first.message)
+        format!("{} of its parts were rejected, the first because {}", 1 + refused.count(), first.message)
     });
     let large_change = read(state, id).await?;
     Ok(Json(LargeChangeDone {
@@ -199,7 +200,7 @@ async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<Lar
     // The answer shows the change, so whoever may not read it can decide only their own.
     if change.author != caller.person(state).to_ascii_lowercase() {
         caller.require(state, Right::Read).map_err(|mut refused| {
-            "ask its author, or somebody who may make such a change".clone_into(&mut refused.0.what_to_do);
+            "ask its author, or someone who is permitted to make such a change".clone_into(&mut refused.0.what_to_do);
             refused
         })?;
     }
@@ -233,5 +234,5 @@ fn with_actions(state: &ApiState, change: LargeChangeView) -> LargeChangeView {
 /// The id is a log index, which this node may not have applied yet.
 async fn read(state: &ApiState, id: LogIndex) -> Result<LargeChangeView, Refused> {
     state.caught_up(id).await;
-    state.read(|fold| fold.large_change(id)).ok_or_else(|| Refused::not_found(format!("large change {id}")))
+    state.read(|fold| fold.large_change(id)).ok_or_else(|| Refused::not_found(format!("bulk change {id}")))
 }

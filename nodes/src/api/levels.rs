@@ -13,7 +13,7 @@ pub(super) fn all_know(state: &ApiState, level: u16) -> bool {
 /// Refuses unless every member can read all of these events.
 pub(super) fn require_known(state: &ApiState, events: &[Event]) -> Result<(), Refused> {
     let Some(newest) = events.iter().max_by_key(|event| event.level()) else { return Ok(()) };
-    require(state, newest.level(), &format!("the event `{}` of this request", newest.name())).map_err(
+    require(state, newest.level(), &format!("the event `{}` in this request", newest.name())).map_err(
         |mut refused| {
             refused.0.what_to_do += meanwhile(newest);
             refused
@@ -27,13 +27,13 @@ pub(super) fn require(state: &ApiState, level: u16, what: &str) -> Result<(), Re
         return Ok(());
     }
     let who = match state.deps.checkpoint_signer.levels.below(level) {
-        Some(member) => format!("node {member} runs an older version, or was never reachable from this node"),
-        None => "the leader has not raised the level yet".to_owned(),
+        Some(member) => format!("node {member} runs an older version, or has never been reachable from this node"),
+        None => "the leader has not raised the feature level yet".to_owned(),
     };
-    let what_to_do = "upgrade all members (`muster cluster status` names the older ones), then send it again";
+    let what_to_do = "upgrade all members (`muster cluster status` lists the older ones), then retry the request";
     Err(Refused::new(
         RefusalCode::Unavailable,
-        format!("{what} needs state level {level}: {who}"),
+        format!("{what} requires feature level {level}: {who}"),
         what_to_do,
     ))
 }
@@ -44,10 +44,10 @@ fn meanwhile(event: &Event) -> &'static str {
         Event::SourceBanned(_) => {
             "; to ban a source with a static user now, remove that user from the NATS servers"
         }
-        Event::UpdatePlanned(_) => "; rollouts without a plan work meanwhile",
+        Event::UpdatePlanned(_) => "; until then, you can start rollouts without a plan",
         Event::LotCreated(_) | Event::DeviceProvisioned(_) => {
-            "; older members do not know one of its hardware components"
+            "; older members do not support one of its hardware components"
         }
-        _ => "; meanwhile a person may restrict and reinstate devices, and stop automation",
+        _ => "; until then, an operator can restrict and reinstate devices, and stop automation",
     }
 }

@@ -26,19 +26,19 @@ use projector::{Decline, Order};
 
 const DAY_MILLIS: u64 = 86_400_000;
 /// The advice for a license that has ended, and whose device has redeemed another code since.
-const KEEP_PAID_TIME: &str = "turn its remaining paid time into a code (`muster license cancel … --now --keep-code FILE`), and top up \
-                              the new license with that";
+const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
+    the new license with that code";
 
-/// One license: its state, and what people did to it.
+/// Returns a license with its state and change history.
 #[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
     responses((status = 200, body = LicenseView)))]
 pub(super) async fn show(state: ApiState, Id(id): Id<LicenseId>) -> Answer<LicenseView> {
     read(&state, &id).map(Json)
 }
 
-/// To another device: an exchange of hardware. The former device is left without a license, and no detector counts it
-/// if it presents its code again. It deletes its token with its next verdict; `token` says until when it can go on if
-/// it hears none.
+/// Transfers a license to another device, for example after a hardware replacement. The previous device is
+/// left without a license, and is not flagged if it presents its code again. It deletes its token with its
+/// next verdict; `token` shows how long it can keep working if it receives none.
 #[utoipa::path(post, path = "/v1/licenses/{id}/transfer", tag = "licenses", request_body = TransferLicense,
     params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn transfer(
@@ -53,10 +53,10 @@ pub(super) async fn transfer(
     take_away(&state, key, event.into(), recall).await
 }
 
-/// Sets a later end. An expired license becomes active again, and a cancellation is undone. `warning` says if the new end is
-/// before the one that was paid for.
+/// Renews a license by setting a later end date. An expired license becomes active again, and a cancellation
+/// is undone. `warning` is set if the new end date is earlier than the one that was paid for.
 #[utoipa::path(post, path = "/v1/licenses/{id}/renew", tag = "licenses", request_body = RenewLicense,
-    params(("id" = LicenseId, Path), ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if the license has a move after this log index")),
+    params(("id" = LicenseId, Path), ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if the license changed after this log index")),
     responses((status = 200, body = LicenseDone)))]
 pub(super) async fn renew(
     state: ApiState,
@@ -72,7 +72,7 @@ pub(super) async fn renew(
     // Judged by the log, since a request that comes again may name a time that has passed since.
     let Json(done) = done.map_err(|refused| match refused.is(Decline::Malformed) {
         true => Refused::out_of_bounds(format!(
-            "`expires` is {expires}, expected a time to come, or 0 for no end"
+            "`expires` is {expires}, expected a time in the future, or 0 for no expiry"
         )),
         false => refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME),
     })?;
@@ -83,18 +83,18 @@ pub(super) async fn renew(
 fn lost_time(state: &ApiState, license: &LicenseId, expires: Timestamp) -> Option<String> {
     let paid = read(state, license).ok()?.paid_until().filter(|_| expires != Timestamp::ZERO)?;
     let (lost, restoring) = match paid {
-        Timestamp::ZERO => ("it had no end before its cancellation".to_owned(), "without end".to_owned()),
+        Timestamp::ZERO => ("it had no expiry before it was cancelled".to_owned(), "without end".to_owned()),
         _ if paid <= expires => return None,
         _ => {
             let days = paid.millis_since(expires).div_ceil(DAY_MILLIS);
             (format!("that is {days} days less than the customer has paid for"), format!("until {paid}"))
         }
     };
-    Some(format!("{license} now ends {expires}, but {lost}; renew it {restoring} to give that time back"))
+    Some(format!("{license} now ends {expires}, but {lost}; renew it {restoring} to restore that time"))
 }
 
-/// Ends a license now or on a date. The device gets a token that ends then, or deletes its token with its next verdict. It can
-/// redeem another code afterwards.
+/// Cancels a license now or on a given date. With its next verdict, the device deletes its token or receives
+/// one that expires on that date. It can redeem another code afterwards.
 #[utoipa::path(post, path = "/v1/licenses/{id}/cancel", tag = "licenses", request_body = CancelLicense,
     params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn cancel(
@@ -118,7 +118,7 @@ fn end_of_cancellation(
     const YEAR_2001: Timestamp = Timestamp::from_millis(978_307_200_000);
     match ends {
         Some(ends) if ends < YEAR_2001 => Err(Refused::malformed(format!(
-            "`ends` is {}, expected milliseconds since 1970 or RFC 3339; leave it out to end the license now",
+            "`ends` is {}, expected milliseconds since 1970 or RFC 3339; omit it to end the license now",
             ends.as_millis()
         ))),
         Some(ends) => {
@@ -129,7 +129,7 @@ fn end_of_cancellation(
     }
 }
 
-/// Changes many licenses, or voids unused codes by their ids. Each row is done or refused by itself.
+/// Changes multiple licenses, or voids unused codes by id. Each row succeeds or fails independently.
 #[utoipa::path(post, path = "/v1/license-changes", tag = "licenses", request_body = ChangeLicenses,
     responses((status = 200, body = RowsDone)))]
 pub(super) async fn change_licenses(
@@ -160,12 +160,12 @@ pub(super) async fn change_licenses(
 fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> Result<Vec<Event>, Refused> {
     let LicenseRow { license, action, ends, plan } = row;
     if plan.is_some() != (action == LicenseAction::ChangePlan) {
-        return Err(Refused::malformed("`change_plan` needs `plan`, and no other action takes it"));
+        return Err(Refused::malformed("`change_plan` requires `plan`, and no other action accepts it"));
     }
     Ok(match (action, ends) {
         (LicenseAction::Renew, Some(expires)) => vec![LicenseRenewed { license, expires, by, reason }.into()],
         (LicenseAction::Renew, None) => {
-            return Err(Refused::malformed("`renew` needs `ends`; 0 is without end"));
+            return Err(Refused::malformed("`renew` requires `ends`; 0 means no expiry"));
         }
         (LicenseAction::Cancel, _) => {
             vec![
@@ -174,8 +174,8 @@ fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> R
             ]
         }
         (LicenseAction::Pause, Some(until)) => vec![LicensePaused { license, until, by, reason }.into()],
-        (LicenseAction::Pause, None) => return Err(Refused::malformed("`pause` needs `ends`")),
-        (_, Some(_)) => return Err(Refused::malformed("only `renew`, `cancel` and `pause` take `ends`")),
+        (LicenseAction::Pause, None) => return Err(Refused::malformed("`pause` requires `ends`")),
+        (_, Some(_)) => return Err(Refused::malformed("only `renew`, `cancel` and `pause` accept `ends`")),
         (LicenseAction::ChangePlan, None) => {
             let (name, entitlements) =
                 codes::plan_for_change(state, &license, plan.unwrap_or_default(), None)?;
@@ -192,8 +192,8 @@ fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> R
     })
 }
 
-/// No lease is given until it is resumed, and the device deletes the token that it holds with its next verdict. `token` says until
-/// when it can go on if it hears none.
+/// Suspends a license. No lease is granted until it is resumed, and the device deletes its token with its
+/// next verdict. `token` shows how long the device can keep working if it receives none.
 #[utoipa::path(post, path = "/v1/licenses/{id}/suspend", tag = "licenses", request_body = SwitchLicense,
     params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn suspend(
@@ -210,7 +210,8 @@ pub(super) async fn suspend(
     take_away(&state, key, event, LicenseTokenRecalled { license, device, by, reason }).await
 }
 
-/// Ends a suspension, whatever caused it. A pause ends early, and the end of the license moves back by its rest.
+/// Resumes a suspended license, whatever caused the suspension. A pause ends early, and the license's end
+/// date moves earlier by the unused part of the pause.
 #[utoipa::path(post, path = "/v1/licenses/{id}/resume", tag = "licenses", request_body = SwitchLicense,
     params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn resume(
@@ -222,8 +223,8 @@ pub(super) async fn resume(
     commit(&state, key, license, LicenseResumed { license, by, reason }.into()).await
 }
 
-/// Another code for the same license on the same device, after its card was lost. The former code is void. Codes travel in plain text inside
-/// TLS; the log holds only their keyed digests.
+/// Issues a new code for the same license and device, for example after a card was lost. The previous code is
+/// voided. Codes are sent in plain text over TLS; the log stores only their keyed digests.
 #[utoipa::path(post, path = "/v1/licenses/{id}/reissue", tag = "licenses", request_body = ReissueLicense,
     params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn reissue(

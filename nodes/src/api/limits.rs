@@ -65,8 +65,8 @@ impl LargePlace {
         worked.await.map_err(|_| {
             Refused::new(
                 RefusalCode::Unavailable,
-                "the work was given up",
-                "post it again, or to another node",
+                "the request was aborted",
+                "try again, or try another node",
             )
         })
     }
@@ -140,7 +140,7 @@ pub(super) async fn bound(
         Bounds::Large | Bounds::BySize => (&state.places.large, "large requests", LARGE_TIMES),
         Bounds::UsageReports => (&state.places.usage_reports, "usage reports", LARGE_TIMES),
         Bounds::Proofs => (&state.places.proofs, "proofs", LARGE_TIMES),
-        Bounds::Stories => (&state.places.stories, "whole stories", LARGE_TIMES),
+        Bounds::Stories => (&state.places.stories, "full history queries", LARGE_TIMES),
         Bounds::Watching => return super::freshness::end_streams(state, request, next).await,
     };
     let usual = Duration::from_millis(state.deps.config.api.limits.request_ms_max);
@@ -158,8 +158,8 @@ pub(super) async fn bound(
     let within = usual * times;
     tokio::time::timeout(within, next.run(request)).await.unwrap_or_else(|_| {
         state.counters.timed_out.fetch_add(1, Ordering::Relaxed);
-        let why = format!("it took longer than {} ms", within.as_millis());
-        let what_to_do = "send the whole request at once; a write that was under way may be posted again";
+        let why = format!("the request took longer than {} ms", within.as_millis());
+        let what_to_do = "send the whole request without pauses; you can retry a write that was in progress";
         Refused::new(RefusalCode::TimedOut, why, what_to_do).into_response()
     })
 }
@@ -174,13 +174,13 @@ pub(super) fn refuse(state: &ApiState, full: NoPlace, kind: &str) -> Response {
     let refused = match full {
         NoPlace::All => {
             state.counters.busy.fetch_add(1, Ordering::Relaxed);
-            let why = format!("as many {kind} are under way as may be");
-            Refused::new(RefusalCode::Busy, why, "try again in a second, or ask another node")
+            let why = format!("too many {kind} are in progress");
+            Refused::new(RefusalCode::Busy, why, "try again in a second, or try another node")
         }
         NoPlace::Share(own) => {
             state.counters.share_taken.fetch_add(1, Ordering::Relaxed);
-            let why = format!("{own} {kind} of yours are under way, as many as one caller may have");
-            let what_to_do = "wait for their answers before you send more; give each program a name and a token of its own";
+            let why = format!("you have {own} {kind} in progress, which is the limit for one caller");
+            let what_to_do = "wait for their responses before you send more; give each client its own name and token";
             Refused::new(RefusalCode::ShareTaken, why, what_to_do)
         }
     };

@@ -39,12 +39,12 @@ const LAST_EVENT_ID: &str = "last-event-id";
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub(super) struct LiveQuery {
-    /// The id that was seen last, for clients that cannot send the header `Last-Event-ID`.
+    /// The last event id received, for clients that cannot send the `Last-Event-ID` header.
     after: Option<LogIndex>,
 }
 
-/// What changes from now on, or since the log index in `Last-Event-ID`: legitimacy, flags, operations, licenses,
-/// leadership.
+/// Streams changes to legitimacy, flags, operations, licenses and leadership. The stream starts now, or after
+/// the log index in `Last-Event-ID`.
 #[utoipa::path(get, path = "/v1/events", tag = "events",
     params(LiveQuery, ("Last-Event-ID" = Option<u64>, Header)),
     responses((status = 200, body = LiveEvent, content_type = "text/event-stream")))]
@@ -59,7 +59,7 @@ pub(super) async fn events(
         Some(value) => {
             let index = value.to_str().ok().and_then(|text| text.trim().parse().ok());
             let index = index.ok_or_else(|| {
-                Refused::malformed("head `Last-Event-ID`: expected a log index, as an event's id said it")
+                Refused::malformed("header `Last-Event-ID`: expected the log index from an event's id")
             })?;
             Some(index)
         }
@@ -161,7 +161,7 @@ impl Watcher {
             Err(broadcast::error::RecvError::Closed) => None,
             Err(broadcast::error::RecvError::Lagged(missed)) => {
                 self.cut = true;
-                let what_to_do = "come again with `Last-Event-ID`, and read faster".to_owned();
+                let what_to_do = "reconnect with `Last-Event-ID`, and read events faster".to_owned();
                 Some(sse_event(&LiveEvent::Cut { missed, what_to_do }, None))
             }
         }

@@ -15,7 +15,7 @@ use events::vocabulary::{AccountNamed, LoginRestored, LoginRevoked};
 use projector::view::AuditFilter;
 use projector::{Projector, names};
 
-/// The caller's name and rights.
+/// Returns the caller's name and permissions.
 #[utoipa::path(get, path = "/v1/me", tag = "access", responses((status = 200, body = Identity)))]
 pub(super) async fn me(state: ApiState, Extension(caller): Extension<Caller>) -> Json<Identity> {
     Json(Identity {
@@ -27,7 +27,8 @@ pub(super) async fn me(state: ApiState, Extension(caller): Extension<Caller>) ->
     })
 }
 
-/// For the role `console`: records a login at the provider, and returns the name under which this account logged in first.
+/// Records a login at the identity provider, and returns the name that the account first logged in with.
+/// Requires the role `console`.
 #[utoipa::path(post, path = "/v1/accounts", tag = "access", operation_id = "name_account",
     request_body = AccountLogin, responses((status = 200, body = AccountName)))]
 pub(super) async fn name_account(
@@ -58,15 +59,15 @@ pub(super) async fn name_account(
     Ok(Json(AccountName { name: first.unwrap_or(name) }))
 }
 
-/// Every name that made a change or was revoked.
+/// Lists every name that has made a change or was revoked.
 #[utoipa::path(get, path = "/v1/logins", tag = "access", operation_id = "list_logins",
     responses((status = 200, body = LoginList)))]
 pub(super) async fn list(state: ApiState) -> Json<LoginList> {
     Json(LoginList { logins: state.read(|fold| fold.logins().collect()) })
 }
 
-/// Who has access, with which roles: the tokens and certificates of this node's configuration, and every other name that made
-/// a change.
+/// Lists who has access, and with which roles. It includes the tokens and certificates in this node's
+/// configuration, and every other name that has made a change.
 #[utoipa::path(get, path = "/v1/access", tag = "access", operation_id = "list_access",
     responses((status = 200, body = AccessList)))]
 pub(super) async fn access(state: ApiState) -> Json<AccessList> {
@@ -102,7 +103,7 @@ pub(super) async fn access(state: ApiState) -> Json<AccessList> {
     Json(AccessList { callers })
 }
 
-/// Refuses every person, token and certificate of this name, and ends its sessions and streams.
+/// Revokes every user, token and certificate with this name, and ends its sessions and streams.
 #[utoipa::path(post, path = "/v1/logins/revoke", tag = "access", operation_id = "revoke_login",
     request_body = SwitchLogin, responses((status = 200, body = Done)))]
 pub(super) async fn revoke(
@@ -111,7 +112,7 @@ pub(super) async fn revoke(
 ) -> Answer<Done> {
     let name = words("name", bare(&body.name).to_owned())?;
     if state.read(|fold| fold.names_of_person(&name)).contains(&caller.name.to_ascii_lowercase()) {
-        let why = "nobody may revoke the own login: there might be no admin left";
+        let why = "you cannot revoke your own login, because that could leave the cluster without an admin";
         return Err(Refused::new(RefusalCode::Declined, why, "ask another admin").because("own_login"));
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
@@ -124,7 +125,7 @@ pub(super) async fn revoke(
     Ok(Json(Done { warning, ..done }))
 }
 
-/// Lets a revoked name log in again. Its token or certificate works again; its earlier sessions stay ended.
+/// Restores a revoked login. Its token or certificate works again, but its earlier sessions remain invalid.
 #[utoipa::path(post, path = "/v1/logins/restore", tag = "access", operation_id = "restore_login",
     request_body = SwitchLogin, responses((status = 200, body = Done)))]
 pub(super) async fn restore(

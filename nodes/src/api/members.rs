@@ -11,8 +11,8 @@ use crate::leader::after_restore::new_generation;
 use events::ids::NodeId;
 use events::vocabulary::{MemberAdded, MemberPlace, MemberRemoved};
 
-/// Adds a member. It gets the log as soon as it answers, and votes once it has the log. Ids of removed members are
-/// refused, since an id is used once.
+/// Adds a cluster member. It receives the log as soon as it is reachable, and becomes a voter once it has
+/// caught up. The id of a removed member cannot be reused.
 #[utoipa::path(post, path = "/v1/members", tag = "cluster", request_body = AddMember,
     responses((status = 200, body = Done)))]
 pub(super) async fn add(
@@ -21,15 +21,15 @@ pub(super) async fn add(
 ) -> Answer<Done> {
     let AddMember { id, name, region, address, votes, by, reason } = add;
     if id == 0 || !is_address(&address) {
-        let why = format!("expected an id from 1 and an address `host:port`, got {id} and `{address}`");
+        let why = format!("expected an id of at least 1 and an address `host:port`, got {id} and `{address}`");
         return Err(Refused::malformed(why));
     }
     let members = state.deps.roster.members();
     if let Some(known) = members.iter().find(|member| member.id == id)
         && (&known.name, known.region.as_str(), &known.address) != (&name, region.as_str(), &address)
     {
-        let why = format!("node {id} is a member already: {} at {}", known.name, known.address);
-        let what_to_do = "lay the new node out with an id that no member ever had";
+        let why = format!("node {id} is already a member: {} at {}", known.name, known.address);
+        let what_to_do = "set up the new node with an id that no member has ever had";
         return Err(Refused::conflict("member_conflict", why, what_to_do));
     }
     if members.len() >= MEMBERS_MAX && members.iter().all(|member| member.id != id) {
@@ -41,7 +41,7 @@ pub(super) async fn add(
     commit(&state, key, MemberAdded { node: id, place, by, reason }.into()).await
 }
 
-/// Removes a member as soon as the others are a majority without it. Afterwards the other members refuse it.
+/// Removes a cluster member as soon as the others have a quorum without it. The other members then reject its connections.
 #[utoipa::path(post, path = "/v1/members/{id}/remove", tag = "cluster", request_body = RemoveMember,
     params(("id" = NodeId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn remove(
@@ -55,15 +55,15 @@ pub(super) async fn remove(
     }
     let voters = state.deps.roster.voters();
     if voters.contains(&node) && voters.len() == 1 {
-        let why = format!("node {node} is the only one that votes");
+        let why = format!("node {node} is the only voter");
         return Err(Refused::conflict("last_voter", why, "add another member first"));
     }
     let (by, reason) = author_and_reason(&caller, remove.by, remove.reason)?;
     commit(&state, key, MemberRemoved { node, by, reason }.into()).await
 }
 
-/// The nodes' data was put back from a backup: the cluster begins a new generation, so that terminals with newer
-/// sessions resume or re-key without being taken for copies (protocol.md rule 7).
+/// Records that the nodes' data was restored from a backup. The cluster starts a new generation, so that
+/// terminals with newer sessions can resume or re-key without being flagged as clones (protocol.md rule 7).
 #[utoipa::path(post, path = "/v1/restored", tag = "cluster", request_body = DeclareRestore,
     responses((status = 200, body = Done)))]
 pub(super) async fn restored(

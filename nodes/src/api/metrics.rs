@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// What is counted and measured, as OpenMetrics text. No label names a device, a license or a source.
+/// Returns metrics in the OpenMetrics text format. No label identifies a device, a license or a source.
 #[utoipa::path(get, path = "/metrics", tag = "cluster",
     responses((status = 200, body = String, content_type = "application/openmetrics-text")))]
 pub(super) async fn metrics(state: ApiState) -> Result<Response, Refused> {
@@ -18,7 +18,7 @@ pub(super) async fn metrics(state: ApiState) -> Result<Response, Refused> {
     // Sizes of files and the space that is left are asked of the disk.
     let text = tokio::task::spawn_blocking(move || readings::text(&state, &counted)).await;
     let text = text.ok().and_then(Result::ok).ok_or_else(|| {
-        Refused::new(RefusalCode::Unavailable, "the metrics cannot be written", "try again")
+        Refused::new(RefusalCode::Unavailable, "cannot encode the metrics", "try again")
     })?;
     Ok(([(CONTENT_TYPE, OPENMETRICS)], text).into_response())
 }

@@ -307,7 +307,7 @@ impl ApiServer {
         let served = serve::serve(listener, door, handle.clone(), app)?;
         let task = tokio::spawn(async move {
             if let Err(error) = served.await {
-                tracing::error!(%error, "the operators' API stopped");
+                tracing::error!(%error, "the operator API stopped");
             }
         });
         let troubles = tokio::spawn(troubles::watch(state));

@@ -26,11 +26,11 @@ use utoipa::IntoParams;
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct NamingQuery {
-    /// Name the known items although others are unknown. Without it nothing is changed then.
+    /// Update the known items even if others are unknown. By default, an unknown item fails the whole request.
     skip_unknown: Option<bool>,
 }
 
-/// Sets or erases the labels that are printed on the cases of units.
+/// Sets or erases the labels printed on the units' enclosures.
 #[utoipa::path(post, path = "/v1/labels", tag = "devices", request_body = LabelUnits, params(NamingQuery),
     responses((status = 200, body = Done), (status = 207, body = PartialNaming)))]
 pub(super) async fn label(
@@ -51,8 +51,7 @@ pub(super) async fn label(
     commit_known(&state, key, event, unknown).await
 }
 
-/// Sets or erases the reference of codes, such as an order number. The request carries the codes in plain text inside
-/// TLS.
+/// Sets or erases the reference of codes, such as an order number. The codes are sent in plain text over TLS.
 #[utoipa::path(post, path = "/v1/codes/reference", tag = "licenses", request_body = ReferToCodes,
     params(NamingQuery), responses((status = 200, body = Done), (status = 207, body = PartialNaming)))]
 pub(super) async fn refer_to_codes(
@@ -72,7 +71,7 @@ pub(super) async fn refer_to_codes(
     commit_known(&state, key, event, unknown).await
 }
 
-/// Sets or erases the references of many codes or licenses, each its own.
+/// Sets or erases an individual reference for each of several codes or licenses.
 #[utoipa::path(post, path = "/v1/references", tag = "licenses", request_body = SetReferences,
     responses((status = 200, body = RowsDone)))]
 pub(super) async fn set_references(
@@ -85,7 +84,7 @@ pub(super) async fn set_references(
         let code = match (code, license) {
             (Some(code), None) => digest(&state, &code, None)?,
             (None, Some(license)) => CodeDigest::from_bytes(*license.as_bytes()),
-            _ => return Err(Refused::malformed("expected `code` or `license`, and not both")),
+            _ => return Err(Refused::malformed("expected either `code` or `license`, not both")),
         };
         let reference = name("reference", reference)?;
         Ok((code, vec![ReferenceSet { codes: vec![code], reference, by: by.clone() }.into()]))
@@ -136,7 +135,7 @@ fn within(field: &str, got: usize, most: usize) -> Result<(), Refused> {
         return Ok(());
     }
     Err(Refused::malformed(format!(
-        "`{field}` has {got} items, expected 1 to {most}; send more in several requests"
+        "`{field}` has {got} items, expected 1 to {most}; split them across several requests"
     )))
 }
 
@@ -146,7 +145,7 @@ pub(super) fn name(field: &str, text: Option<String>) -> Result<String, Refused>
     let text = text.trim();
     if text.is_empty() {
         return Err(Refused::malformed(format!(
-            "`{field}` is empty; leave it out, or send null, to erase it"
+            "`{field}` is empty; to erase it, omit it or send null"
         )));
     }
     if text.chars().any(char::is_control) {

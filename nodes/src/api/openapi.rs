@@ -17,13 +17,14 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement
     components(schemas(Refusal, DeviceOrder, HardwareKeyFilter, LicenseOrder)),
     info(
         title = "muster",
-        description = "Operators' API of a muster node. Any node answers reads from what it applied and passes writes to the leader. \
-        Every refusal has one shape (`Refusal`). A write that lists the head `Idempotency-Key` may carry one: the log \
-        remembers it for a day (of one caller the last 131072), so that a request that comes again, to whatever node and however its \
-        JSON is spelled, is not done again. The others \
-        (checks, look-ups, manifests, checkpoints, a transfer of the leadership, a snapshot) may be repeated as they are, and look at no key: \
-        what they would do twice is seen by its content, or does no harm. Lists come in pages; \
-        give `next` as `after`, unchanged, with the same conditions."
+        description = "The operator API of a muster node. Any node serves reads from its applied state and forwards \
+            writes to the leader. All errors use the `Refusal` schema. Writes that list the `Idempotency-Key` \
+            header are deduplicated: the log remembers a key for one day (up to the last 131072 keys per \
+            caller), so a retried request is not applied twice, even if it goes to another node or its JSON is \
+            formatted differently. Other requests (checks, lookups, manifests, checkpoints, leadership \
+            transfers and snapshots) ignore the key and are safe to retry, because duplicates are either \
+            detected by content or harmless. Lists are paginated: pass `next` unchanged as `after`, with the \
+            same filters."
     )
 )]
 pub(super) struct Head;
@@ -40,7 +41,7 @@ pub fn openapi() -> Value {
     document
 }
 
-/// This document.
+/// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json", tag = "cluster",
     responses((status = 200, description = "OpenAPI 3.1", body = serde_json::Value)))]
 pub(super) async fn document() -> Response {
@@ -52,7 +53,7 @@ pub(super) fn finish(document: &mut utoipa::openapi::OpenApi) {
     document.info.version = env!("CARGO_PKG_VERSION").to_owned();
     let token = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
-        .description(Some("A token of the node's configuration. A client certificate may take its place."))
+        .description(Some("A token from the node's configuration. You can use a client certificate instead."))
         .build();
     let components = document.components.get_or_insert_default();
     components.add_security_scheme("token", SecurityScheme::Http(token));

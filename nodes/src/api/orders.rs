@@ -24,7 +24,7 @@ pub const DEVICES_MAX: usize = 1000;
 /// A terminal has so long to answer a challenge, if the order does not say.
 const CHALLENGE_SECONDS: u64 = 15 * 60;
 
-/// One order for several devices.
+/// One command for several devices.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OrderMany {
@@ -33,7 +33,7 @@ pub struct OrderMany {
     pub order: OrderOperation,
 }
 
-/// What became of the order for each device, once for each, in the order in which they were named.
+/// The result of the command for each distinct device, in request order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OrderedMany {
     pub devices: Vec<OrderedDevice>,
@@ -42,15 +42,15 @@ pub struct OrderedMany {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OrderedDevice {
     pub device: DeviceId,
-    /// None if the log refused it. A duplicate, too, if the device stood already as the order wants it.
+    /// Null if the command was rejected. It is marked as a duplicate if the device was already in the requested state.
     pub done: Option<OrderAnswer>,
     pub refused: Option<String>,
-    /// As `reason` of a refusal.
+    /// Same as `reason` in `Refusal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// Orders an operation for a device; it obeys with its next verdict.
+/// Issues a command to a device. The terminal receives it with its next verdict.
 #[utoipa::path(post, path = "/v1/devices/{id}/operations", tag = "operations", request_body = OrderOperation,
     params(("id" = DeviceId, Path)), responses((status = 200, body = OrderAnswer)))]
 pub(super) async fn order(
@@ -63,7 +63,8 @@ pub(super) async fn order(
     answer(index, &outcome).map(Json)
 }
 
-/// Orders one operation for up to 1000 devices. A device whose state does not allow it is refused, and the others are not.
+/// Issues one command to up to 1000 devices. A device whose state does not allow the command is rejected
+/// without affecting the others.
 #[utoipa::path(post, path = "/v1/operations", tag = "operations", request_body = OrderMany,
     operation_id = "order_many", responses((status = 200, body = OrderedMany)))]
 pub(super) async fn order_many(
@@ -147,7 +148,7 @@ fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<Or
     }
     if order.for_seconds == Some(0) {
         return Err(Refused::out_of_bounds(
-            "`for_seconds` is 0, expected at least 1; without end if left out",
+            "`for_seconds` is 0, expected at least 1; omit it for no expiry",
         ));
     }
     let (by, reason) = author_and_reason(caller, Some(order.by.clone()), order.reason.clone())?;

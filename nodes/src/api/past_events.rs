@@ -25,8 +25,8 @@ struct Part {
     changed: Vec<Arc<FeedEntry>>,
 }
 
-/// What changed after an entry of the log, oldest first: for whoever was away too long for `/v1/events`, or began later. What is
-/// older than the last some thousand changes is read from the log, which takes as long as a replay of it.
+/// Lists the changes after a log index, oldest first. Use it to catch up when `/v1/events` no longer has the changes that you
+/// need. Changes older than the last few thousand are read from the log, which takes as long as a replay.
 #[utoipa::path(get, path = "/v1/events/past", tag = "events", params(PastEventQuery),
     responses((status = 200, body = PastEventPage)))]
 pub(super) async fn past_events(

@@ -10,7 +10,7 @@ use events::vocabulary::{PoliciesAdopted, WriteSubject};
 use projector::AdoptionPreview;
 use projector::policy::{self, Policy, PolicyTargets};
 
-/// The policies in force, and how far automation is from being stopped.
+/// Returns the active policies and how close the circuit breaker is to its limit.
 #[utoipa::path(get, path = "/v1/policies", tag = "policies", responses((status = 200, body = Policies)))]
 pub(super) async fn list(state: ApiState) -> Answer<Policies> {
     Ok(Json(state.read(|fold| Policies {
@@ -21,7 +21,7 @@ pub(super) async fn list(state: ApiState) -> Answer<Policies> {
     })))
 }
 
-/// Checks policies, and shows what they would do at once. Nothing is changed.
+/// Validates policies and previews their immediate effect. Nothing is changed.
 #[utoipa::path(post, path = "/v1/policies/check", tag = "policies", request_body = PolicyText,
     responses((status = 200, body = PolicyReport)))]
 pub(super) async fn check(state: ApiState, Write { body, .. }: Write<PolicyText>) -> Answer<PolicyReport> {
@@ -31,10 +31,10 @@ pub(super) async fn check(state: ApiState, Write { body, .. }: Write<PolicyText>
     Ok(Json(PolicyReport { policies, preview }))
 }
 
-/// Adopts policies in place of the former ones.
+/// Adopts a set of policies, replacing the current set.
 #[utoipa::path(post, path = "/v1/policies", tag = "policies", request_body = AdoptPolicies,
     params(("Muster-Unchanged-Since" = Option<u64>, Header,
-        description = "Decline it if policies were adopted after this log index")),
+        description = "Reject the request if policies were adopted after this log index")),
     responses((status = 200, body = Done)))]
 pub(super) async fn adopt(
     state: ApiState,
@@ -44,18 +44,19 @@ pub(super) async fn adopt(
     let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
     let policies = read("text", &body.text, &there)?;
     if policies.is_empty() {
-        let why = "the file holds no policy: automation would do nothing at all, also about proven clones";
-        let what_to_do = "write [policy.NAME] with `when` and `ladder`; to stop automation: `muster operation trip-breaker`";
+        let why = "the file contains no policy, so automation would do nothing, even about proven clones";
+        let what_to_do = "add [policy.NAME] with `when` and `ladder`; to stop automation, run `muster operation trip-breaker`";
         return Err(Refused::new(RefusalCode::Malformed, why, what_to_do));
     }
     let AdoptionPreview { devices, allowed, .. } = copy.with_policies(&policies);
     if devices > allowed && !body.beyond_breaker {
         let why = format!(
-            "these policies would take something away from {devices} devices at once, and the breaker allows {allowed} now"
+            "these policies would immediately restrict {devices} devices, but the circuit breaker currently \
+             allows {allowed}"
         );
-        let what_to_do = "look at the open flags first (`muster flag list`), or begin with simulate = true; with \
-                          `beyond_breaker` (`muster policy adopt --beyond-breaker`) they are adopted all the same, and the \
-                          breaker holds what is too much";
+        let what_to_do = "review the open flags first (`muster flag list`), or start with simulate = true; to adopt the \
+            policies anyway, set `beyond_breaker` (`muster policy adopt --beyond-breaker`), and the circuit \
+            breaker holds the steps above its limit";
         return Err(Refused::conflict("beyond_breaker", why, what_to_do));
     }
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;

@@ -28,9 +28,9 @@ const ROWS_AT_ONCE: u32 = 16_384;
 /// Orders of one device in its detail; the list of operations has them all.
 const OPERATIONS_SHOWN: usize = 100;
 const NOBODY_IS_RETIRED: &str =
-    "this version retires no device; `muster license list --cancelled` shows the customers who left";
+    "this version does not retire devices; `muster license list --cancelled` shows the customers who left";
 
-/// Devices, narrowed by any conditions, page by page.
+/// Lists devices, with optional filters and pagination.
 #[utoipa::path(get, path = "/v1/devices", tag = "devices", params(DeviceQuery),
     responses((status = 200, body = DevicePage)))]
 pub(super) async fn devices(
@@ -59,7 +59,8 @@ pub(super) async fn devices(
     let reason = reason.map_err(|expected| Refused::malformed(format!("query: `reason`: {expected}")))?;
     if reason == Some(ServiceReason::HardwareKey) {
         return Err(Refused::malformed(
-            "query: `reason`: only a terminal knows that its chip has failed; select by `hardware_key` with `refused`",
+            "query: `reason`: only the terminal knows that its chip has failed; filter by `hardware_key` \
+             with `refused` instead",
         ));
     }
     let ask = PageRequest::ordered(&state, name + &if_given(reason), query.after.as_ref(), query.limit)?;
@@ -159,7 +160,7 @@ fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> boo
         })
 }
 
-/// One device as it stands: session, license, flags, its latest orders.
+/// Returns a device with its session, license, flags and latest commands.
 #[utoipa::path(get, path = "/v1/devices/{id}", tag = "devices", params(("id" = DeviceId, Path)),
     responses((status = 200, body = DeviceDetail)))]
 pub(super) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Answer<DeviceDetail> {
@@ -181,7 +182,7 @@ pub(super) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Answer<Devi
     detail.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// What happened to a device: its first and its latest lines.
+/// Returns the first and the most recent entries of a device's history.
 #[utoipa::path(get, path = "/v1/devices/{id}/story", tag = "devices", params(("id" = DeviceId, Path)),
     responses((status = 200, body = Story)))]
 pub(super) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> Answer<Story> {
@@ -196,7 +197,7 @@ pub(super) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> Answer<Story
     story.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
-/// Flags with their evidence, the latest first.
+/// Lists flags with their evidence, newest first.
 #[utoipa::path(get, path = "/v1/flags", tag = "flags", params(FlagQuery),
     responses((status = 200, body = FlagPage)))]
 pub(super) async fn flags(
@@ -252,7 +253,7 @@ fn open_as_meant(open: Option<bool>, heads: &HeaderMap) -> Option<bool> {
     open.filter(|open| *open || heads.contains_key(USER_AGENT))
 }
 
-/// Orders and how they ended, the latest first.
+/// Lists commands and their outcomes, newest first.
 #[utoipa::path(get, path = "/v1/operations", tag = "operations", params(OperationQuery),
     responses((status = 200, body = OperationPage)))]
 pub(super) async fn operations(
@@ -285,7 +286,7 @@ pub(super) async fn operations(
     Ok(Json(OperationPage { operations: operations.iter().map(Into::into).collect(), next, warning }))
 }
 
-/// Licenses, narrowed by any conditions, page by page.
+/// Lists licenses, with optional filters and pagination.
 #[utoipa::path(get, path = "/v1/licenses", tag = "licenses", params(LicenseQuery),
     responses((status = 200, body = LicensePage)))]
 pub(super) async fn licenses(
@@ -340,7 +341,7 @@ pub(super) async fn licenses(
     Ok(Json(LicensePage { licenses, next, as_of, warning }))
 }
 
-/// Lots and their stations.
+/// Lists lots and their stations.
 #[utoipa::path(get, path = "/v1/lots", tag = "factory", params(PageQuery),
     responses((status = 200, body = LotPage)))]
 pub(super) async fn lots(state: ApiState, QueryParams(query): QueryParams<PageQuery>) -> Answer<LotPage> {
@@ -357,7 +358,7 @@ pub(super) async fn lots(state: ApiState, QueryParams(query): QueryParams<PageQu
     })))
 }
 
-/// Sources: what the NATS servers confine connections to.
+/// Lists sources, the identities that NATS assigns to connections.
 #[utoipa::path(get, path = "/v1/sources", tag = "sources", params(PageQuery),
     responses((status = 200, body = SourcePage)))]
 pub(super) async fn sources(
@@ -370,7 +371,7 @@ pub(super) async fn sources(
     Ok(Json(SourcePage { sources, next }))
 }
 
-/// Heartbeats, silent devices, flags and sessions by hour and day, the same on every node.
+/// Returns hourly and daily counts of heartbeats, silent devices, flags and sessions. Every node returns the same data.
 #[utoipa::path(get, path = "/v1/charts", tag = "cluster", responses((status = 200, body = Charts)))]
 pub(super) async fn charts(state: ApiState) -> Json<Charts> {
     let mut charts = state.read(Projector::charts);

@@ -59,7 +59,7 @@ impl Refused {
         match (1..=most).contains(&count) {
             true => Ok(()),
             false => {
-                Err(Refused::malformed(format!("`{field}` names {count} {items}, expected 1 to {most}")))
+                Err(Refused::malformed(format!("`{field}` lists {count} {items}, expected 1 to {most}")))
             }
         }
     }
@@ -90,55 +90,58 @@ impl Refused {
     pub(super) fn not_found(what: impl std::fmt::Display) -> Self {
         Refused::new(
             RefusalCode::NotFound,
-            format!("{what} is not known here"),
-            "check the id; list what there is",
+            format!("{what} was not found"),
+            "check the id against the corresponding list",
         )
     }
 
     pub(super) fn declined(decline: Decline) -> Self {
         let what_to_do = match decline {
-            Decline::NoCluster => "wait a moment: the cluster is being created",
+            Decline::NoCluster => "try again in a moment: the cluster is being created",
             Decline::UnknownLot => {
-                "tell the cluster of the lot first: `muster lot register LOT_FOLDER`, at the factory"
+                "register the lot first: run `muster lot register LOT_FOLDER` at the factory"
             }
             Decline::UnknownStation => {
-                "tell the cluster of it first: `muster station register sta_….certificate`, from the lot's folder at the factory"
+                "register the station first: run `muster station register sta_….certificate` in the lot's \
+                 directory at the factory"
             }
-            Decline::BreakerOpen => "look at the open flags; a person may order it",
-            Decline::CodeUsed => "`muster find CODE` shows its license: cancel that, or undo the top-up",
+            Decline::BreakerOpen => "review the open flags; an operator can still issue the command",
+            Decline::CodeUsed => "`muster find CODE` shows its license: cancel that license, or undo the top-up",
             Decline::MemberConflict => {
-                "to move a member, give it its new address in `[[members]]` of every node.toml (docs/members.md); for another \
-                 node, take an id that no member ever had: `muster cluster extend`"
+                "to move a member, set its new address in `[[members]]` of every node.toml \
+                 (docs/members.md); to add a node, use an id that no member has ever had: `muster cluster \
+                 extend`"
             }
             Decline::MemberGone => {
-                "lay the node out with an id that no member ever had: `muster cluster extend`"
+                "set up the node with an id that no member has ever had: `muster cluster extend`"
             }
-            Decline::ChangedMeanwhile => "nothing was changed; read it again, and decide by what it says now",
-            Decline::SamePerson => "ask a colleague who has the same right",
+            Decline::ChangedMeanwhile => "nothing was changed; reload it, and review its current state before you retry",
+            Decline::SamePerson => "ask a colleague who has the same permission",
             Decline::ContradictsWaiting => {
-                "reject it (`muster large-change list --waiting`, `muster large-change reject`), then send this one again"
+                "reject the pending change (`muster large-change list --waiting`, `muster large-change \
+                 reject`), then retry this one"
             }
             Decline::TooManyWaiting => {
-                "confirm or reject what waits (`muster large-change list --waiting`), or send fewer"
+                "confirm or reject the pending changes (`muster large-change list --waiting`), or send fewer"
             }
             Decline::DoesNotWait | Decline::NothingToUndo => {
-                "look at what became of it: `muster large-change show …`"
+                "check its current state: `muster large-change show …`"
             }
-            Decline::KeyReused => "take a new key for a new request",
-            Decline::Malformed => "correct the request: lengths, and times that are past",
+            Decline::KeyReused => "use a new idempotency key for each new request",
+            Decline::Malformed => "correct the request: check field lengths, and check for times in the past",
             Decline::UnknownLicense => "check the id: `muster license show --device …`",
-            Decline::LicenseElsewhere => "look who has it: `muster license show …`",
+            Decline::LicenseElsewhere => "check which device has it: `muster license show …`",
             Decline::LicenseEnded => "renew it first: `muster license renew …`",
-            Decline::EndsLater => "give an end that is not before the present one, or cancel the license",
+            Decline::EndsLater => "specify an end date that is not before the current one, or cancel the license",
             Decline::EndsEarlier => {
-                "give an end that is not after the present one, or renew the license; to move a cancellation to a later date, \
-                 undo it first: `muster license undo …`"
+                "specify an end date that is not after the current one, or renew the license; to move a \
+                 cancellation to a later date, undo it first: `muster license undo …`"
             }
             Decline::CodeVoid => {
-                "look at what else was sold under its reference: `muster code list --reference …`"
+                "check the other codes sold under its reference: `muster code list --reference …`"
             }
             Decline::DeviceStolen => {
-                "if it was found, an operator lifts the mark: `muster device mark-found …`"
+                "if the terminal was recovered, an operator can remove the mark: `muster device mark-found …`"
             }
             Decline::LicenseSuspended => "resume it first: `muster license resume …`",
             Decline::LicenseCancelled => "undo the cancellation first: `muster license undo …`",
@@ -150,25 +153,28 @@ impl Refused {
             Decline::DeviceLicensed => "choose a device without a license, or whose license has ended",
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
             Decline::NoProvenKey => {
-                "its agent needs `[hardware_key]`, and a restart after the cluster has reached level 12; `muster-agent doctor` tests the chip"
+                "configure `[hardware_key]` in its agent, and restart the agent after the cluster has \
+                 reached feature level 12; `muster-agent doctor` tests the chip"
             }
             Decline::OtherHardwareKey => {
-                "`muster device explain …` shows the key that it has proven last; after a repair, restart its agent, and unbind it first if it is bound"
+                "`muster device explain …` shows the key that it last proved; after a repair, unbind the \
+                 device if it is bound, then restart its agent"
             }
             Decline::MayBeCloned => {
-                "let the owner type the activation code, or wait until the device is no longer suspect; then bind it with `--key`"
+                "ask the owner to enter the activation code, or wait until the device is no longer suspect; \
+                 then bind it with `--key`"
             }
             Decline::LeaseTooShort => {
-                "choose a shorter interval, or those terminals could not renew their tokens in time"
+                "choose a shorter interval, so that those terminals can renew their tokens in time"
             }
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",
             Decline::UnknownUpdate => "check the id: `muster update status`",
             Decline::UpdateEnded => {
-                "`muster update retry …` goes on with an aborted one; for another, sign the artifact again"
+                "`muster update retry …` continues an aborted rollout; otherwise, sign the artifact again"
             }
-            Decline::UpdateConflict => "sign the artifact again, which gives it an id of its own",
-            _ => "look at the present state; nothing was changed",
+            Decline::UpdateConflict => "sign the artifact again to give it a new id",
+            _ => "check the current state; nothing was changed",
         };
         let code = if decline == Decline::KeyReused { RefusalCode::KeyReused } else { RefusalCode::Declined };
         Refused::new(code, decline.to_string(), what_to_do).because(&name_of(decline))
@@ -232,12 +238,12 @@ impl From<ProposeError> for Refused {
             ProposeError::NotLeader | ProposeError::Unavailable { .. } => Refused::new(
                 RefusalCode::Unavailable,
                 message,
-                "nothing was changed; try again, or another node",
+                "nothing was changed; try again, or try another node",
             ),
             ProposeError::Unknown { .. } => Refused::new(
                 RefusalCode::Unknown,
                 message,
-                "post the same again: what was committed is not done twice",
+                "retry the same request: a committed write is not applied twice",
             ),
             ProposeError::Malformed { .. } => Refused::malformed(message),
         }

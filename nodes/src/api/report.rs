@@ -14,12 +14,12 @@ use utoipa::IntoParams;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ReportQuery {
-    /// `2026-11`, `this` or `last`, in UTC; `this` if left out.
+    /// `2026-11`, `this` or `last`, in UTC. Defaults to `this`.
     month: Option<String>,
 }
 
-/// The findings of a month against the month before: confirmed and wrong ones, honest terminals that were hit, and the time
-/// to a decision, by rule, reseller, lot and region.
+/// Returns a month's detection report, compared with the previous month. It covers confirmed flags, false
+/// positives, affected legitimate devices and time to decision, by rule, reseller, lot and region.
 #[utoipa::path(get, path = "/v1/report", tag = "flags", params(ReportQuery), operation_id = "month_report",
     responses((status = 200, body = MonthReport)))]
 pub(super) async fn month(
@@ -33,6 +33,6 @@ pub(super) async fn month(
     let report =
         move || copy.month_report(month.before().starts_at(), month.starts_at(), month.after().starts_at());
     let given_up =
-        |_| Refused::new(RefusalCode::Unavailable, "the work was given up", "ask again, or another node");
+        |_| Refused::new(RefusalCode::Unavailable, "the request was aborted", "try again, or try another node");
     tokio::task::spawn_blocking(report).await.map(Json).map_err(given_up)
 }

@@ -30,11 +30,11 @@ pub(super) fn router(state: ApiState) -> Router {
     let (routed, _) = table(&state).split_for_parts();
     routed
         .fallback(|| async {
-            Refused::new(RefusalCode::NotFound, "there is no such path", "look at /v1/openapi.json")
+            Refused::new(RefusalCode::NotFound, "there is no such path", "see /v1/openapi.json")
         })
         .method_not_allowed_fallback(|| async {
-            let why = "this path is not for this method";
-            Refused::new(RefusalCode::MethodNotAllowed, why, "look at /v1/openapi.json")
+            let why = "this path does not support this HTTP method";
+            Refused::new(RefusalCode::MethodNotAllowed, why, "see /v1/openapi.json")
         })
         .with_state(state)
         .layer(from_fn(unread_body::read_away_or_close))

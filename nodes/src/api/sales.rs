@@ -19,7 +19,7 @@ use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, Licen
 use projector::{Decline, Projector};
 use std::collections::BTreeSet;
 
-/// The codes with a reference, and what became of each.
+/// Lists the codes that have a given reference, with the status of each.
 #[utoipa::path(get, path = "/v1/sales", tag = "licenses", params(SaleQuery),
     responses((status = 200, body = SalePage)))]
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<SaleQuery>) -> Answer<SalePage> {
@@ -58,8 +58,8 @@ fn license_of(code: &CodeDigest) -> LicenseId {
     LicenseId::from_bytes(*code.as_bytes())
 }
 
-/// Takes back all that was sold under a reference, as after a refund. Unused codes become void, licenses are cancelled
-/// at once, and top-ups are taken off the licenses that they extended.
+/// Voids everything sold under a reference, for example after a refund. Unused codes are voided, licenses are
+/// cancelled immediately, and top-ups are removed from the licenses that they extended.
 #[utoipa::path(post, path = "/v1/sales/void", tag = "licenses", request_body = VoidSale,
     responses((status = 200, body = SaleDone)))]
 pub(super) async fn void(
@@ -117,15 +117,15 @@ fn refund_warning(
 ) -> Option<String> {
     let ended = foreign.first().map(|(license, code)| {
         format!(
-            "top-ups of other orders end with these licenses ({}, the first is {code} on {license}); refund those orders too, \
-             or give the customer new cards with `muster code issue --top-up`",
+            "top-ups from other orders end with these licenses ({}, the first is {code} on {license}); \
+             refund those orders too, or give the customer new cards with `muster code issue --top-up`",
             foreign.len()
         )
     });
     let kept = converted.first().map(|(license, code)| {
         format!(
-            "the time of {} is not taken back, because it was converted to a new code (the first: {license} became {code}); \
-             void that code, or cancel its license on an earlier date",
+            "the time from {} was not removed, because it was converted to a new code (the first: {license} \
+             became {code}); void that code, or cancel its license on an earlier date",
             if converted.len() == 1 { "1 top-up".to_owned() } else { format!("{} top-ups", converted.len()) }
         )
     });
@@ -178,10 +178,11 @@ async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, 
         tokio::task::yield_now().await;
     }
     let why = format!("more than {CODES_PER_ISSUE_MAX} codes have this reference");
-    Err(Refused::conflict("too_many_codes", why, "void the codes and cancel the licenses by lists"))
+    Err(Refused::conflict("too_many_codes", why, "void the codes and cancel the licenses with list requests instead"))
 }
 
-/// A new code for one whose card was lost before it was redeemed. It has the same plan and reference, and the lost one is void.
+/// Replaces a code whose card was lost before it was redeemed. The new code has the same plan and reference,
+/// and the lost code is voided.
 #[utoipa::path(post, path = "/v1/codes/replace", tag = "licenses", request_body = ReplaceCode,
     responses((status = 200, body = CodeReplacement)))]
 pub(super) async fn replace(

@@ -26,7 +26,7 @@ use projector::policy::{Policy, PolicyTargets};
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
 use projector::view::FlagSubject;
 
-/// The scenarios in force, how often they find something, and how often a person found them wrong.
+/// Lists the active detection rules (scenarios), with their numbers of flags and false positives.
 #[utoipa::path(get, path = "/v1/scenarios", tag = "scenarios",
     responses((status = 200, body = ScenariosInForce)))]
 pub(super) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<ScenariosInForce> {
@@ -43,8 +43,8 @@ pub(super) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<Scenario
     }))
 }
 
-/// What these scenarios would change if they were adopted now: who answers them, and what would follow at once because of
-/// what they found on trial. Nothing is changed.
+/// Previews the effect of adopting these scenarios now. It shows which policies respond to them, and what
+/// would follow immediately from the flags that they raised on trial. Nothing is changed.
 #[utoipa::path(post, path = "/v1/scenarios/check", tag = "scenarios", request_body = ScenarioText,
     operation_id = "check_scenarios", responses((status = 200, body = ScenarioReport)))]
 pub(super) async fn check(
@@ -69,9 +69,9 @@ pub(super) async fn check(
     Ok(Json(ScenarioReport { answered_by, idle_policies, unknown_names, preview }))
 }
 
-/// Puts a set of scenarios in force, in place of the one before.
+/// Adopts a set of scenarios, replacing the current set.
 #[utoipa::path(post, path = "/v1/scenarios", tag = "scenarios", request_body = AdoptScenarios,
-    operation_id = "adopt_scenarios", params(("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if scenarios were adopted after this log index")),
+    operation_id = "adopt_scenarios", params(("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if scenarios were adopted after this log index")),
     responses((status = 200, body = Done)))]
 pub(super) async fn adopt(
     heads: HeaderMap,
@@ -91,8 +91,8 @@ pub(super) async fn adopt(
         )?;
     }
     if set.len() == kept.len() {
-        let why = "the set names no scenario: nothing would be found any more";
-        return Err(Refused::new(RefusalCode::Malformed, why, "name those that are to be in force"));
+        let why = "the set contains no scenario, so no detection rule would be active";
+        return Err(Refused::new(RefusalCode::Malformed, why, "include the scenarios that should be active"));
     }
     let (by, reason) = author_and_reason(&caller, Some(adopt.by), adopt.reason)?;
     super::write_guard::note_hit_by_rules(
@@ -102,13 +102,13 @@ pub(super) async fn adopt(
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
     let Json(done) = commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await?;
     let warning = (!kept.is_empty()).then(|| {
-        format!("these scenarios stay in force; `muster scenario remove` removes them: {}", kept.join(", "))
+        format!("these scenarios remain active; use `muster scenario remove` to remove them: {}", kept.join(", "))
     });
     Ok(Json(Done { warning, ..done }))
 }
 
-/// What these scenarios would have found in this node's whole log, and what these policies would have done about it, beside
-/// what was found and done. Takes as long as a replay; with `since`, as long as a replay of that span.
+/// Back-tests scenarios and policies against this node's log. It compares what they would have detected and done with what
+/// actually happened. This takes as long as a replay of the whole log, or of the time range that starts at `since`.
 #[utoipa::path(post, path = "/v1/scenarios/back-test", tag = "scenarios", request_body = TryScenarios,
     responses((status = 200, body = BackTestReport)))]
 pub(super) async fn back_test(
@@ -133,7 +133,7 @@ pub(super) async fn back_test(
         since: tried.since.map(TrialStart::Time),
     };
     if instead.scenarios.is_none() && instead.policies.is_none() {
-        return Err(Refused::malformed("`text` or `policies` is needed: what is to be tried?"));
+        return Err(Refused::malformed("expected `text` or `policies`: there is nothing to test"));
     }
     if tried.since.is_some_and(|since| since > state.read(Projector::stamp)) {
         return Err(Refused::malformed("`since` is later than the last entry, so nothing would be tested"));
@@ -182,7 +182,7 @@ fn not_tested(error: HistoryError) -> Refused {
     )
 }
 
-/// Sets or ends an exception: scenarios do not flag its subject until then.
+/// Creates or ends an allowance. Scenarios do not flag its subject until it expires.
 #[utoipa::path(post, path = "/v1/allowances", tag = "scenarios", request_body = AllowSubject,
     responses((status = 200, body = Done)))]
 pub(super) async fn allow(
@@ -194,7 +194,7 @@ pub(super) async fn allow(
     let subject = state.read(|fold| fold.spelled(subject));
     let unknown = allow.until.and_then(|_| state.read(|fold| fold.unknown_name(&subject)));
     if let Some(why) = unknown {
-        let what_to_do = "write the name as flags and `muster device explain` show it";
+        let what_to_do = "write the name as it appears in flags and in `muster device explain`";
         return Err(Refused::conflict("unknown_subject", why, what_to_do));
     }
     let warning = allow.until.and_then(|_| {
@@ -216,7 +216,7 @@ pub(super) async fn allow(
         let most = events::limits::ALLOWANCES_MAX;
         match is_ahead && refused.is(projector::Decline::Malformed) {
             true => Refused::out_of_bounds(format!(
-                "{most} allowances are in force, which is the most; end one first"
+                "the limit of {most} active allowances is reached; end one first"
             )),
             false => refused,
         }

@@ -33,7 +33,7 @@ const CODE_PART: std::ops::Range<usize> = 10..21;
 /// What a customer may read out between “case” and its number.
 const BEFORE_A_NUMBER: [&str; 4] = ["number", "no", "nr", "id"];
 
-/// Finds devices, licenses and sources by what a customer reads out. What the words name whole comes first.
+/// Searches devices, licenses and sources for an identifier that a customer provides. Exact matches come first.
 #[utoipa::path(get, path = "/v1/search", tag = "devices", params(SearchQuery),
     responses((status = 200, body = SearchAnswer)))]
 pub(super) async fn search(
@@ -125,15 +125,15 @@ fn why_nothing(words: &str) -> Option<String> {
         return Some(format!("this is the id of a lot: `muster device list --lot {lot}`"));
     }
     if matches!(words.parse::<CaseNumber>(), Err(CaseNumberError::CheckDigit(_))) {
-        let why = "if this is a case number, it contains a mistake: its last digit does not match the others";
+        let why = "if this is a case number, it contains a typo: its check digit does not match";
         return Some(why.to_owned());
     }
     let has_both = words.contains(|c: char| c.is_ascii_digit()) && words.contains(char::is_alphabetic);
     match words.parse::<ActivationCode>() {
         Ok(_) => Some("this activation code was never issued by this cluster".to_owned()),
         Err(CodeError::Length(count)) if has_both && CODE_PART.contains(&count) => Some(format!(
-            "if this is an activation code, it is not complete: it has {count} letters and digits of 21, and the cluster \
-             stores codes in a form that finds only complete ones"
+            "if this is an activation code, it is incomplete: it has {count} of 21 letters and digits, and \
+             only complete codes can be looked up"
         )),
         Err(CodeError::Check) => Some(
             "if this is an activation code, it has more than one mistake, or was never issued by this cluster".to_owned(),

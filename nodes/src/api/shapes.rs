@@ -72,22 +72,22 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// Why a request was refused.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
     pub code: RefusalCode,
-    /// More exactly than `code`, such as `license_ended`. Later versions may add reasons; earlier ones give none.
+    /// More specific than `code`, such as `license_ended`. Newer versions may add reasons; older ones omit this field.
     #[serde(default)]
     pub reason: String,
-    /// The places of the items at fault in the request's list, counted from 0.
+    /// Zero-based positions of the invalid items in the request's list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rows: Vec<usize>,
     pub message: String,
     pub what_to_do: String,
-    /// With the reason `needs_number`: whom the write would hit.
+    /// With the reason `needs_number`: what the write would affect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub impact: Option<Box<projector::view::Impact>>,
-    /// With the reason `needs_second_person`: the change that waits.
+    /// With the reason `needs_second_person`: the change that is waiting for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub large_change: Option<Box<projector::view::LargeChangeView>>,
 }
@@ -95,30 +95,30 @@ pub struct Refusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum RefusalCode {
-    /// No token, or a wrong one.
+    /// The token is missing or invalid.
     Unauthorized,
-    /// The caller is known, but its role does not allow this.
+    /// The caller is authenticated, but its role does not permit the request.
     Forbidden,
-    /// Not JSON, an unknown field, a value out of range.
+    /// The request has invalid JSON, an unknown field or a value out of range.
     Malformed,
-    /// Larger than this request may be.
+    /// The request exceeds its size limit.
     Oversized,
     NotFound,
-    /// This path is not for this method.
+    /// The path does not support this HTTP method.
     MethodNotAllowed,
-    /// The request took longer to come, or to be done, than it may.
+    /// The request took too long to arrive or to process.
     TimedOut,
     /// The idempotency key was used for another request.
     KeyReused,
-    /// As many requests are under way as may be: try again a little later.
+    /// The node has too many requests in progress. Retry shortly.
     Busy,
-    /// As many requests of this caller are under way as one may have: wait for their answers before you send more.
+    /// The caller has too many requests in progress. Wait for their responses before sending more.
     ShareTaken,
-    /// The log says something else already, or the state does not allow it.
+    /// The request conflicts with the log or with the current state.
     Declined,
-    /// Surely not proposed: no leader, or it cannot stamp.
+    /// The write was definitely not proposed: there is no leader, or the leader cannot timestamp it.
     Unavailable,
-    /// Perhaps committed: post it again to learn it.
+    /// The write may have been committed. Retry it to find out.
     Unknown,
 }
 
@@ -161,7 +161,7 @@ impl<'de> Deserialize<'de> for Base64 {
     }
 }
 
-/// What one node says of itself and its cluster.
+/// A node's view of itself and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
     pub cluster: ClusterId,
@@ -178,72 +178,72 @@ pub struct Status {
     /// Log time.
     pub stamp: Timestamp,
     pub snapshot: Option<LogIndex>,
-    /// The digest at the last fixed index.
+    /// The state digest at the latest comparison index.
     pub digest: Option<DigestAt>,
-    /// Digests at the last fixed indices, ascending.
+    /// State digests at the latest comparison indexes, in ascending order.
     pub digests: Vec<DigestAt>,
     pub automation: AutomationView,
     pub breaker: BreakerView,
-    /// Lots and regions for which the breaker stopped automation.
+    /// Lots and regions for which the circuit breaker stopped automation.
     #[serde(default)]
     pub stopped_parts: Vec<PartView>,
-    /// Steps that the breaker holds: `GET /v1/operations/held`.
+    /// Number of steps that the circuit breaker is holding; see `GET /v1/operations/held`.
     #[serde(default)]
     pub held_steps: u32,
     pub clock: ClockView,
-    /// Rules in force that harm honest customers, each with its remedy.
+    /// Active rules that harm legitimate customers, each with its remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmful_rules: Vec<String>,
-    /// The state level that this node knows, and the one whose rules are in force. None from an older node.
+    /// The feature level that this node supports, and the level that is active. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u16>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level_in_force: Option<u16>,
-    /// The interval that terminals are granted; none from a node before 0.2.0.
+    /// The heartbeat interval assigned to terminals. Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat_ms: Option<u32>,
     pub members: Vec<MemberView>,
-    /// A digest of the webhook receivers that this node is configured with; it should be the same on every node. 0
-    /// without receivers; none from an older node.
+    /// A digest of this node's configured webhook receivers, which should be the same on every node. 0 if
+    /// there are no receivers. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook_receivers: Option<u32>,
-    /// None without `[retention]`, and from an older node.
+    /// Null if `[retention]` is not configured. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveView>,
-    /// None from an older node.
+    /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distance: Option<DistanceView>,
-    /// None from an older node.
+    /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nats: Option<NatsView>,
     pub counts: Counts,
-    /// None from an older node.
+    /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recent_heartbeats: Option<RecentHeartbeats>,
-    /// Licensed terminals that spoke before and missed more than three heartbeats: switched off, cut off, or refused. None from an
-    /// older node.
+    /// Previously seen licensed terminals that missed more than three heartbeats because they are off,
+    /// disconnected or rejected. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent: Option<u64>,
-    /// Silent terminals and those that were heard lately, by the region in which they spoke last.
+    /// Counts of silent and recently seen terminals, by the region in which they were last seen.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub terminals: BTreeMap<String, RegionTerminalsView>,
-    /// For three days after a restore from a backup.
+    /// Present for three days after a restore from a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<projector::view::RestoreProgress>,
-    /// Of this node's last good backup; none if it has none.
+    /// Age of this node's last successful backup; null if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_age_seconds: Option<u64>,
-    /// Secrets under keys that this node's keyring lacks: it refuses whoever needs them.
+    /// Secrets encrypted with keys that are missing from this node's keyring. It rejects terminals that need them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking_keys: Vec<KeyUse>,
-    /// Counts since this start of the process, by name.
+    /// Counters since the process started, by name.
     pub counters: BTreeMap<String, u64>,
-    /// What is wrong, as this node sees it. None from an older node.
+    /// Health issues that this node has detected. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub troubles: Option<Vec<TroubleView>>,
 }
 
-/// The heartbeats of the last minute, or of the last heartbeat interval if that is longer; after a start, of a shorter time.
+/// Heartbeats in the last minute or heartbeat interval, whichever is longer. The window is shorter after startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecentHeartbeats {
     pub count: u64,
@@ -262,7 +262,7 @@ pub enum Role {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DigestAt {
-    /// Digests of two levels cannot be compared: a rolling upgrade is under way.
+    /// Digests of different feature levels, as during a rolling upgrade, cannot be compared.
     pub level: u16,
     pub index: LogIndex,
     #[serde(with = "digest_text")]
@@ -277,14 +277,14 @@ impl From<crate::shared_projector::LevelDigest> for DigestAt {
     }
 }
 
-/// Whether operations are ordered by policy.
+/// Whether policies issue commands automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AutomationView {
     pub running: bool,
     pub why: Option<String>,
 }
 
-/// What a majority of the members' clocks says of this node's.
+/// How this node's clock compares with a majority of the members' clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum ClockView {
@@ -299,13 +299,13 @@ pub struct DeviceDetail {
     pub license: Option<LicenseView>,
     pub flags: Vec<FlagView>,
     pub operations: Vec<OperationView>,
-    /// Why it stands so, and what to do next.
+    /// Why the device is in this state, and what to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explanation: Option<Explanation>,
-    /// What automation restricted, by case.
+    /// Restrictions that automation imposed, by case.
     #[serde(default)]
     pub cases: Vec<CaseView>,
-    /// Where it stands on the policies' ladders, and what comes next.
+    /// The device's position in each policy's escalation steps, and the next step.
     #[serde(default)]
     pub ladders: Vec<LadderView>,
 }
@@ -314,24 +314,24 @@ pub struct DeviceDetail {
 pub struct Story {
     pub summary: DeviceSummary,
     pub lines: Vec<StoryLine>,
-    /// Why it stands so, and what to do next.
+    /// Why the device is in this state, and what to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explanation: Option<Explanation>,
     #[serde(default)]
     pub cases: Vec<CaseView>,
-    /// Where it stands on the policies' ladders, why, and what comes next.
+    /// The device's position in each policy's escalation steps, the reason, and the next step.
     #[serde(default)]
     pub ladders: Vec<LadderView>,
 }
 
-/// Something was posted and is committed.
+/// The result of a committed write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Done {
-    /// The entry of the log that holds this request; of one that came before with the same `Idempotency-Key`, the first one.
+    /// The log index of this request. For a retry with the same `Idempotency-Key`, the index of the original request.
     pub index: LogIndex,
-    /// It was so already: nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
-    /// Why this may not do what was meant, such as the ban of an unknown source.
+    /// Why the write may not have the intended effect, such as a ban on an unknown source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -375,10 +375,10 @@ pub struct Reason {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImportManifest {
-    /// The manifest's bytes as the station exported them: lot, station and units.
+    /// The manifest as the station exported it, containing the lot, station and units.
     pub manifest: Base64,
-    /// The factory's public key that signed lot and station: uncompressed SEC1 point, 97 bytes. The operator vouches
-    /// for it, unless the node's configuration names the factory keys; then it must be one of those.
+    /// The factory public key that signed the lot and station: an uncompressed SEC1 point of 97 bytes. If the
+    /// node's configuration lists factory keys, it must be one of them. Otherwise the node trusts the caller.
     pub factory_key: Base64,
 }
 
@@ -387,7 +387,7 @@ pub struct ImportReport {
     pub lot: LotId,
     pub station: StationId,
     pub imported: u32,
-    /// In the log already, with the same properties.
+    /// Units that are already in the log with the same properties.
     pub duplicate: u32,
     pub refused: Vec<RefusedUnit>,
 }
@@ -399,21 +399,21 @@ pub struct RefusedUnit {
     pub why: String,
 }
 
-/// An order by a person.
+/// A command issued by an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OrderOperation {
     pub kind: OperationKind,
-    /// Who orders it.
+    /// Who issues the command.
     #[schema(min_length = 1, max_length = 200)]
     pub by: String,
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
-    /// Void after so many seconds; without end if left out.
+    /// The command expires after this many seconds. If omitted, it does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
     #[schema(minimum = 1)]
     pub for_seconds: Option<u64>,
-    /// Of a challenge: what the terminal is to prove; `otp` and `signature` if left out.
+    /// For a challenge: what the terminal must prove. Defaults to `otp` and `signature`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub factors: Vec<Factor>,
 }
@@ -422,8 +422,8 @@ pub struct OrderOperation {
 #[schema(as = Ordered)]
 pub struct OrderAnswer {
     pub index: LogIndex,
-    /// What the device is to obey, if the operation is of that kind. A request that comes again is not told it: the list of
-    /// operations has it.
+    /// The directive sent to the terminal, if this kind of operation has one. The response to a retry omits
+    /// it; find it in the list of operations.
     pub directive: Option<DirectiveView>,
     pub duplicate: bool,
 }
@@ -449,10 +449,10 @@ pub struct SetBreaker {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferLeader {
-    /// The voter whose log is furthest if left out.
+    /// Defaults to the voter with the most up-to-date log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<NodeId>,
-    /// The leadership stays there for this time. If left out, it returns to the home region once that is healthy.
+    /// How long the new leader keeps leadership. If omitted, leadership returns to the preferred region once it is healthy.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
     #[schema(maximum = 604_800)]
     pub hold_seconds: Option<u32>,
@@ -463,12 +463,12 @@ pub struct TransferLeader {
 pub struct LeaderTransfer {
     pub from: NodeId,
     pub to: NodeId,
-    /// Why the new leader may hand over before `hold_seconds` have passed.
+    /// Why the new leader may transfer leadership before `hold_seconds` have passed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// The work has begun; the status shows when it is done.
+/// The snapshot has started. The node's status shows when it is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Triggered)]
 pub struct SnapshotAnswer {

@@ -25,7 +25,7 @@ use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-/// What this node says of itself and its cluster.
+/// Returns this node's view of itself and its cluster.
 #[utoipa::path(get, path = "/v1/status", tag = "cluster", responses((status = 200, body = Status)))]
 pub(super) async fn status(state: ApiState) -> Json<Status> {
     let counted = state.census.now(&state).await;
@@ -132,13 +132,13 @@ fn automation(automation: &Automation) -> AutomationView {
     match automation {
         Automation::Running => AutomationView { running: true, why: None },
         Automation::Stopped { peer, index, own, theirs } => stopped(format!(
-            "at index {index} this node's state has digest {own}, and that of node {peer} {theirs}"
+            "at index {index}, the state digest is {own} on this node, but node {peer} has {theirs}"
         )),
         Automation::LogDiffers(difference) => {
             let signed = &difference.checkpoint;
             stopped(format!(
-                "the checkpoint at log index {} is of {} entries with root {}, and this node's have root {}: run \
-                 `muster log verify` on every member's log",
+                "the checkpoint at log index {} covers {} entries with root {}, but this node's entries \
+                 have root {}: run `muster log verify` on every member's log",
                 signed.index,
                 signed.size,
                 BASE64.encode(&signed.root),
@@ -146,7 +146,7 @@ fn automation(automation: &Automation) -> AutomationView {
             ))
         }
         Automation::CheckpointForged { index, why } => {
-            stopped(format!("the checkpoint at log index {index} is not the cluster's: {why}"))
+            stopped(format!("the checkpoint at log index {index} is not valid for this cluster: {why}"))
         }
     }
 }

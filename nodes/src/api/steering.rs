@@ -26,7 +26,7 @@ const GROUPED_DEVICES_TARGET: usize = 10_000;
 /// The most unknown devices that a refusal names.
 const UNKNOWN_NAMED_MAX: usize = 5;
 
-/// What became of a rollout on each device: told, pending, failed and why, with the last words of the install hook.
+/// Lists the status of a rollout on each device. For a failure, it includes the reason and the last output of the install hook.
 #[utoipa::path(get, path = "/v1/updates/{id}/devices", tag = "updates", operation_id = "update_devices",
     params(("id" = RolloutId, Path), ("state" = Option<RolloutDeviceState>, Query),
         ("after" = Option<String>, Query), ("limit" = Option<usize>, Query)),
@@ -57,11 +57,11 @@ pub(super) async fn devices(
     }
 }
 
-/// Offers the update again to devices that failed, without a new signature. A rollout that was aborted continues.
-/// Older agents take a rollout only once and need a new one.
+/// Offers the update again to devices that failed, without a new signature. An aborted rollout continues.
+/// Older agents attempt a rollout only once, and need a new one.
 #[utoipa::path(post, path = "/v1/updates/{id}/retry", tag = "updates", operation_id = "retry_update",
     request_body = SwitchUpdate, params(("id" = RolloutId, Path)),
-    responses((status = 200, description = "The rollout as it stands", body = UpdateDone)))]
+    responses((status = 200, description = "The current state of the rollout", body = UpdateDone)))]
 pub(super) async fn retry(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -72,10 +72,10 @@ pub(super) async fn retry(
     commit(&state, key, rollout, UpdateRetried { rollout, attempt, by, reason }.into()).await
 }
 
-/// Begins the next phase now, whatever the result of the present one.
+/// Starts the next phase now, regardless of the current phase's result.
 #[utoipa::path(post, path = "/v1/updates/{id}/push", tag = "updates", operation_id = "push_update",
     request_body = SwitchUpdate, params(("id" = RolloutId, Path)),
-    responses((status = 200, description = "The rollout as it stands", body = UpdateDone)))]
+    responses((status = 200, description = "The current state of the rollout", body = UpdateDone)))]
 pub(super) async fn push(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
@@ -92,7 +92,7 @@ pub(super) async fn push(
             return refused;
         }
         let what_to_do =
-            "nothing is left to begin; `muster update retry …` offers it again to those that failed";
+            "there is no further phase to start; `muster update retry …` offers the update again to devices that failed";
         Refused::conflict("last_phase", "the rollout is in its last phase", what_to_do)
     })
 }
@@ -102,7 +102,7 @@ fn find(state: &ApiState, rollout: RolloutId) -> Result<RolloutView, Refused> {
     found.ok_or_else(|| Refused::not_found(rollout))
 }
 
-/// Named groups of devices.
+/// Lists device groups.
 #[utoipa::path(get, path = "/v1/groups", tag = "devices", operation_id = "device_groups", params(GroupQuery),
     responses((status = 200, description = "A page of groups", body = DeviceGroups)))]
 pub(super) async fn groups(
@@ -132,7 +132,7 @@ pub(super) async fn groups(
     })))
 }
 
-/// Lets devices join or leave a group. A group without devices does not exist.
+/// Adds devices to a group, or removes them. A group exists only while it has devices.
 #[utoipa::path(post, path = "/v1/groups/{name}", tag = "devices", operation_id = "change_device_group",
     request_body = ChangeGroup, params(("name" = String, Path)),
     responses((status = 200, description = "Done", body = Done)))]
@@ -161,14 +161,14 @@ fn refuse_too_many(
 ) -> Result<(), Refused> {
     let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if group.len() > GROUP_NAME_BYTES_MAX || !group.bytes().all(is_letter) {
-        let why = format!("a group's name is 1 to {GROUP_NAME_BYTES_MAX} characters of a-z, 0-9 and `-`");
+        let why = format!("a group name must be 1 to {GROUP_NAME_BYTES_MAX} characters from a-z, 0-9 and `-`");
         return Err(Refused::out_of_bounds(why));
     }
     let is_full =
         |fold: &projector::Projector| fold.group(group).is_none() && fold.groups().count() >= GROUPS_MAX;
     if !joined.is_empty() && state.read(is_full) {
         return Err(Refused::out_of_bounds(format!(
-            "there are {GROUPS_MAX} groups, which is the most; empty one first"
+            "the limit of {GROUPS_MAX} groups is reached; empty one first"
         )));
     }
     let asked = joined.len() + left.len();
@@ -186,11 +186,11 @@ fn refuse_too_many(
 
 /// The refusal of more chosen devices than a group or a first phase may have.
 pub(super) fn too_many(count: usize) -> Refused {
-    let why = format!("{count} devices are more than the {UPDATE_CHOSEN_MAX} of a group or a first phase");
+    let why = format!("{count} devices exceed the limit of {UPDATE_CHOSEN_MAX} for a group or a first phase");
     Refused::new(
         RefusalCode::Malformed,
         why,
-        "choose fewer; the phases of a rollout take shares of the fleet",
+        "choose fewer devices; use rollout phases to cover percentages of the fleet",
     )
 }
 
@@ -209,6 +209,6 @@ pub(super) fn name_unknown(state: &ApiState, devices: &[DeviceId], refused: Refu
     let named = unknown[..unknown.len().min(UNKNOWN_NAMED_MAX)].join(", ");
     let more = if unknown.len() > UNKNOWN_NAMED_MAX { ", …" } else { "" };
     let why = format!("{} of {} devices are unknown: {named}{more}", unknown.len(), devices.len());
-    let what_to_do = "nothing was changed; correct these ids, or import the manifest of these devices first";
+    let what_to_do = "nothing was changed; correct these ids, or first import the manifest that contains these devices";
     Refused::conflict("unknown_device", why, what_to_do).in_rows(rows)
 }

@@ -15,7 +15,8 @@ use events::vocabulary::{
 };
 use projector::Decline;
 
-/// Changes the plan and the entitlements, now or at a date. The end of the license stays. It replaces a scheduled change.
+/// Changes a license's plan and entitlements, now or on a given date. The end date is unchanged. This
+/// replaces any scheduled plan change.
 #[utoipa::path(post, path = "/v1/licenses/{id}/plan", tag = "licenses", operation_id = "change_plan",
     request_body = ChangePlan, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn change_plan(
@@ -34,7 +35,8 @@ pub(super) async fn change_plan(
     Ok(Json(LicenseDone { warning, ..done }))
 }
 
-/// Suspends a license until a date. It resumes by itself, and ends that much later. A second pause replaces the date.
+/// Pauses a license until a given date. It resumes automatically, and its end date is extended by the length
+/// of the pause. A second pause replaces the date.
 #[utoipa::path(post, path = "/v1/licenses/{id}/pause", tag = "licenses", operation_id = "pause_license",
     request_body = PauseLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn pause(
@@ -51,8 +53,8 @@ pub(super) async fn pause(
     })
 }
 
-/// Adds the term of any unused code to a license, and uses the code up. The license keeps its plan. A cancellation is undone,
-/// and the term counts from the end that was paid for.
+/// Redeems any unused code to add its term to a license. The license keeps its plan. A cancellation is
+/// undone, and the term is added to the end date that was paid for.
 #[utoipa::path(post, path = "/v1/licenses/{id}/top-up", tag = "licenses", operation_id = "top_up_license",
     request_body = UseCode, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn top_up(
@@ -64,7 +66,7 @@ pub(super) async fn top_up(
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let done = commit(&state, key, license, LicenseToppedUp { license, code, by, reason }.into()).await;
     let Json(done) =
-        done.map_err(|refused| refused.with_advice(Decline::CodeUsed, "see where: `muster find CODE`"))?;
+        done.map_err(|refused| refused.with_advice(Decline::CodeUsed, "see where it was used: `muster find CODE`"))?;
     let sold = state.read(|fold| fold.code_batch_of(&code)).map(|batch| batch.plan.name);
     let warning = sold.filter(|sold| *sold != done.license.plan.name).map(|sold| {
         format!(
@@ -75,7 +77,7 @@ pub(super) async fn top_up(
     Ok(Json(LicenseDone { warning, ..done }))
 }
 
-/// Ends a license now, and turns its remaining paid time into a new code with the same plan and reference.
+/// Ends a license now, and converts its remaining paid time to a new code with the same plan and reference.
 #[utoipa::path(post, path = "/v1/licenses/{id}/convert-to-code", tag = "licenses", operation_id = "convert_license_to_code",
     request_body = ReissueLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn convert_to_code(
@@ -90,8 +92,8 @@ pub(super) async fn convert_to_code(
     Ok(Json(LicenseDone { code: made, ..done }))
 }
 
-/// Takes back one change of the end, the plan or the suspension of a license. A top-up code becomes unused again, and the code
-/// of a conversion becomes void.
+/// Undoes one change to a license's end date, plan or suspension. A top-up code becomes unused again, and a
+/// code created by a conversion is voided.
 #[utoipa::path(post, path = "/v1/licenses/{id}/undo", tag = "licenses", operation_id = "undo_license_change",
     request_body = UndoLicenseChange, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn undo(
@@ -106,11 +108,11 @@ pub(super) async fn undo(
             .with_advice(Decline::NothingToUndo, "see its changes with `muster license show …`")
             .with_advice(
                 Decline::CodeUsed,
-                "the code with its remaining time is in use, so the license stays ended",
+                "the code that holds its remaining time is in use, so the license cannot be reactivated",
             )
             .with_advice(
                 Decline::CodeVoid,
-                "the code of that change was voided or replaced; restore it first",
+                "the code for that change was voided or replaced; restore it first",
             )
     })
 }

@@ -13,7 +13,7 @@ use events::vocabulary::{DeviceMarkedStolen, LicenseTransferred, StolenMarkLifte
 use projector::Projector;
 use projector::view::LicenseMove;
 
-/// Marks a device as stolen: it is revoked, and accepts no code. With `to`, its license moves to that device.
+/// Marks a device as stolen. It is revoked, and cannot redeem codes. With `to`, its license is transferred to that device.
 #[utoipa::path(post, path = "/v1/devices/{id}/stolen", tag = "devices", request_body = MarkStolen,
     params(("id" = DeviceId, Path)), responses((status = 200, body = StolenDone)))]
 pub(super) async fn mark_stolen(
@@ -66,12 +66,13 @@ fn license_to_move(fold: &Projector, from: DeviceId, to: DeviceId) -> Result<Lic
         Refused::conflict(
             "no_license",
             "the device has no license to move",
-            "nothing was changed; leave out the new device",
+            "nothing was changed; omit the new device",
         )
     })
 }
 
-/// Lifts the stolen mark. The device is reinstated, unless it was revoked before. A license that was moved stays where it is.
+/// Removes the stolen mark from a device. The device is reinstated, unless it was already revoked before it
+/// was marked. A transferred license is not moved back.
 #[utoipa::path(post, path = "/v1/devices/{id}/found", tag = "devices", request_body = SwitchLicense,
     params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn mark_found(

@@ -24,10 +24,10 @@ use projector::{Decline, Projector, names};
 /// Rollouts of one answer.
 const LIST_MAX: usize = 100;
 
-const UNCHECKED: &str = "this node is not told which update keys the terminals pin (`update_keys`): under another key the rollout \
-                         stays pending for ever";
+const UNCHECKED: &str = "`update_keys` is not set on this node, so it cannot check that the terminals pin the signing key; if they \
+    do not, the rollout stays pending forever";
 
-/// Rollouts, the newest first.
+/// Lists rollouts, newest first.
 #[utoipa::path(get, path = "/v1/updates", tag = "updates", responses((status = 200, body = UpdateList)))]
 pub(super) async fn list(state: ApiState) -> Answer<UpdateList> {
     let list = state.read(|fold| {
@@ -37,7 +37,7 @@ pub(super) async fn list(state: ApiState) -> Answer<UpdateList> {
     Ok(Json(list))
 }
 
-/// One rollout: its phase, and what the terminals made of it.
+/// Returns a rollout with its phase and the results from terminals.
 #[utoipa::path(get, path = "/v1/updates/{id}", tag = "updates", params(("id" = RolloutId, Path)),
     responses((status = 200, body = RolloutView)))]
 pub(super) async fn show(state: ApiState, Id(id): Id<RolloutId>) -> Answer<RolloutView> {
@@ -92,8 +92,8 @@ fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
     };
     let known = state.read(|fold| fold.rollouts().rev().find(runs))?;
     Some(format!(
-        "this is the same file as firmware {0} ({1}), so terminals go back to it as firmware {2}; if the file contains its \
-         version, they report {0} and count as failed: then build it again as {2}",
+        "this is the same file as firmware {0} ({1}), so terminals roll back to it as firmware {2}; if the \
+         file contains its version, they report {0} and count as failed, so rebuild it as {2} in that case",
         known.firmware, known.rollout, offer.firmware
     ))
 }
@@ -110,8 +110,8 @@ fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refuse
         others.find(|(_, lot)| !is_inside(*lot))
     };
     let Some((device, lot)) = state.read(outside) else { return refused };
-    let why = format!("{device} of the first phase is of {lot}, and the offer is for {}", offer.scope);
-    Refused::conflict("outside_of_offer", why, "choose first devices that the offer is for")
+    let why = format!("{device} in the first phase belongs to {lot}, but the offer is for {}", offer.scope);
+    Refused::conflict("outside_of_offer", why, "choose first devices that the offer applies to")
 }
 
 fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
@@ -125,7 +125,7 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
         }
         Some(name) => {
             let group = state.read(|fold| fold.group(name).map(<[_]>::to_vec));
-            let what_to_do = "`GET /v1/groups` lists them, `POST /v1/groups/{name}` makes one";
+            let what_to_do = "`GET /v1/groups` lists the groups, and `POST /v1/groups/{name}` creates one";
             let why = || format!("there is no group `{name}`");
             group.ok_or_else(|| Refused::new(RefusalCode::NotFound, why(), what_to_do))?
         }
@@ -143,12 +143,12 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
 
 /// The update key that a request names, if the terminals pin it as far as this node was told.
 fn update_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
-    let why = "the update key is none of those that this node's configuration names: no terminal would take the offer";
-    let what_to_do = "sign it under a key that the terminals pin; once they pin this one, add it to `update_keys` of every node";
+    let why = "the update key is not listed in this node's configuration, so no terminal would accept the offer";
+    let what_to_do = "sign it with a key that the terminals pin; once they pin this key, add it to `update_keys` on every node";
     trusted_key("update_key", given, &state.deps.config.update_keys, why, what_to_do)
 }
 
-/// Pauses a rollout: no further device gets the offer until it is resumed.
+/// Pauses a rollout. No further device receives the offer until it is resumed.
 #[utoipa::path(post, path = "/v1/updates/{id}/pause", tag = "updates", request_body = SwitchUpdate,
     params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(super) async fn pause(
@@ -160,7 +160,7 @@ pub(super) async fn pause(
     commit(&state, key, rollout, UpdatePaused { rollout, by, reason }.into()).await
 }
 
-/// Ends a pause. The present phase begins again.
+/// Resumes a paused rollout. The current phase starts again.
 #[utoipa::path(post, path = "/v1/updates/{id}/resume", tag = "updates", request_body = SwitchUpdate,
     params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(super) async fn resume(
@@ -172,7 +172,7 @@ pub(super) async fn resume(
     commit(&state, key, rollout, UpdateResumed { rollout, by, reason }.into()).await
 }
 
-/// Aborts a rollout for good.
+/// Aborts a rollout.
 #[utoipa::path(post, path = "/v1/updates/{id}/abort", tag = "updates", request_body = SwitchUpdate,
     params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(super) async fn abort(

@@ -14,7 +14,7 @@ use events::ids::{DeviceId, LogIndex};
 use projector::view::FlagSubject;
 use projector::{Projector, WholeStory};
 
-/// All that happened to a device, read from this node's log. It takes twice as long as a replay of the log.
+/// Returns a device's complete history, read from this node's log. This takes twice as long as a replay of the log.
 #[utoipa::path(get, path = "/v1/devices/{id}/story/whole", tag = "devices", params(("id" = DeviceId, Path)),
     responses((status = 200, body = Story)))]
 pub(super) async fn whole_story(
@@ -26,7 +26,7 @@ pub(super) async fn whole_story(
     if !is_known {
         return Err(Refused::not_found(id));
     }
-    let from_files = "read it from files, on a machine with the memory: `muster device explain --data DIR`";
+    let from_files = "read the log files offline, on a machine with enough memory: `muster device explain --data DIR`";
     refuse_large_fold(&state, from_files)?;
     with_history(&state.deps.history, place, move |log| fold_story(log, id, through)).await.map(Json)
 }
@@ -36,7 +36,8 @@ pub(super) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<()
     let devices = state.read(|fold| fold.counts().burned as usize);
     if devices > state.deps.config.api.limits.whole_story_devices {
         let why = format!(
-            "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {devices}"
+            "the cluster has {devices} devices, and this node replays its log for a query only up to \
+             `api.whole_story_devices_max`"
         );
         return Err(Refused::conflict("too_many_devices", why, what_to_do));
     }

@@ -60,7 +60,7 @@ pub(super) async fn propose_with(
 }
 
 fn no_outcome() -> Refused {
-    Refused::malformed("the log gave no outcome for the event")
+    Refused::malformed("the log returned no outcome for the event")
 }
 
 /// Gets events committed in one entry; with a key, once per key, whatever node it comes to. Returns the entry's index, or
@@ -122,7 +122,7 @@ pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
         Outcome::Duplicate => Ok(Done { index, duplicate: true, warning: None }),
         Outcome::Repeated { first } => Ok(Done { index: *first, duplicate: true, warning: None }),
         Outcome::Declined(decline) => Err(Refused::declined(*decline)),
-        Outcome::Refused(reason) => Err(Refused::malformed(format!("the log refused it: {reason}"))),
+        Outcome::Refused(reason) => Err(Refused::malformed(format!("the log rejected the request: {reason}"))),
         Outcome::Accepted
         | Outcome::Activated(_)
         | Outcome::Resumed(_)

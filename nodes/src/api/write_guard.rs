@@ -59,8 +59,8 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
     if !has_level && impact.needs_second_person {
         return Err(Refused::new(
             RefusalCode::Unavailable,
-            format!("{}, and a second person can confirm that only from state level 11", impact.says),
-            "upgrade all members (`muster cluster status` names the older ones), then send it again",
+            format!("{}, and confirmation by a second approver requires feature level 11", impact.says),
+            "upgrade all members (`muster cluster status` lists the older ones), then retry the request",
         ));
     }
     // This node's state may be old, so under a limit the fold counts also what seems to hit nobody.
@@ -77,7 +77,7 @@ pub(super) fn list(state: &ApiState) -> Option<&str> {
 pub(super) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Result<(), Refused> {
     let Some(request) = state.write_request().filter(|request| request.is_dry_run) else { return Ok(()) };
     request.noted.lock().impact = Some(impact.clone());
-    Err(Refused::conflict("dry_run", "it is a dry run", "nothing was changed"))
+    Err(Refused::conflict("dry_run", "this is a dry run", "nothing was changed"))
 }
 
 /// Refuses unless the confirmed number covers the impact, and is at least `least`. Terminals come and go while a person
@@ -88,7 +88,7 @@ pub(super) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> R
         return Ok(());
     }
     let what_to_do = format!(
-        "nothing was changed; send it again with the head `Muster-Confirmed: {}`, or give the command --yes",
+        "nothing was changed; retry with the header `Muster-Confirmed: {}`, or run the command with --yes",
         impact.count
     );
     let message =
@@ -114,9 +114,10 @@ pub(super) async fn require_passed(
     };
     let (id, until) = (change.id, change.waits_until.unwrap_or_default());
     Err(Refused(Refusal {
-        message: format!("it waits for a second person until {until}: {}", change.impact.says),
+        message: format!("the change is waiting for a second approver until {until}: {}", change.impact.says),
         what_to_do: format!(
-            "nothing was changed yet; another person confirms it in the console, or with `muster large-change confirm {id} --reason …`"
+            "nothing was changed yet; a second approver must confirm it in the console, or with `muster \
+             large-change confirm {id} --reason …`"
         ),
         large_change: Some(Box::new(change)),
         ..refusal

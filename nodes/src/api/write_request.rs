@@ -63,7 +63,7 @@ pub(super) async fn read(
     }
     let confirmed = request.headers().get(CONFIRMED_HEADER).map(|value| {
         let number = value.to_str().ok().and_then(|text| text.trim().parse().ok());
-        number.ok_or_else(|| Refused::malformed("head `Muster-Confirmed`: expected a whole number"))
+        number.ok_or_else(|| Refused::malformed("header `Muster-Confirmed`: expected a whole number"))
     });
     let (confirmed, in_query) =
         (confirmed.transpose()?, in_query(request.uri().query().unwrap_or_default())?);
@@ -78,8 +78,8 @@ pub(super) async fn read(
     if is_dry_run && WITHOUT_KEY.contains(&request.uri().path()) {
         return Err(Refused::new(
             RefusalCode::Malformed,
-            "this request has no dry run",
-            "leave out `dry_run`",
+            "this request does not support dry runs",
+            "omit `dry_run`",
         ));
     }
     let noted = Mutex::new(Noted { right, hit_by_rules: 0, hit_in_all: 0, impact: None });
@@ -115,7 +115,7 @@ async fn take_from_body(request: Request) -> Result<(Request, bool), Refused> {
     }
     let (parts, body) = request.into_parts();
     let bytes = axum::body::to_bytes(body, SEARCHED_BYTES_MAX).await;
-    let bytes = bytes.map_err(|_| Refused::malformed("the body cannot be read"))?;
+    let bytes = bytes.map_err(|_| Refused::malformed("cannot read the request body"))?;
     let text = str::from_utf8(&bytes).ok().filter(|text| text.contains(DRY_RUN));
     let fields = text.and_then(|text| serde_json::from_str(text.trim_start_matches('\u{feff}')).ok());
     let mut fields: Map<String, Value> = fields.unwrap_or_default();

@@ -25,7 +25,7 @@ fn auth(login: &NatsLogin, of_url: Option<&ServerAddr>, nonce: &[u8]) -> Result<
         }
         NatsLogin::Nkey { seed } => {
             let key = key_of(seed.read_again().expose());
-            let key = key.ok_or_else(|| AuthError::new("`nats.nkey_file` holds no seed of a user"))?;
+            let key = key.ok_or_else(|| AuthError::new("`nats.nkey_file` does not contain a user seed"))?;
             auth.nkey = Some(key.public_text());
             auth.signature = Some(key.sign(nonce).to_vec());
         }

@@ -89,9 +89,9 @@ pub enum BusError {
     Connect { servers: String, why: String },
     #[error("cannot read {path}: {why}")]
     Credentials { path: String, why: String },
-    #[error("the bus has no connection")]
+    #[error("not connected to NATS")]
     Disconnected,
-    #[error("the bus is closed")]
+    #[error("the NATS connection is closed")]
     Closed,
 }
 

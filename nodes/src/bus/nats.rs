@@ -245,7 +245,7 @@ fn client_options(
                     if let Some(more) = slow.may_speak() {
                         tracing::warn!(
                             more,
-                            "NATS delivers faster than this node admits: messages are dropped"
+                            "NATS is delivering messages faster than this node can process them; dropping messages"
                         );
                     }
                 }
@@ -277,7 +277,7 @@ fn reconnect_delay(attempts: usize) -> Duration {
 fn without_connection(why: &str) -> BusHealth {
     let refused = [ConnectErrorKind::AuthorizationViolation, ConnectErrorKind::Authentication];
     if refused.iter().any(|kind| kind.to_string() == why) {
-        return BusHealth::Refused(format!("NATS does not take this node's login: {why}"));
+        return BusHealth::Refused(format!("NATS rejected this node's credentials: {why}"));
     }
     BusHealth::Disconnected
 }
@@ -312,7 +312,7 @@ async fn watch_connection(
                 continue;
             }
             Event::ServerError(error) => {
-                tracing::warn!(%error, "the NATS server reports an error");
+                tracing::warn!(%error, "the NATS server reported an error");
                 match forbidden_subscription(&error) {
                     Some(why) => {
                         connects_again = Some(Instant::now() + FORBIDDEN_AGAIN);
@@ -322,7 +322,7 @@ async fn watch_connection(
                 }
             }
             Event::ClientError(error) => {
-                tracing::debug!(%error, "the NATS client reports an error");
+                tracing::debug!(%error, "the NATS client reported an error");
                 match error {
                     ClientError::Other(why) if client.connection_state() != State::Connected => {
                         without_connection(&why)
@@ -349,7 +349,7 @@ fn is_forbidden_answer(error: &ServerError) -> bool {
 fn forbidden_subscription(error: &ServerError) -> Option<String> {
     let ServerError::Other(text) = error else { return None };
     let forbidden = text.to_ascii_lowercase().contains("permissions violation for subscription");
-    forbidden.then(|| format!("the NATS server does not let this node subscribe: {text}"))
+    forbidden.then(|| format!("the NATS server does not allow this node to subscribe: {text}"))
 }
 
 async fn after_connect(client: &Client) -> BusHealth {

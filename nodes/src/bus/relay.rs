@@ -151,12 +151,12 @@ async fn accept(listener: TcpListener, servers: Arc<Servers>) {
                 Ok(place) => drop(tokio::spawn(relay(client, Arc::clone(&servers), place))),
                 Err(_) => {
                     tracing::warn!(
-                        "too many connections to the relay to NATS: another program on this host uses it"
+                        "too many connections to the local NATS relay: another process on this host is using it"
                     )
                 }
             },
             Err(error) => {
-                tracing::warn!(%error, "the relay to NATS cannot take a connection");
+                tracing::warn!(%error, "the local NATS relay cannot accept a connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
@@ -169,7 +169,7 @@ async fn relay(client: TcpStream, servers: Arc<Servers>, _place: OwnedSemaphoreP
     let ended = tokio::select! {
         ended = carry(client, stream, greeting, &servers) => ended,
         () = servers.home_again(&server) => {
-            tracing::info!(far = server.host(), "a NATS server of this region answers again: returning to it");
+            tracing::info!(far = server.host(), "a NATS server in this region is reachable again; switching back to it");
             return;
         }
     };
@@ -178,7 +178,7 @@ async fn relay(client: TcpStream, servers: Arc<Servers>, _place: OwnedSemaphoreP
         if error.kind() == io::ErrorKind::PermissionDenied {
             servers.places.note_refusal(&server);
         }
-        tracing::debug!(%error, server = server.host(), "a connection to NATS ended");
+        tracing::debug!(%error, server = server.host(), "a NATS connection closed");
     }
     servers.turn(&server);
 }
@@ -193,7 +193,7 @@ async fn greeted(address: SocketAddr) -> io::Result<(TcpStream, BytesMut)> {
     let mut greeting = BytesMut::with_capacity(READ_BYTES);
     while !greeting.ends_with(b"\r\n") {
         if greeting.len() > READ_BYTES || stream.read_buf(&mut greeting).await? == 0 {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not greet as NATS does"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the server did not send a NATS greeting"));
         }
     }
     Ok((stream, greeting))
@@ -237,7 +237,7 @@ async fn secure(
         if offers_tls {
             error
         } else {
-            io::Error::other(format!("`nats.ca_file` is set, and it demands no TLS: {error}"))
+            io::Error::other(format!("`nats.ca_file` is set, but the server does not require TLS: {error}"))
         }
     })?;
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
@@ -314,7 +314,7 @@ async fn deliver(
             to.flush().await?;
             return Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                "the server does not let this node in",
+                "the server rejected this node's connection",
             ));
         }
         clean.clear();
@@ -355,7 +355,7 @@ impl Servers {
         match select_ok(others).await {
             Ok((reached, _)) => Some(reached),
             Err(error) => {
-                tracing::debug!(%error, "no NATS server that others named answers either");
+                tracing::debug!(%error, "none of the NATS servers advertised by other servers is reachable either");
                 None
             }
         }

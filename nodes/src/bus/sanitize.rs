@@ -118,7 +118,7 @@ impl Sanitizer {
             Expectation::Line => {
                 let Some(end) = from.windows(2).position(|two| two == b"\r\n") else {
                     return if from.len() > LINE_BYTES_MAX {
-                        Err(broken("a line without end"))
+                        Err(broken("unterminated protocol line"))
                     } else {
                         Ok(false)
                     };
@@ -157,7 +157,7 @@ impl Sanitizer {
                     return Ok(false);
                 }
                 if from.split_to(2) != b"\r\n"[..] {
-                    return Err(broken("a payload of another length than announced"));
+                    return Err(broken("payload length differs from the announced length"));
                 }
                 to.extend_from_slice(b"\r\n");
                 self.next = Expectation::Line;
@@ -191,7 +191,7 @@ impl Sanitizer {
     /// The client is connected to the relay on this host, so it needs no TLS, and must not connect to other servers
     /// directly.
     fn info(&mut self, info: &[u8]) -> io::Result<Vec<u8>> {
-        let mut info: serde_json::Value = serde_json::from_slice(info).map_err(|_| broken("no INFO"))?;
+        let mut info: serde_json::Value = serde_json::from_slice(info).map_err(|_| broken("missing INFO message"))?;
         if let Some(info) = info.as_object_mut() {
             for encryption in ["tls_required", "tls_available", "tls_verify"] {
                 info.remove(encryption);
@@ -210,13 +210,13 @@ impl Delivery {
         let mut parts: Vec<&[u8]> = arguments.split(|&byte| byte == b' ').filter(|p| !p.is_empty()).collect();
         let mut last = || -> io::Result<usize> {
             let number = parts.pop().and_then(|part| std::str::from_utf8(part).ok()?.parse().ok());
-            number.ok_or_else(|| broken("a delivery without length"))
+            number.ok_or_else(|| broken("message without a length"))
         };
         let total = last()?;
         let headers = if numbers == 2 { last()? } else { 0 };
-        let payload = total.checked_sub(headers).ok_or_else(|| broken("headers longer than all"))?;
+        let payload = total.checked_sub(headers).ok_or_else(|| broken("header length exceeds the total length"))?;
         if !(2..=3).contains(&parts.len()) {
-            return Err(broken("a delivery that is none"));
+            return Err(broken("malformed message"));
         }
         let mut texts = Vec::with_capacity(arguments.len());
         for part in parts {

@@ -81,15 +81,15 @@ pub struct UpSubject<'a> {
 /// Why a text is no subject of a terminal's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubjectError {
-    #[error("a subject reads `muster.v1.<region>.up.<source>.<device>.<kind>`")]
+    #[error("expected a subject of the form `muster.v1.<region>.up.<source>.<device>.<kind>`")]
     Shape,
     #[error("the region is not a valid name")]
     Region,
     #[error("the source is not a valid name")]
     Source,
-    #[error("the sender is no id as ids are printed")]
+    #[error("the sender is not an id in canonical form")]
     Sender,
-    #[error("the kind is none of hello, activation, resume, heartbeat, tamper, update")]
+    #[error("the kind must be one of hello, activation, resume, heartbeat, tamper, update")]
     Kind,
 }
 

@@ -49,7 +49,7 @@ impl std::str::FromStr for TokenDigest {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let expected =
-            || format!("expected `{PREFIX}` and 64 hexadecimal digits (`muster node token` makes one)");
+            || format!("expected `{PREFIX}` and 64 hexadecimal digits (`muster node token` generates one)");
         let (prefix, digits) = bare(text).split_at_checked(PREFIX.len()).ok_or_else(expected)?;
         if !prefix.eq_ignore_ascii_case(PREFIX) {
             return Err(expected());

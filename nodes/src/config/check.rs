@@ -38,8 +38,8 @@ impl Checker<'_> {
         let keyring = self.resolve(&file.keyring);
         if normal(&keyring).starts_with(normal(&data_directory)) {
             let why = format!(
-                "the keyring {} lies within the data directory {}; expected a path outside of it: who copies the \
-                 data must not get the keys",
+                "the keyring {} is inside the data directory {}; expected a path outside it, so that a copy \
+                 of the data does not include the keys",
                 keyring.display(),
                 data_directory.display()
             );
@@ -109,7 +109,7 @@ impl Checker<'_> {
         }
         for member in &members {
             if member.id == 0 || !is_address(&member.address) {
-                let why = format!("expected an id from 1 and an address `host:port`, got {member:?}");
+                let why = format!("expected an id of at least 1 and an address `host:port`, got {member:?}");
                 return Err(self.refuse("members.address", why));
             }
         }
@@ -150,7 +150,7 @@ impl Checker<'_> {
         }
         if file.client_authority.is_none() && !file.clients.is_empty() {
             return Err(
-                self.refuse("api.clients", "expected `client_authority` too: whose certificates count")
+                self.refuse("api.clients", "expected `client_authority` too: it names the CA that signs client certificates")
             );
         }
         let clients = file.clients.into_iter().map(|client| {
@@ -231,7 +231,7 @@ impl Checker<'_> {
         let archive_directory = self.resolve(&file.archive_directory);
         if normal(&archive_directory).starts_with(normal(data)) {
             let why = format!(
-                "the archive {} lies within the data directory {}; expected a path outside of it, best on another disk",
+                "the archive {} is inside the data directory {}; expected a path outside it, preferably on another disk",
                 archive_directory.display(),
                 data.display()
             );
@@ -262,7 +262,7 @@ impl Checker<'_> {
         }
         let encrypted = file.otlp_endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("https://"));
         if file.ca_file.is_some() && !encrypted {
-            let why = "expected an `otlp_endpoint` of https:// too: no other shows a certificate";
+            let why = "expected an https:// `otlp_endpoint` too: only an HTTPS endpoint presents a certificate";
             return Err(self.refuse("telemetry.ca_file", why));
         }
         let ca_file = self.authorities("telemetry.ca_file", file.ca_file.as_deref())?;
@@ -311,5 +311,5 @@ pub fn is_address(text: &str) -> bool {
 /// Whether each region is listed once.
 pub(super) fn is_region_list(regions: &[RegionName]) -> Result<(), String> {
     let twice = regions.iter().enumerate().find(|(place, region)| regions[..*place].contains(region));
-    twice.map_or(Ok(()), |(_, region)| Err(format!("`{region}` stands there twice")))
+    twice.map_or(Ok(()), |(_, region)| Err(format!("`{region}` is listed twice")))
 }

@@ -46,7 +46,7 @@ pub fn nats_server(url: &str) -> Result<ServerAddr, String> {
         return Err(refused("WebSockets are not supported"));
     }
     if server.host().is_empty() {
-        return Err(refused("it names no host"));
+        return Err(refused("it has no host"));
     }
     Ok(server)
 }

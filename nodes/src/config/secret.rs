@@ -21,7 +21,7 @@ impl Secret {
     pub(super) fn read(file: PathBuf) -> Result<Self, String> {
         let text = read_text(&file).map_err(|e| format!("{} cannot be read: {e}", file.display()))?;
         match trim(&text) {
-            "" => Err(format!("{} is empty; expected a secret in it", file.display())),
+            "" => Err(format!("{} is empty; expected it to contain a secret", file.display())),
             secret => Ok(Secret { text: Zeroizing::new(secret.to_owned()), file: Some(file) }),
         }
     }
@@ -31,7 +31,7 @@ impl Secret {
     pub fn read_again(&self) -> Secret {
         let Some(file) = &self.file else { return self.clone() };
         Secret::read(file.clone()).unwrap_or_else(|why| {
-            tracing::warn!(why, "a secret is used as it was at the start");
+            tracing::warn!(why, "cannot reload a secret; using the value that was read at startup");
             self.clone()
         })
     }

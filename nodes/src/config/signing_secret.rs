@@ -21,8 +21,8 @@ pub struct SigningSecret(Vec<Zeroizing<Vec<u8>>>);
 /// Why a text is no secret; it does not repeat the text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "expected `{PREFIX}` and {SECRET_BYTES_MIN} to {SECRET_BYTES_MAX} bytes in base64 (`muster webhook secret` makes one); while \
-     secrets are exchanged up to {SECRETS_MAX}, one a line"
+    "expected `{PREFIX}` and {SECRET_BYTES_MIN} to {SECRET_BYTES_MAX} bytes in base64 (`muster webhook \
+     secret` generates one); during a rotation, up to {SECRETS_MAX} secrets, one per line"
 )]
 pub struct UnfitSecret;
 

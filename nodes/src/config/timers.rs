@@ -70,8 +70,8 @@ impl RaftTimers {
         if self.heartbeat_ms * 3 <= round_trip_ms * 4 {
             let needed = Pace::for_round_trip(round_trip_ms).heartbeat_ms;
             let why = format!(
-                "expected {needed} or more for a round trip of {round_trip_ms} ms, got {}: a leader would hear no \
-                 answer in time",
+                "expected {needed} or more for a round trip of {round_trip_ms} ms, got {}: the leader would \
+                 not receive responses in time",
                 self.heartbeat_ms
             );
             return Some(("raft.heartbeat_ms", why));
@@ -79,8 +79,8 @@ impl RaftTimers {
         if silence < SILENT_ROUND_TRIPS * round_trip_ms {
             let needed = Pace::for_round_trip(round_trip_ms).election_ms_min;
             let why = format!(
-                "expected {needed} or more for a round trip of {round_trip_ms} ms, got {}: members would stand for \
-                 election while the leader is well",
+                "expected {needed} or more for a round trip of {round_trip_ms} ms, got {}: members would \
+                 start elections while the leader is healthy",
                 self.election_ms_min
             );
             return Some(("raft.election_ms_min", why));
@@ -88,8 +88,8 @@ impl RaftTimers {
         // A measured round trip is a little longer than the planned one.
         if (self.election_ms_max - self.election_ms_min) * 10 < round_trip_ms * 9 {
             let why = format!(
-                "expected {} or more for a round trip of {round_trip_ms} ms, got {}: members that stand for election \
-                 at one moment would hinder each other",
+                "expected {} or more for a round trip of {round_trip_ms} ms, got {}: simultaneous \
+                 candidates would split the vote",
                 self.election_ms_min + 2 * round_trip_ms,
                 self.election_ms_max
             );

@@ -65,7 +65,7 @@ impl P384Engine for AwsLcEngine {
             Ok(signature) => signature,
             Err(BadSignature) => {
                 // Neither a valid key nor the system's entropy can fail here; if they do, the other engine signs.
-                tracing::error!("aws-lc did not sign; signing in pure Rust");
+                tracing::error!("aws-lc failed to sign; falling back to the pure Rust implementation");
                 key.sign(message)
             }
         }

@@ -58,8 +58,8 @@ async fn write(bus: Arc<dyn Bus>, mut bursts: mpsc::Receiver<Vec<Outgoing>>) {
         // Terminals without an answer ask again, and the fold keeps their answers.
         match timeout(PUBLISH_WITHIN, bus.publish(&mut burst)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, answers = size, "answers could not be sent"),
-            Err(_) => tracing::warn!(answers = size, "the bus takes no answers"),
+            Ok(Err(error)) => tracing::warn!(%error, answers = size, "cannot send replies"),
+            Err(_) => tracing::warn!(answers = size, "NATS is not accepting replies"),
         }
     }
 }

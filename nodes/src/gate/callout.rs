@@ -78,13 +78,13 @@ impl std::fmt::Debug for Login {
 /// Why a request is not answered. All causes lie in the configuration, not in a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CalloutError {
-    #[error("the server's request has no `Nats-Server-Xkey`: its configuration lacks `xkey`")]
+    #[error("the server's request has no `Nats-Server-Xkey` header: `xkey` is missing from the server's configuration")]
     Unsealed,
     #[error(
-        "the server's request does not open: its configuration has another `xkey` than this keyring gives"
+        "cannot decrypt the server's request: `xkey` in the server's configuration does not match this keyring"
     )]
     Sealed,
-    #[error("the server's request is no authorization request")]
+    #[error("the server's request is not an authorization request")]
     Malformed,
 }
 

@@ -65,7 +65,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-const _: () = assert!(REGION_NAME_BYTES_MAX <= 64, "a grant names every region of the cluster");
+const _: () = assert!(REGION_NAME_BYTES_MAX <= 64, "each authorization lists every region of the cluster");
 
 /// What the gate needs.
 pub struct GateDeps {
@@ -120,7 +120,7 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let link = match NatsBus::connect_to_servers(&options).await {
         Ok(link) => link,
         Err(error) => {
-            return measures.troubles.set(&GATE_FAILS, Some(format!("the gate cannot connect: {error}")));
+            return measures.troubles.set(&GATE_FAILS, Some(format!("NATS auth callout cannot connect: {error}")));
         }
     };
     let cutter = Cutter {
@@ -153,8 +153,8 @@ async fn report_link(link: &NatsBus, troubles: &TroubleBoard) {
         tokio::time::sleep(LOOK_EVERY).await;
         let what = match link.health().borrow().clone() {
             BusHealth::Connected => continue,
-            BusHealth::Disconnected => "the gate has no connection to NATS".to_owned(),
-            BusHealth::Refused(why) => format!("the gate cannot use NATS: {why}"),
+            BusHealth::Disconnected => "NATS auth callout is not connected to NATS".to_owned(),
+            BusHealth::Refused(why) => format!("NATS auth callout cannot use NATS: {why}"),
         };
         troubles.raise_for(GATE_FAILS.because(what), 2 * LOOK_EVERY);
     }

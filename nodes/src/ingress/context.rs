@@ -272,7 +272,7 @@ impl IngressContext {
             .batcher
             .fill(self.applied(), |queue| queue.event(event, Favour::Common, tag, EventWaiter::Nobody));
         if placed.is_err() {
-            tracing::warn!(event = event.name(), "the queue is full; an event of this node is lost");
+            tracing::warn!(event = event.name(), "the queue is full; dropping an event from this node");
         }
     }
 
@@ -330,7 +330,7 @@ impl IngressContext {
                 self.counters.lacking.add(1);
                 // Logged once for each key, since anybody can send messages that need a retired key.
                 if self.lacking.lock().insert(wrapped.key) {
-                    tracing::error!(%error, key = wrapped.key, "a secret of the log does not unwrap");
+                    tracing::error!(%error, key = wrapped.key, "cannot decrypt a secret from the log");
                 }
                 Err(NoKey)
             }

@@ -46,20 +46,21 @@ impl IngressContext {
             RejectionReason::NotAuthentic => self.not_authentic(kind, sender, payload),
             RejectionReason::Replayed => why(
                 2,
-                "these bytes were answered before: their sequence is at or below `acked`, or of an older epoch",
+                "this message was already answered: its sequence is at or below `acked`, or it belongs to \
+                 an older epoch",
             ),
-            RejectionReason::RateExceeded => why(15, "more than is granted to this device or to its source"),
+            RejectionReason::RateExceeded => why(15, "the rate limit for this device or its source is exceeded"),
             RejectionReason::Unavailable => {
-                why(9, "this node cannot judge now: it lags, waits for a majority, or is full")
+                why(9, "this node cannot process the message now: it is lagging, waiting for a quorum, or overloaded")
             }
-            RejectionReason::Downgrade => why(17, "none of the suites offered is allowed"),
-            RejectionReason::EpochStale => why(5, "the epoch is gone: another successor was confirmed"),
+            RejectionReason::Downgrade => why(17, "none of the offered cipher suites is allowed"),
+            RejectionReason::EpochStale => why(5, "the epoch is no longer valid: a different successor was confirmed"),
             RejectionReason::CodeRefused => why(16, "the code is unknown, void, or used by another device"),
             RejectionReason::NotLicensed => why(6, "the device has no active license, and sent no code"),
             RejectionReason::ReplySubject => {
-                why(13, "the reply subject is not below the inbox of the sender")
+                why(13, "the reply subject is not under the sender's inbox")
             }
-            RejectionReason::Oversized => why(13, "the message is longer than any of this protocol"),
+            RejectionReason::Oversized => why(13, "the message exceeds the protocol's maximum length"),
         }
     }
 
@@ -74,7 +75,7 @@ impl IngressContext {
         let refused = ticket.verify(&self.keyring.ticket_key, generation, stamp).err();
         Explanation(
             1,
-            refused.map_or_else(|| "the ticket was too old a moment ago".to_owned(), |why| why.to_string()),
+            refused.map_or_else(|| "the ticket had expired when it was checked".to_owned(), |why| why.to_string()),
         )
     }
 
@@ -82,12 +83,12 @@ impl IngressContext {
         let Sender::Device(device) = sender else {
             return Explanation(
                 25,
-                "the MAC is not of this lot's tamper key, or the lot is unknown".to_owned(),
+                "the MAC does not match this lot's tamper key, or the lot is unknown".to_owned(),
             );
         };
         let is_known = self.projector.read(|fold| fold.slot_of(device).is_some());
         if !is_known {
-            return Explanation(16, format!("{device} is unknown: no manifest with it was imported"));
+            return Explanation(16, format!("{device} is unknown: it is not in any imported manifest"));
         }
         match kind {
             UpKind::Activation => self.activation(device, payload),
@@ -105,10 +106,11 @@ impl IngressContext {
         let ticketed = ReceivedActivation::parse(payload)
             .and_then(|parsed| parsed.check_ticket(&self.keyring.ticket_key, generation, stamp));
         match ticketed.and_then(|ticketed| ticketed.check_mac(&secret).map(drop)) {
-            Err(_) => Explanation(15, "the MAC under the gate key is wrong".to_owned()),
+            Err(_) => Explanation(15, "the MAC does not match the gate key".to_owned()),
             Ok(()) => Explanation(
                 17,
-                "the MAC is right; the signature, the seal, or the comparison of record and hardware with the manifest failed"
+                "the MAC is valid, but the signature check, the decryption, or the comparison of the record \
+                 and hardware with the manifest failed"
                     .to_owned(),
             ),
         }
@@ -126,8 +128,8 @@ impl IngressContext {
             view.iter().flat_map(|view| view.epochs()).map(|epoch| epoch.epoch).collect()
         });
         match kept.contains(&epoch) {
-            true => Explanation(17, format!("the tag is wrong under the key of epoch {epoch}")),
-            false => Explanation(5, format!("epoch {epoch} is not kept; kept are {kept:?}")),
+            true => Explanation(17, format!("the authentication tag does not match the key of epoch {epoch}")),
+            false => Explanation(5, format!("epoch {epoch} is not retained; the retained epochs are {kept:?}")),
         }
     }
 }
@@ -143,13 +145,13 @@ fn malformed(kind: UpKind, sender: &Sender, payload: &[u8]) -> Explanation {
     };
     match (Header::parse(payload, expected), sender) {
         (Err(_), _) => {
-            Explanation(17, format!("the first 40 bytes are no header of kind {}", expected as u8))
+            Explanation(17, format!("the first 40 bytes are not a header of kind {}", expected as u8))
         }
         (Ok(header), Sender::Device(device)) if header.device != *device => {
-            Explanation(13, format!("the header names {}, the subject {device}", header.device))
+            Explanation(13, format!("the header names {}, but the subject names {device}", header.device))
         }
         (Ok(_), _) => {
-            Explanation(17, format!("{} bytes are no {} of this version", payload.len(), expected.as_str()))
+            Explanation(17, format!("{} bytes are not a valid {} in this version", payload.len(), expected.as_str()))
         }
     }
 }

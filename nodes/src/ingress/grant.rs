@@ -64,7 +64,7 @@ fn license_token(
     match issue_with(&*context.engine, &context.keyring.license_key, &claims) {
         Ok(token) => Some(token),
         Err(error) => {
-            tracing::error!(%error, license = %license.license, "a license token cannot be issued");
+            tracing::error!(%error, license = %license.license, "cannot issue a license token");
             None
         }
     }

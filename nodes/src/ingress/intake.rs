@@ -246,7 +246,7 @@ impl Intake {
             }
         };
         if timeout(DRAIN_WITHIN, rest).await.is_err() {
-            tracing::warn!("the bus did not end the subscriptions in time");
+            tracing::warn!("timed out unsubscribing from NATS");
         }
         let parked = self.parked.take_all();
         let refuse =

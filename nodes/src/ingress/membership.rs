@@ -60,7 +60,7 @@ impl Membership {
         for place in self.places.iter_mut().filter(|place| !place.left) {
             place.left = true;
             if let Err(error) = place.subscription.leave().await {
-                tracing::warn!(%error, kind = place.kind.as_str(), "cannot leave the queue group in order");
+                tracing::warn!(%error, kind = place.kind.as_str(), "cannot leave the queue group cleanly");
             }
         }
         tracing::info!("left the queue group");

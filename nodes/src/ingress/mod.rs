@@ -331,17 +331,17 @@ async fn idle(context: &Arc<IngressContext>) {
     let context = Arc::clone(context);
     let waiting = tokio::task::spawn_blocking(move || context.pool.wait_until_idle(STEP_WITHIN));
     if !waiting.await.unwrap_or(false) {
-        tracing::warn!("P-384 work of this node did not end in time");
+        tracing::warn!("timed out waiting for P-384 jobs to finish");
     }
 }
 
 async fn ended(mut task: JoinHandle<()>) {
     match timeout(STEP_WITHIN, &mut task).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!(%error, "a task of ingress did not end in order"),
+        Ok(Err(error)) => tracing::error!(%error, "an ingress task did not stop cleanly"),
         Err(_) => {
             task.abort();
-            tracing::warn!("a task of ingress did not end in time");
+            tracing::warn!("an ingress task did not stop in time");
         }
     }
 }

@@ -14,7 +14,7 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// All places are taken: try again later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the P-384 pool has no place left")]
+#[error("the P-384 pool is full")]
 pub struct PoolFull;
 
 /// What a job is for.
@@ -182,7 +182,7 @@ fn spawn(number: usize, shared: &Arc<Shared>) -> Option<JoinHandle<()>> {
     match thread.spawn(move || work_on(&shared)) {
         Ok(handle) => Some(handle),
         Err(error) => {
-            tracing::error!(%error, number, "cannot start a thread for P-384");
+            tracing::error!(%error, number, "cannot start a P-384 worker thread");
             None
         }
     }
@@ -193,7 +193,7 @@ fn work_on(shared: &Shared) {
         shared.started.fetch_add(1, Ordering::Relaxed);
         // One job's panic must cost one answer, not the thread.
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(job)).is_err() {
-            tracing::error!("a P-384 job panicked; its message stays unanswered");
+            tracing::error!("a P-384 job panicked; its message gets no reply");
         }
         shared.waiting.lock().running -= 1;
         shared.changed.notify_all();

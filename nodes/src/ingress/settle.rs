@@ -125,7 +125,7 @@ impl Answers {
             }
         }
         match error {
-            ProposeError::Malformed { .. } => tracing::error!(%error, "a batch of this node was refused"),
+            ProposeError::Malformed { .. } => tracing::error!(%error, "a batch from this node was rejected"),
             ProposeError::NotLeader | ProposeError::Unavailable { .. } | ProposeError::Unknown { .. } => {
                 tracing::warn!(%error, "a batch was not committed");
             }
@@ -203,7 +203,7 @@ impl<'a> AnswerPass<'a> {
             (EventWaiter::Tamper(received), _) => self.refuse(*received, RejectionReason::NotAuthentic),
             (EventWaiter::Summary(_) | EventWaiter::Nobody, _) => {}
             (EventWaiter::Heartbeat(heartbeat), outcome) => {
-                tracing::error!(?outcome, "a heartbeat got the outcome of another kind of event");
+                tracing::error!(?outcome, "a heartbeat received the outcome of a different kind of event");
                 self.refuse(heartbeat.received, RejectionReason::Unavailable);
             }
         }

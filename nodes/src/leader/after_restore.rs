@@ -78,7 +78,7 @@ impl AfterRestore {
         let mut checks_with_leader = 0;
         self.measures.troubles.set(
             &RESTORE_WAITS,
-            Some("it was restored from a backup, and is asking the other members".to_owned()),
+            Some("it was restored from a backup, and is contacting the other members".to_owned()),
         );
         while self.projector.read(Projector::generation) < note.generation.min(now) {
             let peers = self.compare_logs(&note).await;
@@ -97,7 +97,7 @@ impl AfterRestore {
         self.allow_election(true);
         self.is_pending.store(false, Ordering::Relaxed);
         if let Err(error) = self.disk.remove(&self.file) {
-            tracing::warn!(%error, file = %self.file.display(), "the note of the restore cannot be removed");
+            tracing::warn!(%error, file = %self.file.display(), "cannot remove the restore marker file");
         }
     }
 
@@ -159,10 +159,10 @@ impl PeerLogs {
         let what = match (&self.mismatched[..], &self.silent[..]) {
             ([], []) => return None,
             ([], silent) if self.lacks_majority => {
-                format!("waits for node {}, since it needs a majority", list(silent))
+                format!("is waiting for node {}, because it needs a quorum", list(silent))
             }
             ([], silent) => {
-                format!("waits for node {0}, which may have a longer log (`--without {0}`)", list(silent))
+                format!("is waiting for node {0}, which may have a longer log (`--without {0}`)", list(silent))
             }
             (mismatched, _) => format!(
                 "node {} was not restored with the same `--until` and `[[members]]`; restore it that way, and pass its old data \

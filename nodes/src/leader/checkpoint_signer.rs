@@ -22,19 +22,20 @@ use tokio::sync::watch;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SignCheckpointError {
     #[error(
-        "this node does not know the Merkle tree of its log yet: it began with a snapshot of an older version"
+        "this node does not have the Merkle tree of its log yet: it started from a snapshot made by an older version"
     )]
     TreeUnknown,
     #[error(
-        "this node's log differs from an earlier checkpoint; find out which node's log was altered: `muster log verify`"
+        "this node's log differs from an earlier checkpoint; run `muster log verify` to find out which \
+         node's log was altered"
     )]
     LogDiffers,
     #[error(
-        "this node does not serve now: it is behind the others or reaches no majority, and what it would sign lies far back \
-         by the time it is committed"
+        "this node is lagging or has no quorum, so a checkpoint that it signed would be out of date by the \
+         time it is committed"
     )]
     NotServing,
-    #[error("the checkpoint was declined: {0}")]
+    #[error("the checkpoint was rejected: {0}")]
     Declined(Decline),
     #[error(transparent)]
     Propose(#[from] ProposeError),

@@ -49,9 +49,9 @@ impl Duties {
     /// Runs for ever: waits until this node leads, and then does a leader's duties until another node leads.
     pub async fn run(mut self) {
         while self.leadership.leads().await {
-            tracing::info!("this node leads");
+            tracing::info!("this node is now the leader");
             self.lead(self.leadership.clone()).await;
-            tracing::info!("this node does not lead any more");
+            tracing::info!("this node is no longer the leader");
         }
     }
 
@@ -140,7 +140,7 @@ impl Duties {
             Ok(Some(next)) => (next, rewrap::REST),
             Ok(None) => (0, rewrap::FROM_THE_FIRST_AFTER),
             Err(error) => {
-                tracing::warn!(%error, "secrets were not wrapped anew");
+                tracing::warn!(%error, "secrets were not re-encrypted");
                 (from, rewrap::AGAIN_AFTER)
             }
         }
@@ -177,7 +177,7 @@ impl Duties {
 
     async fn propose(&self, events: Vec<Event>) {
         if let Err(error) = self.proposer.propose_events(&events).await {
-            tracing::warn!(%error, "a leader's own batch was not committed");
+            tracing::warn!(%error, "a batch proposed by the leader itself was not committed");
         }
     }
 }

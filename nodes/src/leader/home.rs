@@ -75,7 +75,7 @@ impl LeaderHome {
             // If it does not become leader, it has to be healthy for that time again.
             waits = None;
             if !self.lacks_room(node).await {
-                tracing::info!(node, "the leadership goes home");
+                tracing::info!(node, "transferring leadership to the preferred region");
                 transfer::hand_over_to(&self.raft, &reports, Some(node)).await;
             }
         }

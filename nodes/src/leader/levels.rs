@@ -42,7 +42,7 @@ impl MemberLevels {
         let kept: Levels = match json_file::read(&*disk, &file) {
             // Members report their levels again, so a damaged file is dropped.
             Err(error @ StorageError::Corrupt(_)) => {
-                tracing::warn!(%error, "the file of the members' levels is damaged; they report them again");
+                tracing::warn!(%error, "the file of member feature levels is corrupt; the members will report them again");
                 Levels::new()
             }
             kept => kept?.unwrap_or_default(),
@@ -73,7 +73,7 @@ impl MemberLevels {
         if let Some(of) = changed
             && let Err(error) = json_file::persist(&*self.disk, &self.file, &of)
         {
-            tracing::warn!(%error, "the members' levels cannot be stored: after a restart members must report them again");
+            tracing::warn!(%error, "cannot store the member feature levels; the members must report them again after a restart");
         }
     }
 

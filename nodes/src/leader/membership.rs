@@ -92,7 +92,7 @@ impl MembershipKeeper {
                         tracing::warn!(
                             node,
                             more,
-                            "this member is to be removed, and waits: without it too few of the others answer"
+                            "postponing the removal of this member: too few of the other members are reachable"
                         );
                     }
                 }
@@ -101,7 +101,7 @@ impl MembershipKeeper {
     }
 
     async fn take(&self, step: Step, reports: &PeerReports) {
-        tracing::info!(?step, "the cluster's members change");
+        tracing::info!(?step, "changing cluster membership");
         let changes = match &step {
             Step::HandOver => {
                 transfer::hand_over(&self.raft, reports).await;
@@ -122,9 +122,9 @@ impl MembershipKeeper {
         let retain = false;
         let changed = tokio::time::timeout(STEP_WITHIN, self.raft.change_membership(changes, retain)).await;
         match changed {
-            Ok(Ok(_)) => tracing::info!(?step, "the cluster's members changed"),
-            Ok(Err(error)) => tracing::warn!(?step, %error, "the members do not change yet"),
-            Err(_) => tracing::warn!(?step, "the members do not change yet: nobody agreed in time"),
+            Ok(Ok(_)) => tracing::info!(?step, "cluster membership changed"),
+            Ok(Err(error)) => tracing::warn!(?step, %error, "cannot change cluster membership yet"),
+            Err(_) => tracing::warn!(?step, "cannot change cluster membership yet: timed out waiting for agreement"),
         }
     }
 }

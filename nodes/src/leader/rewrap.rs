@@ -51,7 +51,7 @@ impl Rewrapper {
         if event != SecretsRewrapped::default() {
             let (devices, lots) = (event.devices.len(), event.lots.len());
             self.proposer.propose_events(&[event.into()]).await?;
-            tracing::info!(devices, lots, "wrapped secrets again under the newest device key");
+            tracing::info!(devices, lots, "re-encrypted secrets with the newest device key");
         }
         Ok(next)
     }
@@ -97,7 +97,7 @@ impl Rewrapper {
                 Some(self.keyring.wrap(&mut EntropyRng(&*self.entropy), purpose, subject, 0, &secret))
             }
             Err(error) => {
-                tracing::error!(key = old.key, %error, "a wrapped secret does not open");
+                tracing::error!(key = old.key, %error, "cannot decrypt a wrapped secret");
                 None
             }
         }

@@ -62,7 +62,7 @@ impl Succession {
                     if self.clock_guard.verdict().is_off() {
                         continue;
                     }
-                    tracing::info!("the leader is silent: this node asks for votes");
+                    tracing::info!("the leader is not responding; starting an election");
                     // If raft stopped, the node reports it elsewhere.
                     let _ = self.raft.trigger().elect(true).await;
                 }

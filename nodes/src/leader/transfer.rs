@@ -26,11 +26,11 @@ pub async fn hand_over_among(
     may: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
     let successor = successor(raft, reports, may)?;
-    tracing::info!(successor, "handing the leadership over");
+    tracing::info!(successor, "transferring leadership");
     match raft.trigger().transfer_leader(successor).await {
         Ok(()) => Some(successor),
         Err(stopped) => {
-            tracing::warn!(%stopped, "cannot hand the leadership over");
+            tracing::warn!(%stopped, "cannot transfer leadership");
             None
         }
     }
@@ -44,7 +44,7 @@ pub async fn step_down(raft: &MusterRaft, reports: &PeerReports, within: Duratio
     let own = *raft.node_id();
     let wait = raft.wait(Some(within));
     let elsewhere = wait
-        .metrics(|metrics| metrics.current_leader.is_some_and(|leader| leader != own), "another node leads");
+        .metrics(|metrics| metrics.current_leader.is_some_and(|leader| leader != own), "another node is the leader");
     elsewhere.await.is_ok()
 }
 

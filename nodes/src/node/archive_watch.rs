@@ -13,7 +13,7 @@ pub(super) async fn run(identity: Option<ArchiveIdentity>, measures: Arc<Measure
     while let Some(identity) = identity.clone() {
         let what = match tokio::task::spawn_blocking(move || identity.check()).await {
             Ok(Err(StorageError::UnknownArchive { archive, why })) => Some(format!(
-                "{} is not its archive: {why}. Nothing is archived or removed",
+                "{} is not its archive: {why}. Archiving and segment removal are paused",
                 archive.display()
             )),
             // Retention reports other errors.

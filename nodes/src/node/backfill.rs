@@ -51,7 +51,7 @@ impl BackfillTask {
             while *missing.borrow_and_update() > 0 {
                 tokio::time::sleep(self.ranking.rest()).await;
                 if let Err(why) = self.fill_first().await {
-                    tracing::warn!(why, "a gap of this node's history waits");
+                    tracing::warn!(why, "cannot fill a gap in this node's history yet");
                     tokio::time::sleep(ASK_AGAIN_AFTER).await;
                 }
             }
@@ -66,7 +66,7 @@ impl BackfillTask {
             match verdict {
                 Some(Verdict::True { size }) => {
                     self.ranking.settle();
-                    tracing::info!(size, "a signed checkpoint vouches for this node's whole history");
+                    tracing::info!(size, "verified this node's entire history against a signed checkpoint");
                 }
                 Some(Verdict::False { signed }) => self.disbelieve(&signed).await,
                 None => {}
@@ -85,7 +85,7 @@ impl BackfillTask {
             let _ = self.disk_space.clone().wait_for(DiskSpace::is_enough).await;
             let Some((whence, entries)) = self.find(from).await else {
                 return Err(format!(
-                    "entries {from} to {}: no peer in reach gives entry {from} as committed",
+                    "entries {from} to {}: no reachable peer has entry {from} as committed",
                     gap.through
                 ));
             };
@@ -101,7 +101,7 @@ impl BackfillTask {
         })
         .await
         .map_err(|e| e.to_string())?;
-        tracing::info!(gap.from, gap.through, "a gap of this node's history is filled");
+        tracing::info!(gap.from, gap.through, "filled a gap in this node's history");
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl BackfillTask {
         }
         let place = self.place.clone();
         let salvaged = blocking(move || place.salvage(from)).await.unwrap_or_default();
-        (!salvaged.is_empty()).then(|| ("what was set aside".to_owned(), salvaged))
+        (!salvaged.is_empty()).then(|| ("quarantined files".to_owned(), salvaged))
     }
 
     /// The fetched history differs from the signed checkpoint. It is unknown which entry is false, so all of it is
@@ -131,12 +131,12 @@ impl BackfillTask {
             size,
             checkpoint,
             ?from,
-            "history that was fetched from these nodes is not what a signed checkpoint vouches for: it is set aside, and \
-             fetched again from others"
+            "history fetched from these nodes does not match a signed checkpoint; quarantining it and \
+             fetching it from other nodes"
         );
         let (place, gaps) = (self.place.clone(), self.gaps.clone());
         if let Err(why) = blocking(move || place.disbelieve(&gaps)).await {
-            tracing::warn!(%why, "false history cannot be set aside yet");
+            tracing::warn!(%why, "cannot quarantine the invalid history yet");
             tokio::time::sleep(ASK_AGAIN_AFTER).await;
         }
     }

@@ -28,7 +28,7 @@ pub(super) async fn run(
         *measures.backup_age_seconds.lock() = age;
         let overdue = last.filter(|last| age > Some(last.max_age_seconds)).map(|last| {
             let limit = in_words(last.max_age_seconds);
-            format!("its last good backup was taken at {}, more than {limit} ago", last.taken_at)
+            format!("its last successful backup was taken at {}, more than {limit} ago", last.taken_at)
         });
         measures.troubles.set(&BACKUP_OLD, overdue);
         tokio::time::sleep(CHECK_EVERY).await;

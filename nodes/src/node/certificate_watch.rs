@@ -53,7 +53,7 @@ fn of_cluster(config: &NodeConfig, seen: &SeenCertificates, now: Timestamp) -> N
         let all = read(file);
         if let Some(authority) = chain.iter().find_map(|it| it.authority_among(&all)) {
             let known =
-                named.entry(format!("the authority in {}", name_of(file))).or_insert(authority.clone());
+                named.entry(format!("the CA certificate in {}", name_of(file))).or_insert(authority.clone());
             known.end = known.end.min(authority.end);
         }
     };

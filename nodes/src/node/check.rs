@@ -83,8 +83,9 @@ fn regions_that_do_not_fit(config: &NodeConfig, members: &[Member]) -> Vec<Strin
     let own = members.iter().find(|member| member.id == config.node);
     if let Some(own) = own.filter(|own| own.region != config.region.as_str()) {
         misfits.push(format!(
-            "`region` is {}, and the cluster has this node in {}, so the members disagree on where the leader belongs. Write \
-             `region = \"{1}\"`. To move a node to another region, add a new member there and remove this one (docs/members.md)",
+            "`region` is {}, but the cluster has this node in {}, so the members disagree on where the \
+             leader belongs. Set `region = \"{1}\"`. To move a node to another region, add a new member \
+             there and remove this one (docs/members.md)",
             config.region, own.region
         ));
     }
@@ -94,8 +95,9 @@ fn regions_that_do_not_fit(config: &NodeConfig, members: &[Member]) -> Vec<Strin
     let counting = order.iter().rposition(|region| has_member(region.as_str())).unwrap_or(order.len());
     for region in order[..counting].iter().filter(|region| !has_member(region.as_str())) {
         misfits.push(format!(
-            "`raft.leader_regions` names {region}, where no member is, so the leader is elsewhere than planned. Correct the \
-             list in every node.toml, and `order` in cluster.toml; `muster member list` shows the members' regions"
+            "`raft.leader_regions` lists {region}, which has no member, so the leader is not where you \
+             planned. Correct the list in every node.toml, and `order` in cluster.toml; `muster member \
+             list` shows the members' regions"
         ));
     }
     misfits
@@ -109,8 +111,9 @@ fn archive_is_shut(retention: &RetentionConfig) -> Option<String> {
     let written = std::fs::File::create_new(&probe).map(drop).and_then(|()| std::fs::remove_file(&probe));
     written.err().map(|error| {
         format!(
-            "`retention.archive_directory`: {} cannot be written: {error}; create it for this node's user, and let the unit \
-             (ReadWritePaths) or the container (a volume) write it. Until then the node keeps its whole log",
+            "`retention.archive_directory`: {} cannot be written: {error}; create it for this node's user, \
+             and make it writable in the systemd unit (ReadWritePaths) or the container (a volume). Until \
+             then, the node keeps its whole log",
             dir.display()
         )
     })

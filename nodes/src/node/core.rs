@@ -116,7 +116,7 @@ impl Core {
         tasks.spawn(form_cluster(self.raft.clone(), self.config.clone(), self.reports()));
         let disk =
             DiskTask { guard: self.disk_guard.clone(), raft: self.raft.clone(), reports: self.reports() };
-        tasks.spawn(self.must_not_end("the check for an older disk", disk.run()));
+        tasks.spawn(self.must_not_end("the stale disk check", disk.run()));
         let report_monitor = ReportMonitor {
             raft: self.raft.clone(),
             projector: self.projector.clone(),
@@ -157,7 +157,7 @@ impl Core {
             held: self.held.clone(),
             transport: self.transport.clone(),
         };
-        tasks.spawn(self.must_not_end("the leader's home", home.run()));
+        tasks.spawn(self.must_not_end("the leader placement task", home.run()));
         let room = LeaderRoom {
             raft: self.raft.clone(),
             reports: self.reports(),
@@ -165,7 +165,7 @@ impl Core {
             roster: self.roster.clone(),
             transport: self.transport.clone(),
         };
-        tasks.spawn(self.must_not_end("the leader's room", room.run()));
+        tasks.spawn(self.must_not_end("the leader disk space check", room.run()));
         let succession = Succession {
             raft: self.raft.clone(),
             heard: self.heard.clone(),
@@ -311,7 +311,7 @@ impl Core {
                 failed(task_end.map_or_else(|e| e.to_string(), |()| "raft stopped".to_owned()))
             }
             Ok(name) = ended.wait_for(Option::is_some) => {
-                failed(format!("{} ended, which it must not; see the log above", name.unwrap_or("a task")))
+                failed(format!("{} exited unexpectedly; see the log above", name.unwrap_or("a task")))
             }
         }
     }
@@ -320,7 +320,7 @@ impl Core {
     pub async fn step_down(&self, within: Duration) {
         let reports = self.reports().borrow().clone();
         if self.raft.is_leader() && !transfer::step_down(&self.raft, &reports, within).await {
-            tracing::warn!("stopping as leader: nobody took over in time");
+            tracing::warn!("stopping while still the leader: no other node took over in time");
         }
     }
 

@@ -16,55 +16,56 @@ use std::path::PathBuf;
 pub enum NodeError {
     #[error("the keyring {} cannot be read: {why}", file.display())]
     KeyringUnreadable { file: PathBuf, why: String },
-    #[error("the keyring {} is refused: {source}", file.display())]
+    #[error("the keyring {} is invalid: {source}", file.display())]
     Keyring {
         file: PathBuf,
         #[source]
         source: KeyringError,
     },
     #[error(
-        "the keyring {} belongs to cluster {found}, and this node's configuration to cluster {expected}; \
-         give it the keyring of {expected}, or the configuration of {found}",
+        "the keyring {} belongs to cluster {found}, but this node is configured for cluster {expected}; use \
+         the keyring of {expected}, or the configuration of {found}",
         file.display()
     )]
     OtherKeyring { file: PathBuf, found: ClusterId, expected: ClusterId },
     #[error(
-        "the keyring {} is not the one that this node ran with last, and probably from before a rotation. It does not open \
-         {}: {why}. The log is not damaged. Copy the keyring from a node that runs, and start this node again",
+        "the keyring {} is not the one that this node last ran with, and probably predates a key rotation. \
+         It cannot decrypt {}: {why}. The log is not damaged. Copy the keyring from a running node, and \
+         restart this node",
         file.display(),
         segment.display()
     )]
     OldKeyring { file: PathBuf, segment: PathBuf, why: HeaderKeyError },
-    #[error("the keyring {} holds no usable segment keys: {why}", file.display())]
+    #[error("the keyring {} contains no usable segment keys: {why}", file.display())]
     SegmentKeys { file: PathBuf, why: String },
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("peers' TLS: {0}")]
+    #[error("peer TLS: {0}")]
     Tls(#[from] TlsError),
-    #[error("NATS' TLS: {0}")]
+    #[error("NATS TLS: {0}")]
     NatsTls(#[source] TlsError),
     #[error("cannot listen for {what} at {address}: {why}")]
     Listen { what: &'static str, address: SocketAddr, why: String },
     #[error(transparent)]
     Bus(#[from] BusError),
-    #[error("operators' API: {0}")]
+    #[error("operator API: {0}")]
     Api(#[from] ApiError),
     #[error(transparent)]
     Telemetry(#[from] TelemetryError),
     #[error(transparent)]
     Webhook(#[from] ReceiverError),
-    #[error("the restore of {} was interrupted or refused; run `muster cluster restore` again", data.display())]
+    #[error("the restore of {} was interrupted or rejected; run `muster cluster restore` again", data.display())]
     RestoreUnfinished { data: PathBuf },
-    #[error("raft's timers contradict each other: {0}")]
+    #[error("the Raft timeouts are inconsistent: {0}")]
     Timers(String),
     #[error("cannot recover the state from disk: {0}")]
     Recovery(String),
-    #[error("the node cannot go on: {0}")]
+    #[error("the node cannot continue: {0}")]
     DiskFailed(String),
     /// The next start repairs it.
-    #[error("the node cannot go on: {0}")]
+    #[error("the node cannot continue: {0}")]
     Condemned(String),
-    #[error("the node cannot go on: {0}")]
+    #[error("the node cannot continue: {0}")]
     Failed(String),
 }
 

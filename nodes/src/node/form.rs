@@ -27,7 +27,7 @@ pub(super) async fn form_cluster(
         }
         let round = reports.borrow_and_update().clone();
         if somebody_has_a_log(&round) {
-            tracing::info!("another member has a log: waiting for the leader");
+            tracing::info!("another member already has a log; waiting for the leader");
             return;
         }
         if all_are_empty(&round, config.members.len()) {

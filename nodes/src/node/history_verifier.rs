@@ -59,7 +59,7 @@ impl HistoryVerifier {
                 // There is a gap again; the caller waits for that and calls again.
                 Ok(false) => return std::future::pending().await,
                 Err(why) => {
-                    tracing::warn!(%why, "the proof of this node's history cannot be stored");
+                    tracing::warn!(%why, "cannot store the verification record of this node's history");
                     tokio::time::sleep(LOOK_AGAIN_AFTER).await;
                 }
             }
@@ -135,18 +135,19 @@ impl HistoryVerifier {
                     continue;
                 }
                 Ok((false, _)) if lacked.replace(tree.size()) != Some(tree.size()) => {
-                    tracing::debug!(entry = tree.size(), "not in this node's files yet");
+                    tracing::debug!(entry = tree.size(), "the entry is not in this node's files yet");
                 }
                 Ok((false, _)) if !std::mem::replace(&mut is_told, true) => {
                     let missing = archive_lacks(&self.history, tree.size()..=last).await;
                     tracing::warn!(
                         entry = tree.size(),
                         missing,
-                        "this node's files do not hold that entry of history: nothing that was fetched can be proven before"
+                        "this entry is missing from this node's files; fetched history cannot be verified \
+                         until it is available"
                     );
                 }
                 Ok((false, _)) => {}
-                Err(why) => tracing::warn!(%why, "this node's history cannot be read to prove it"),
+                Err(why) => tracing::warn!(%why, "cannot read this node's history to verify it"),
             }
             tokio::time::sleep(LOOK_AGAIN_AFTER).await;
         }

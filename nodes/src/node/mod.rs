@@ -67,7 +67,7 @@ pub async fn run(config: NodeConfig) -> Result<(), NodeError> {
         started = start => started?,
         () = stop.come() => {
             // Nothing was accepted yet, and opening a disk can be interrupted at any moment.
-            tracing::info!("stopping before the start is done");
+            tracing::info!("stopping before startup has finished");
             return Ok(());
         }
     };

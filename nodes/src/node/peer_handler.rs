@@ -80,8 +80,8 @@ impl PeerHandler {
 
     async fn receive(&self, from: NodeId, request: PeerRequest) -> PeerReply {
         if let Some(other) = speaks_for(&request).filter(|&named| named != from) {
-            tracing::warn!(from, other, "refused: a peer sent a request in the name of another");
-            return PeerReply::Stopped(format!("node {from} cannot speak for node {other}"));
+            tracing::warn!(from, other, "rejected a request that a peer sent on behalf of another node");
+            return PeerReply::Stopped(format!("node {from} cannot send requests on behalf of node {other}"));
         }
         if let Some(refusal) = self.disk_guard.refusal(from, &request).await {
             return refusal;
@@ -141,8 +141,8 @@ impl PeerHandler {
         if let ClockVerdict::Off { by_millis } = self.clock_guard.verdict()
             && rpc.to_node_id() == self.raft.node_id()
         {
-            let why = format!("this node's clock is {by_millis} ms off the others', so it may not lead");
-            tracing::warn!(by_millis, "refused the leadership");
+            let why = format!("this node's clock differs from the other members' by {by_millis} ms, so it cannot become the leader");
+            tracing::warn!(by_millis, "declined a leadership transfer");
             return PeerReply::Refused(why);
         }
         match self.raft.handle_transfer_leader(rpc).await {
@@ -165,7 +165,7 @@ impl PeerHandler {
             Ok(Progress::Whole(data)) => data,
             Ok(Progress::Kept { offset }) => return PeerReply::Snapshot(SnapshotReceipt::Kept { offset }),
             Err(refusal) => {
-                tracing::warn!(from, %refusal, "refused a piece of a snapshot");
+                tracing::warn!(from, %refusal, "rejected a snapshot chunk");
                 return PeerReply::Refused(refusal.to_string());
             }
         };
@@ -217,7 +217,7 @@ impl PeerHandler {
             Some(Ordering::Less) => {
                 Some(PeerReply::Snapshot(SnapshotReceipt::Installed(SnapshotResponse::new(own))))
             }
-            _ => Some(PeerReply::Refused("only a leader sends snapshots".to_owned())),
+            _ => Some(PeerReply::Refused("only the leader may send snapshots".to_owned())),
         }
     }
 }
@@ -227,8 +227,8 @@ impl PeerHandler {
 fn refuse_other_level(first_bytes: &[u8]) -> Option<PeerReply> {
     let level = other_level(first_bytes)?;
     let why =
-        format!("a snapshot of level {level} is of no use to this node, whose level is {SNAPSHOT_VERSION}");
-    tracing::warn!(level, own = SNAPSHOT_VERSION, "refused a snapshot of another level");
+        format!("this node cannot use a snapshot of feature level {level}; its own level is {SNAPSHOT_VERSION}");
+    tracing::warn!(level, own = SNAPSHOT_VERSION, "rejected a snapshot of a different feature level");
     Some(PeerReply::Refused(why))
 }
 

@@ -29,10 +29,10 @@ pub(super) async fn fetch<'a>(
                 tracing::warn!(peer = peer.node, from, "a peer sent entries that this version cannot read");
             }
             Ok(PeerReply::Refused(why)) => {
-                tracing::warn!(peer = peer.node, from, why, "a peer gives no history")
+                tracing::warn!(peer = peer.node, from, why, "a peer returned no history")
             }
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, from, "no range of the log"),
+            Err(error) => tracing::debug!(%error, from, "not a range of the log"),
         }
     }
     None

@@ -46,7 +46,7 @@ impl RecentChanges {
     pub fn recall(&self) {
         let kept = match self.files.load_newest() {
             Ok(loaded) => loaded.snapshot,
-            Err(error) => return tracing::warn!(%error, "what changed before this start is not known"),
+            Err(error) => return tracing::warn!(%error, "cannot load the recent changes from before this startup"),
         };
         // Another version may have written what this one cannot read.
         let kept = kept.and_then(|kept| serde_json::from_slice::<KeptChanges>(&kept.state).ok());
@@ -60,7 +60,7 @@ impl RecentChanges {
         let kept = self.projector.feed().kept();
         let written = serde_json::to_vec(&kept).map(|state| self.files.save(kept.through, b"", &state));
         if let Ok(Err(error)) = written {
-            tracing::warn!(%error, "what changed last is not kept over the next start");
+            tracing::warn!(%error, "cannot save the recent changes for the next startup");
         }
     }
 

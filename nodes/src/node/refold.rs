@@ -46,12 +46,12 @@ pub(super) async fn from_peers(
             continue;
         }
         refused.clear();
-        tracing::info!(from, peer, "the state is read again from a peer's history");
+        tracing::info!(from, peer, "rebuilding the state from a peer's history");
         let taken =
             tokio::task::spawn_blocking(move || machine.take_history(entries).map(|()| machine)).await;
         let taken = taken.map_err(|error| NodeError::Failed(error.to_string()))?;
         let refused =
-            |error| NodeError::Recovery(format!("entries from {from} on that node {peer} gave: {error}"));
+            |error| NodeError::Recovery(format!("entries starting at {from} from node {peer}: {error}"));
         machine = taken.map_err(refused)?;
     }
     Ok(machine)
@@ -73,16 +73,17 @@ pub(super) async fn check_state(
         let floor = log.standing().floor.map_or(0, |floor| floor.index);
         if let Some(missing) = machine.below_floor().and_then(|next| history.missing(&(next..=floor))) {
             return Err(NodeError::Recovery(format!(
-                "no snapshot in {} can be used, so the state must be folded again from the log, and {missing}. Nothing was \
-                 lost: put back what was moved to cold storage, and start this node again",
+                "no snapshot in {} is usable, so the state must be rebuilt by replaying the log, but \
+                 {missing}. Nothing was lost: copy back the segments that were moved to cold storage, and \
+                 restart this node",
                 dir.display()
             )));
         }
         if let Some(next) = machine.below_floor().filter(|_| machine.folds_anew()) {
             return Err(NodeError::Recovery(format!(
-                "no snapshot in {} is of this version's level, and entry {next} of the history, from which the state would \
-                 be folded again, is neither here nor with a peer in reach. Nothing was lost: start this node once a peer \
-                 answers, or with the version that it had",
+                "no snapshot in {} has this version's feature level, so the state must be rebuilt by \
+                 replaying the log, but entry {next} is neither on this node nor on a reachable peer. \
+                 Nothing was lost: start this node when a peer is reachable, or with its previous version",
                 dir.display()
             )));
         }

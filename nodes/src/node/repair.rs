@@ -108,8 +108,8 @@ impl Repair {
             offset,
             acknowledged,
             vote_is_known,
-            "the log is damaged where it was known durable: this node repairs it from its peers, and neither votes nor \
-             acknowledges before that is done"
+            "a durable part of the log is damaged; this node is repairing it from its peers, and will not \
+             vote or acknowledge entries until then"
         );
         loop {
             match self.attempt().await {
@@ -117,7 +117,7 @@ impl Repair {
                     tracing::warn!(file = self.need.file, "the log is repaired");
                     return Ok(());
                 }
-                Err(AttemptError::Wait(why)) => tracing::warn!(why, "the repair waits"),
+                Err(AttemptError::Wait(why)) => tracing::warn!(why, "the repair cannot proceed yet"),
                 Err(AttemptError::Failed(error)) => return Err(error),
             }
             tokio::time::sleep(ASK_EVERY).await;
@@ -145,10 +145,10 @@ impl Repair {
                             refused.clear();
                         }
                         Err(why @ StorageError::PeersEntry { .. }) => {
-                            tracing::warn!(peer, %why, "a peer's entries are refused, and others are asked");
+                            tracing::warn!(peer, %why, "rejected a peer's entries; trying other peers");
                             if self.ranking.refuse(peer) {
                                 return Err(AttemptError::Wait(format!(
-                                    "node {peer}: {why}; all is fetched anew"
+                                    "node {peer}: {why}; fetching all entries again"
                                 )));
                             }
                             refused.insert(peer);
@@ -164,8 +164,8 @@ impl Repair {
                     }
                     let acknowledged = self.need.acknowledged.unwrap_or(0);
                     return Err(AttemptError::Wait(format!(
-                        "no peer in reach gives entry {from} as committed and as this node knows it, and this node may have \
-                         acknowledged entries up to {acknowledged}"
+                        "no reachable peer has a committed entry {from} that matches this node's log, and \
+                         this node may have acknowledged entries up to {acknowledged}"
                     )));
                 }
             }
@@ -203,7 +203,7 @@ impl Repair {
             self.peers.iter().map(|peer| peer.node).filter(|node| !standings.contains_key(node)).collect();
         if !silent.is_empty() {
             return Err(AttemptError::Wait(format!(
-                "a vote of this node may be lost, so every member must say its term; these did not: {silent:?}"
+                "this node may have lost a vote, so every member must report its term; these have not: {silent:?}"
             )));
         }
         let own = left.map_or(0, |vote| vote.term);
@@ -268,7 +268,7 @@ impl PeerService for RepairService {
 }
 
 fn takes_no_part() -> PeerReply {
-    PeerReply::Refused("this node repairs its log and takes no part before that is done".to_owned())
+    PeerReply::Refused("this node is repairing its log and does not participate until the repair is complete".to_owned())
 }
 
 /// The standing of a damaged log, for another member's repair. It is known only if no later vote is lost and nothing

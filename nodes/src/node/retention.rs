@@ -113,7 +113,7 @@ impl RetentionTask {
             let Some(through) = through else { continue };
             let log = log.clone();
             if let Some(through) = blocking(move || log.retire(through)).await.map_err(|e| e.to_string())? {
-                tracing::info!(through, "segments that lie in the archive were removed from this node");
+                tracing::info!(through, "removed archived segments from this node");
             }
         }
         holdings.into_iter().find_map(|held| held.unfinished).map_or(Ok(()), Err)
@@ -141,7 +141,7 @@ fn check(logs: &[Arc<Retention>], identity: &ArchiveIdentity) -> ArchiveReport {
             Err(mixed @ StorageError::MixedArchive { .. }) => report.mixed = Some(mixed.to_string()),
             Err(StorageError::Corrupt(Corruption { path, what, .. })) => {
                 report.failure =
-                    Some(format!("{} is damaged: {what}; put a copy of it there", path.display()));
+                    Some(format!("{} is damaged: {what}; replace it with an intact copy", path.display()));
             }
             Err(error) => report.failure = Some(error.to_string()),
         }

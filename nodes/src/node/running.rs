@@ -222,7 +222,7 @@ impl Node {
             tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks, backups, archive);
         });
         let hand_over_within = Duration::from_millis(2 * config.raft.election_ms_max);
-        tracing::info!(node = config.node, cluster = %config.cluster, %api_address, "the node runs");
+        tracing::info!(node = config.node, cluster = %config.cluster, %api_address, "the node is running");
         if config.limits.danger_explain_refusals {
             tracing::warn!(
                 "`limits.danger_explain_refusals` is set: refusals reveal details that help attackers"

@@ -57,7 +57,7 @@ impl ScrubTask {
                             (began.elapsed().as_secs(), checked);
                         self.measures.damaged_segments.set(0);
                         self.clear().await;
-                        tracing::info!(segments, bytes, seconds, "the whole log was checked and is sound");
+                        tracing::info!(segments, bytes, seconds, "checked the whole log and found no damage");
                     } else if self.mend(&checked.damaged).await && mended_in_a_row < MENDS_MAX {
                         mended_in_a_row += 1;
                         continue;
@@ -85,7 +85,7 @@ impl ScrubTask {
         let mut any = false;
         for damage in damaged {
             if self.repairer.mend(damage).await {
-                tracing::warn!(%damage, "that segment is mended; the log is checked again");
+                tracing::warn!(%damage, "repaired the segment; checking the log again");
                 any = true;
             }
         }
@@ -100,10 +100,10 @@ impl ScrubTask {
                 tracing::error!(
                     from,
                     through,
-                    "these entries were missing from the record of this node's gaps: they are fetched again"
+                    "these entries were missing from this node's gap list; fetching them again"
                 );
             }),
-            Err(error) => tracing::warn!(%error, "gaps of this node's history cannot be noted"),
+            Err(error) => tracing::warn!(%error, "cannot record the gaps in this node's history"),
         }
     }
 
@@ -119,12 +119,12 @@ impl ScrubTask {
             };
             self.measures.damaged_segments.set(own_damage + 1);
             match self.note_fetched(damage.clone()).await {
-                Ok(true) => tracing::error!(%damage, "fetched history is damaged: it is fetched again"),
+                Ok(true) => tracing::error!(%damage, "fetched history is damaged; fetching it again"),
                 Ok(false) => {
                     return tracing::error!(%damage, "fetched history cannot be read; see docs/operating.md");
                 }
                 Err(why) => {
-                    return tracing::error!(%damage, %why, "fetched history is damaged, and that cannot be noted");
+                    return tracing::error!(%damage, %why, "fetched history is damaged, and the damage cannot be recorded");
                 }
             }
             // Its sender lives in `self`. While no peer has it, the node's own log is checked all the same.
@@ -133,7 +133,7 @@ impl ScrubTask {
                 return;
             }
         }
-        tracing::error!("fetched history is damaged again and again: look at this node's disk");
+        tracing::error!("fetched history is repeatedly damaged; check this node's disk");
     }
 
     /// Notes damage for the next opening of that log, and opens its gaps again; false if it cannot be repaired.
@@ -176,7 +176,7 @@ impl ScrubTask {
         if self.is_suspected().await
             && let Err(error) = blocking(move || DamageNote::clear(&*own.disk, &own.dir)).await
         {
-            tracing::warn!(%error, "the note of damage cannot be removed");
+            tracing::warn!(%error, "cannot remove the damage record");
         }
     }
 
@@ -188,9 +188,10 @@ impl ScrubTask {
             }
             Ok(_) => tracing::error!(
                 %damage,
-                "older history of this node is damaged: noted; raft does not need it, and the node goes on"
+                "older history on this node is damaged; the damage is recorded, and the node continues \
+                 because Raft does not need these entries"
             ),
-            Err(error) => tracing::error!(%damage, %error, "the log is damaged, and that cannot be noted"),
+            Err(error) => tracing::error!(%damage, %error, "the log is damaged, and the damage cannot be recorded"),
         }
     }
 }

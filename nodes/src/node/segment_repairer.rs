@@ -53,11 +53,11 @@ impl SegmentRepairer {
                 Ok(false) => {
                     tracing::warn!(
                         %damage,
-                        "older history of this node cannot be mended here: restore that file from a copy"
+                        "older history on this node cannot be repaired automatically; restore that file from a copy"
                     );
                     return false;
                 }
-                Err(why) => tracing::warn!(%damage, why, "older history of this node is not mended yet"),
+                Err(why) => tracing::warn!(%damage, why, "older history on this node is not repaired yet"),
             }
             tokio::time::sleep(Duration::from_secs(pause)).await;
         }
@@ -80,12 +80,12 @@ impl SegmentRepairer {
         while let Some(from) = mend.missing_from() {
             let Some(entries) = self.find(from).await else {
                 *begun = Some(mend);
-                return Err(format!("no peer in reach gives entry {from} as committed"));
+                return Err(format!("no reachable peer has entry {from} as committed"));
             };
             mend.take(entries);
             if mend.missing_from() == Some(from) {
                 self.ranking.doubt();
-                return Err(format!("no peer gave entry {from}"));
+                return Err(format!("no peer returned entry {from}"));
             }
         }
         // Its sender lives in the core, which ends this task.
@@ -94,7 +94,7 @@ impl SegmentRepairer {
         let Some(mended) = blocking(move || mend.write(&*entropy)).await.map_err(|e| e.to_string())? else {
             self.ranking.doubt();
             return Err(
-                "peers' entries do not fill the damage: if this stays, restore that file from a copy".into(),
+                "entries from peers do not cover the damage; if this persists, restore that file from a copy".into(),
             );
         };
         let is_true = match given {
@@ -105,7 +105,7 @@ impl SegmentRepairer {
             let from = self.ranking.doubt();
             mended.discard();
             return Err(format!(
-                "entries from nodes {from:?} are not what a signed checkpoint vouches for, and others are asked"
+                "entries from nodes {from:?} do not match a signed checkpoint; trying other nodes"
             ));
         }
         blocking(move || mended.install()).await.map_err(|e| e.to_string())?;

@@ -63,7 +63,7 @@ impl PointKeeper {
             let (keeper, log) = (self.clone(), HistoryReader::new(&self.history, &asked));
             let done = tokio::task::spawn_blocking(move || work(&keeper, &log)).await;
             if let Err(error) = done.unwrap_or_else(|panic| Err(panic.into())) {
-                tracing::warn!(%error, "starting points are missing, so reading the past takes longer");
+                tracing::warn!(%error, "replay snapshots are missing, so history queries take longer");
                 pause = every.max(AFTER_FAILURE);
             }
         }
@@ -104,7 +104,7 @@ impl PointKeeper {
         let binding = Binding { leaf, tree, place };
         let state_bytes = tail_at + end_of_state.len() as u64;
         self.points.save(name, &binding, state_bytes, &|offset, length| data.piece(offset, length))?;
-        tracing::info!(index, bytes = state_bytes, "kept a starting point");
+        tracing::info!(index, bytes = state_bytes, "saved a replay snapshot");
         Ok(self.points.thin(through)?)
     }
 
@@ -112,12 +112,12 @@ impl PointKeeper {
         let (through, _) = self.end();
         let mut upkeep = PointUpkeep { log, points: &self.points, through, goes_on: &mut |_| true };
         for why in upkeep.remove_unusable()? {
-            tracing::warn!(why, "a starting point cannot be used, and was removed");
+            tracing::warn!(why, "removed an unusable replay snapshot");
         }
         let is_small = self.projector.read(|state| state.counts().burned as usize) <= self.devices_max;
         match if is_small && *self.unproven.borrow() == 0 { upkeep.fill(false) } else { Ok(()) } {
             Err(cold @ HistoryError::MovedAway { .. }) => {
-                tracing::info!(%cold, "no starting points are made for segments in cold storage");
+                tracing::info!(%cold, "replay snapshots are not created for segments in cold storage");
             }
             filled => filled?,
         }

@@ -64,7 +64,7 @@ impl TreeIndexer {
             progress = match blocking(round).await {
                 Ok(progress) => progress,
                 Err(why) => {
-                    tracing::warn!(%why, "the hashes in `tree/` cannot be written; proofs read more meanwhile");
+                    tracing::warn!(%why, "cannot write the hashes in `tree/`; until that succeeds, proofs read more of the log");
                     tokio::time::sleep(HOLES_AGAIN_AFTER).await;
                     Progress::default()
                 }
@@ -112,12 +112,12 @@ impl TreeIndexer {
             if let Some((from, through)) = stuck.filter(|_| told.is_none())
                 && let Some(missing) = self.history.missing(&(from..=through))
             {
-                tracing::warn!(from, through, %missing, "these entries can be proven once their files were back");
+                tracing::warn!(from, through, %missing, "proofs for these entries are unavailable until their files have been copied back");
             }
         }
         if writer.is_contradictory() && !std::mem::replace(&mut progress.was_cleared, true) {
             tracing::error!(
-                "the hashes in `tree/` are not those of the applied entries: they are made again"
+                "the hashes in `tree/` do not match the applied entries; rebuilding them"
             );
             writer.clear()?;
         }

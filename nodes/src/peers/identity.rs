@@ -25,13 +25,13 @@ pub struct ProvenPeer {
 /// Why a peer was refused before anything of it was read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    #[error("the peer showed no certificate")]
+    #[error("the peer presented no certificate")]
     NoCertificate,
-    #[error("the peer's certificate names no node of cluster {cluster}")]
+    #[error("the peer's certificate does not name a node of cluster {cluster}")]
     NotANode { cluster: ClusterId },
     #[error("node {node} was removed from the cluster")]
     Removed { node: NodeId },
-    #[error("the line's head `{head}` says `{got}`, expected `{expected}`")]
+    #[error("the connection header `{head}` is `{got}`, expected `{expected}`")]
     Head { head: &'static str, got: String, expected: String },
 }
 

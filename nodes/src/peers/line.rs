@@ -52,14 +52,14 @@ impl Line {
                 match answers.message().await {
                     Ok(Some(answer)) => {
                         let Some((number, answer)) = split_answer(answer) else {
-                            break "it sent a malformed answer".to_owned();
+                            break "it sent a malformed response".to_owned();
                         };
                         let waiter = waiting.lock().answers.remove(&number);
                         if let Some(waiter) = waiter {
                             let _ = waiter.send(answer);
                         }
                     }
-                    Ok(None) => break "it closed the line".to_owned(),
+                    Ok(None) => break "it closed the connection".to_owned(),
                     Err(status) => break ended(&status),
                 }
             };
@@ -106,12 +106,12 @@ impl Line {
 
     fn broken(&self) -> PeerError {
         let why = self.waiting.lock().broken.clone();
-        PeerError::Unreachable { node: self.node, why: why.unwrap_or_else(|| "the line broke".to_owned()) }
+        PeerError::Unreachable { node: self.node, why: why.unwrap_or_else(|| "the connection was lost".to_owned()) }
     }
 }
 
 fn ended(status: &Status) -> String {
-    format!("the line broke: {}", chain(status))
+    format!("the connection was lost: {}", chain(status))
 }
 
 /// Removes the call from the waiting ones, however it ended, since its answer may still arrive.

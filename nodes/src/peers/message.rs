@@ -249,7 +249,7 @@ pub(super) fn encode_after<T: Serialize>(head: Vec<u8>, message: &T) -> Result<V
 /// Decodes a request or a reply; bytes that are left over are refused.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, MessageError> {
     let (message, rest) = postcard::take_from_bytes(bytes).map_err(|e| MessageError(e.to_string()))?;
-    if rest.is_empty() { Ok(message) } else { Err(MessageError(format!("{} bytes too many", rest.len()))) }
+    if rest.is_empty() { Ok(message) } else { Err(MessageError(format!("{} trailing bytes", rest.len()))) }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ProposeError {
     /// The node that was asked does not lead, so the batch was certainly not proposed.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// The batch was certainly not proposed.
     #[error("not proposed: {why}")]

@@ -58,7 +58,7 @@ impl Roster {
     pub fn open(config: &NodeConfig, disk: Arc<dyn Disk>) -> Self {
         let file = config.data_directory.join(MEMBERS_FILE);
         let kept = json_file::read::<KnownMembers>(&*disk, &file).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the members are those of the configuration until the log says who they are");
+            tracing::warn!(%error, "using the configured members until the membership is read from the log");
             None
         });
         let configured = || config.members.iter().map(as_configured).collect();
@@ -87,7 +87,7 @@ impl Roster {
         }
         *self.known.write() = known.clone();
         if let Err(error) = json_file::persist(&*self.disk, &self.file, &known) {
-            tracing::warn!(%error, "the members cannot be stored: the next start begins with those of the configuration");
+            tracing::warn!(%error, "cannot store the membership; the next startup will begin with the configured members");
         }
     }
 

@@ -93,7 +93,7 @@ impl PeerServer {
                 .initial_connection_window_size(Some(4 << 20))
                 .http2_keepalive_interval(Some(Duration::from_secs(5)));
             if let Err(error) = server.serve_with_incoming_shutdown(endpoint, incoming, until).await {
-                tracing::error!(%error, "the peers' wire stopped");
+                tracing::error!(%error, "the peer server stopped");
             }
         });
         PeerServer { stop, task }
@@ -121,7 +121,7 @@ async fn accept(
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a peer");
+                    tracing::warn!(%error, "cannot accept a peer connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
                 }
@@ -141,7 +141,7 @@ async fn accept(
         if pushed_out {
             PeerCounters::count(&gate.counters.handshakes_pushed_out);
             if let Some(before) = crowded.may_speak() {
-                tracing::warn!(%from, more = before, "too many connections in their handshake: the longest waiting one is dropped");
+                tracing::warn!(%from, more = before, "too many connections are in the TLS handshake; dropping the oldest");
             }
         }
     }
@@ -177,7 +177,7 @@ async fn shake_hands(
         Err(error) => {
             PeerCounters::count(&gate.counters.handshakes_refused);
             if let Some(before) = gate.refusals.handshakes.may_speak() {
-                tracing::warn!(%from, %error, more = before, "refused a peer in its TLS handshake");
+                tracing::warn!(%from, %error, more = before, "rejected a peer during the TLS handshake");
             }
             return None;
         }
@@ -192,7 +192,7 @@ async fn shake_hands(
         Err(error) => {
             PeerCounters::count(&gate.counters.identities_refused);
             if let Some(before) = gate.refusals.names.may_speak() {
-                tracing::warn!(%from, %error, more = before, "refused a peer by its certificate's name");
+                tracing::warn!(%from, %error, more = before, "rejected a peer because of the name in its certificate");
             }
             None
         }
@@ -266,13 +266,13 @@ async fn serve_line(
         Err(error) => {
             PeerCounters::count(&endpoint.gate.counters.heads_refused);
             if let Some(before) = endpoint.gate.refusals.heads.may_speak() {
-                tracing::warn!(%error, more = before, "refused a peer's line by its head; run `muster node --check` on that peer");
+                tracing::warn!(%error, more = before, "rejected a peer connection because of its headers; run `muster node --check` on that peer");
             }
             return Ok(Status::permission_denied(error.to_string()).into_http());
         }
     };
     if request.uri().path() != LINE_PATH {
-        return Ok(Status::unimplemented("the peers' wire has one method, Line").into_http());
+        return Ok(Status::unimplemented("the peer service has only one method, Line").into_http());
     }
     let line = service_fn(move |calls: tonic::Request<Streaming<Bytes>>| {
         let (endpoint, mut stopping) = (endpoint.clone(), endpoint.stopping.clone());
@@ -293,7 +293,7 @@ async fn answer(peer: ProvenPeer, endpoint: Endpoint, call: Result<Bytes, Status
     let counters = &endpoint.gate.counters;
     let Some((number, request)) = split_call(call?) else {
         PeerCounters::count(&counters.malformed);
-        return Err(Status::invalid_argument("a call without a number"));
+        return Err(Status::invalid_argument("the request has no call number"));
     };
     if !endpoint.gate.roster.welcomes(peer.node) {
         PeerCounters::count(&counters.identities_refused);

@@ -51,8 +51,8 @@ pub fn check_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> R
     let chain = certificates(&config.certificate)?;
     match prove(cluster, Some(&chain)) {
         Ok(named) if named.node == node => {}
-        Ok(named) => return foreign(format!("it is that of node {}, and this is node {node}", named.node)),
-        Err(_) => return foreign(format!("it names no node of cluster {cluster}")),
+        Ok(named) => return foreign(format!("it belongs to node {}, but this is node {node}", named.node)),
+        Err(_) => return foreign(format!("it does not name a node of cluster {cluster}")),
     }
     // The time is no mark of a foreign certificate, and the clock may be wrong during a boot.
     match verifier(config)?.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
@@ -62,7 +62,7 @@ pub fn check_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> R
         )) => Ok(()),
         Err(rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        )) => foreign(format!("no authority in {} signed it", config.authority.display())),
+        )) => foreign(format!("it is not signed by any CA in {}", config.authority.display())),
         Err(error) => foreign(error.to_string()),
     }
 }

@@ -146,7 +146,7 @@ async fn ask(peer: &PeerAddress, transport: &dyn PeerTransport, clock: &dyn Cloc
             }
         }
         Ok(PeerReply::Stopped(why) | PeerReply::Refused(why)) => silent(why),
-        Ok(_) => silent("its reply is of another kind".to_owned()),
+        Ok(_) => silent("its reply has an unexpected type".to_owned()),
         Err(error) => silent(error.to_string()),
     };
     (peer.node, report)

@@ -48,11 +48,11 @@ pub enum Progress {
 pub enum InboundError {
     #[error("a snapshot of {total} bytes exceeds the limit of {SNAPSHOT_BYTES_MAX}")]
     TooLarge { total: u64 },
-    #[error("a snapshot of node {from}, which leads as far as this node knows, is being received")]
+    #[error("already receiving a snapshot from node {from}, the current known leader")]
     Busy { from: NodeId },
-    #[error("a piece at byte {offset} does not follow what was kept")]
+    #[error("the chunk at byte {offset} does not follow the stored chunks")]
     OutOfOrder { offset: u64 },
-    #[error("it cannot be kept: {0}")]
+    #[error("cannot store it: {0}")]
     Disk(#[from] io::Error),
 }
 

@@ -84,7 +84,7 @@ impl LogStore {
         let purged = || self.log.standing().floor.is_some_and(|floor| start <= floor.index);
         let gap = entries.first().map_or_else(purged, |first| first.index() != start);
         if is_asked && gap {
-            let why = format!("entry {start} was asked for, and is purged; a snapshot holds it");
+            let why = format!("entry {start} was requested, but has been compacted into a snapshot");
             return Err(io::Error::new(io::ErrorKind::NotFound, why));
         }
         Ok(entries)

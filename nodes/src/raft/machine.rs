@@ -73,7 +73,7 @@ impl Machine {
         while let Some(kept) = self.shelf.last()? {
             let Some(level) = kept.other_level()? else { return Ok(Some(kept)) };
             let at = kept.meta.last_log_id.map_or(0, |log_id| log_id.index);
-            tracing::warn!(at, level, own = SNAPSHOT_VERSION, "a snapshot is of another level and set aside");
+            tracing::warn!(at, level, own = SNAPSHOT_VERSION, "ignoring a snapshot of a different feature level");
             self.shelf.set_aside(&kept)?;
         }
         Ok(None)
@@ -99,7 +99,7 @@ impl Machine {
             if entries.is_empty() {
                 break;
             }
-            tracing::info!(from = next, floor = (self.floor)(), "the state is read again from history");
+            tracing::info!(from = next, floor = (self.floor)(), "rebuilding the state by replaying the log");
             self.take_history(entries)?;
         }
         self.projector.publish_applied();
@@ -141,7 +141,8 @@ impl Machine {
             Some(frontier) => tree.stand_at(Some(frontier)),
             None => tracing::warn!(
                 through,
-                "the log's tree is unknown, since history has a gap or is not proven here: this node signs and judges no checkpoints"
+                "the log's Merkle tree is unknown because this node's history has a gap or is unverified; \
+                 this node will not sign or verify checkpoints"
             ),
         }
         Ok(())
@@ -326,7 +327,7 @@ impl Builder {
     }
 
     async fn encode(&mut self) -> Result<Snapshot, io::Error> {
-        let fold = self.fold.take().ok_or_else(|| io::Error::other("a builder builds once"))?;
+        let fold = self.fold.take().ok_or_else(|| io::Error::other("a snapshot builder can be used only once"))?;
         let (meta, frontier) = (self.meta.clone(), self.frontier.take());
         off_the_runtime(move || {
             let bytes = with_frontier(fold.to_snapshot(), frontier.as_ref());
@@ -338,7 +339,7 @@ impl Builder {
     async fn keep(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
         let (shelf, kept) = (self.shelf.clone(), snapshot.clone());
         off_the_runtime(move || shelf.keep(&kept)).await?;
-        tracing::info!(bytes = snapshot.data.total(), last = ?snapshot.meta.last_log_id, "kept a snapshot");
+        tracing::info!(bytes = snapshot.data.total(), last = ?snapshot.meta.last_log_id, "saved a snapshot");
         Ok(())
     }
 }

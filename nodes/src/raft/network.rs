@@ -87,7 +87,7 @@ impl PeerClient {
 }
 
 fn another_kind<T>() -> Rpc<T> {
-    Err(NetworkError::from_string("the peer's reply is of another kind").into())
+    Err(NetworkError::from_string("the peer's reply has an unexpected type").into())
 }
 
 /// How many of `entries` go into one message: as many as stay below the target, at least one.
@@ -230,7 +230,7 @@ impl PeerClient {
             // The peer accepted the append before this one, so it received them in another order. Raft would take
             // this for a lost log.
             Ok(AppendEntriesResponse::Conflict) if number > 0 => {
-                (Err(NetworkError::from_string("the peer saw entries in another order").into()), false)
+                (Err(NetworkError::from_string("the peer received entries in a different order").into()), false)
             }
             Ok(answer) => {
                 let is_whole = answer.is_success();
@@ -272,13 +272,13 @@ impl PeerClient {
                             to = self.to.node,
                             kept,
                             total,
-                            "a snapshot continues where its transfer was interrupted"
+                            "resuming an interrupted snapshot transfer"
                         );
                     }
                     offset = kept;
                 }
                 PeerReply::Snapshot(SnapshotReceipt::Kept { .. }) => {
-                    return Err(NetworkError::from_string("the peer lost a piece of the snapshot").into());
+                    return Err(NetworkError::from_string("the peer lost a snapshot chunk").into());
                 }
                 _ => return another_kind(),
             }
@@ -294,7 +294,7 @@ async fn from_disk<T: Send + 'static>(
     let data = data.clone();
     let read = tokio::task::spawn_blocking(move || read(&data)).await;
     let unreadable = |error: std::io::Error| {
-        tracing::error!(%error, "a snapshot that is to be sent cannot be read");
+        tracing::error!(%error, "cannot read the snapshot to send");
         NetworkError::from_string(error.to_string()).into()
     };
     read.map_err(std::io::Error::other).and_then(|read| read).map_err(unreadable)

@@ -55,7 +55,7 @@ impl RefusedSnapshots {
         rest.until = Some(Instant::now() + again_after);
         rest.skipped_in_a_row += 1;
         self.measures.snapshots_skipped.inc();
-        tracing::warn!(%why, ?again_after, "no snapshot is made; until one is, nothing of the log is purged");
+        tracing::warn!(%why, ?again_after, "cannot create a snapshot; the log will not be compacted until one is created");
     }
 
     /// The disk failed while a snapshot was written or read. The log ends first, so that the process ends with that

@@ -38,11 +38,11 @@ pub fn read(snapshot: &Snapshot) -> Result<(Projector, Option<Frontier>), io::Er
     let fold = Projector::from_snapshot_with(state, &on_all_cores).map_err(io::Error::other)?;
     let named = snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index);
     if fold.applied() != named {
-        let why = format!("the snapshot holds the state at {}, but is named for {named}", fold.applied());
+        let why = format!("the snapshot contains the state at {}, but is named for {named}", fold.applied());
         return Err(io::Error::other(why));
     }
     if let Some(size) = frontier.as_ref().map(Frontier::size).filter(|size| *size != named + 1) {
-        let why = format!("the snapshot at {named} holds the frontier of a tree of {size} entries");
+        let why = format!("the snapshot at {named} contains the frontier of a tree of {size} entries");
         return Err(io::Error::other(why));
     }
     Ok((fold, frontier))
@@ -91,5 +91,5 @@ impl SnapshotStore {
 
 fn read_meta(index: LogIndex, bytes: &[u8]) -> Result<SnapshotMeta, io::Error> {
     raft_format::from_bytes(bytes)
-        .map_err(|e| io::Error::other(format!("snapshot at {index}: its meta is malformed: {e}")))
+        .map_err(|e| io::Error::other(format!("snapshot at {index}: its metadata is malformed: {e}")))
 }

@@ -55,7 +55,7 @@ impl BackfillPlace {
         let open = || DurableLog::open(self.disk.clone(), self.entropy.clone(), self.options.clone());
         let log = match open() {
             Err(StorageError::Corrupt(damage)) if damage.is_repairable() => {
-                tracing::warn!(%damage, "fetched history is damaged: it is set aside and fetched again");
+                tracing::warn!(%damage, "fetched history is damaged; quarantining it and fetching it again");
                 // Done first, so that the entries count as missing whatever happens next.
                 gaps.reopen()?;
                 self.set_aside(&damage)?;
@@ -75,7 +75,7 @@ impl BackfillPlace {
                 tracing::warn!(
                     gap.from,
                     gap.through,
-                    "a gap lies before fetched history: all of it is fetched again in order"
+                    "there is a gap before the fetched history; fetching all of it again in order"
                 );
                 drop(backfill);
                 gaps.reopen()?;
@@ -180,7 +180,7 @@ impl Backfill {
             // Entries beyond the gap may be of any later term.
             let is_too_late = entry.at.index < gap.through && entry.at.term > gap.term;
             if is_too_late || (entry.at.index == gap.through && entry.at.term != gap.term) {
-                return Err(refused("it is of another term than this node's log says"));
+                return Err(refused("its term does not match this node's log"));
             }
             last = Some(entry.at);
         }

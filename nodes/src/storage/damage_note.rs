@@ -49,7 +49,7 @@ impl DamageNote {
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<DamageNote>, StorageError> {
         match json_file::read(disk, &dir.join(DAMAGE_NOTE_FILE)) {
             Err(error @ StorageError::Corrupt(_)) => {
-                tracing::error!(%error, "the record of damage cannot be read and is ignored: the next check finds the damage again");
+                tracing::error!(%error, "ignoring an unreadable damage record; the next check will find the damage again");
                 Ok(None)
             }
             read => read,

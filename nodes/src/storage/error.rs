@@ -31,8 +31,9 @@ pub enum StorageError {
         source: io::Error,
     },
     #[error(
-        "{path} was deleted or replaced while the node was writing to it. Find out what did that, then start the node: it \
-         repairs its log from the other members. If a majority lost their files, see docs/recovery.md"
+        "{path} was deleted or replaced while the node was writing to it. Find the cause, then start the \
+         node: it repairs its log from the other members. If a majority lost their files, see \
+         docs/recovery.md"
     )]
     Deleted { path: PathBuf },
     #[error(
@@ -48,73 +49,77 @@ pub enum StorageError {
     #[error("{dir} is in use by another process; stop that node first")]
     InUse { dir: PathBuf },
     #[error(
-        "{path} belongs to cluster {found}, and this node to cluster {expected}; \
-         start it with its own data directory, or with the keyring of {found}"
+        "{path} belongs to cluster {found}, but this node belongs to cluster {expected}; start it with its \
+         own data directory, or with the keyring of {found}"
     )]
     OtherCluster { path: PathBuf, found: ClusterId, expected: ClusterId },
     #[error(
-        "{path} belongs to node {found}, and this is node {expected}; \
-         start it with its own data directory: two nodes must never share one"
+        "{path} belongs to node {found}, but this is node {expected}; start it with its own data directory: \
+         two nodes must never share one"
     )]
     OtherNode { path: PathBuf, found: NodeId, expected: NodeId },
-    #[error("{path} cannot be opened: {source}; start the node with the keyring that it was written with")]
+    #[error("{path} cannot be decrypted: {source}; start the node with the keyring that it was written with")]
     Key {
         path: PathBuf,
         #[source]
         source: HeaderKeyError,
     },
     #[error(
-        "{dir} has {free} bytes left, and {needed} are needed, what is kept free for the log included; \
-         make room, or move the data directory to a larger disk: it is tried again by itself"
+        "{dir} has {free} bytes free, but {needed} are needed, including the reserve for the log; free up \
+         space, or move the data directory to a larger disk. The node retries automatically"
     )]
     NoRoom { dir: PathBuf, free: u64, needed: u64 },
     #[error("{0}")]
     Corrupt(#[from] Corruption),
-    #[error("the log refuses a record: {0}")]
+    #[error("the log rejected a record: {0}")]
     Refused(#[from] StandingError),
     #[error(transparent)]
     TooLarge(#[from] RecordTooLarge),
-    #[error("the log holds another entry {index} (term {held}) than the one purged (term {purged})")]
+    #[error("entry {index} in the log (term {held}) differs from the purged entry (term {purged})")]
     PurgeConflict { index: u64, held: u64, purged: u64 },
     #[error(
-        "the newest whole snapshot in {dir} stands at {found}, but the log is purged through {floor}: the entries \
-         between them are out of raft's sight. Nothing was changed. Restore the newest snapshot from a copy of this \
-         node's folder; else this node is gone for good, and the others go on without it (docs/members.md)"
+        "the newest complete snapshot in {dir} is at {found}, but the log is purged through {floor}, so \
+         Raft cannot read the entries in between. Nothing was changed. Restore the newest snapshot from a \
+         copy of this node's data directory. Otherwise this node is permanently lost, and the others \
+         continue without it (docs/members.md)"
     )]
     SnapshotBelowFloor { dir: PathBuf, found: u64, floor: u64 },
     #[error(
-        "there is no log, and no birth file {path}: node {node} has lived before and its data is gone, or \
-         `muster cluster init` did not lay out this directory. A wiped node must not vote again under its old id. See that \
-         its disk is mounted, and that `data_directory` names it. Else this node is gone for good: replace it with \
-         `muster cluster extend`, `muster member add` and `muster member remove {node}` (docs/members.md). If a majority is lost, \
-         or this node is from `muster cluster replace`, restore it first (docs/recovery.md)"
+        "there is no log and no bootstrap file {path}: either node {node} has run before and its data is \
+         gone, or `muster cluster init` did not create this directory. A wiped node must not vote again \
+         under its old id. Check that its disk is mounted and that `data_directory` points to it. Otherwise \
+         this node is permanently lost: replace it with `muster cluster extend`, `muster member add` and \
+         `muster member remove {node}` (docs/members.md). If a majority is lost, or this node was created \
+         by `muster cluster replace`, restore it first (docs/recovery.md)"
     )]
     NoBirthFile { path: PathBuf, node: NodeId },
     #[error(
-        "{path} is the birth of another life than the log beside it: a birth file begins an empty log only. If the log \
-         is to go on, remove the birth file; there is no new life under this id"
+        "the bootstrap file {path} does not belong to the log in the same directory: a bootstrap file can \
+         only start an empty log. To keep using the log, remove the bootstrap file; a node id cannot be \
+         bootstrapped twice"
     )]
     OtherBirthFile { path: PathBuf },
     #[error(
-        "the birth file {path} is malformed: {why}. Copy it again from where `muster cluster init` wrote it"
+        "the bootstrap file {path} is malformed: {why}. Copy it again from where `muster cluster init` wrote it"
     )]
     BirthMalformed { path: PathBuf, why: String },
     #[error(
-        "the log needs repair, since {file} is damaged at offset {offset} ({path} says so). A node that is started with \
-         its peers in reach repairs it by itself; nothing else may open it before"
+        "the log needs repair, because {file} is damaged at offset {offset} (recorded in {path}). Start the \
+         node while its peers are reachable, and it repairs the log automatically; nothing else can open \
+         the log until then"
     )]
     NeedsRepair { path: PathBuf, file: String, offset: u64 },
     #[error(
-        "the archive's manifest {path} is malformed at offset {offset}: {why}. Restore it from a copy; the segments beside \
-         it can be read without it"
+        "the archive's manifest {path} is malformed at offset {offset}: {why}. Restore it from a copy; the \
+         archived segments can be read without it"
     )]
     ManifestMalformed { path: PathBuf, offset: u64, why: String },
     #[error(
-        "the archive {archive} is mixed: {next} does not continue the segment before it there. They are of two \
-         histories, from before and after a restore (docs/operating.md says what to do)"
+        "the archive {archive} is mixed: {next} does not continue the previous segment. They belong to two \
+         histories, from before and after a restore (see docs/operating.md)"
     )]
     MixedArchive { archive: PathBuf, next: PathBuf },
-    #[error("entry {index} that a peer sent for the repair of this log is refused: {why}")]
+    #[error("rejected entry {index}, which a peer sent to repair this log: {why}")]
     PeersEntry { index: u64, why: &'static str },
     #[error(transparent)]
     Poisoned(#[from] PoisonError),
@@ -125,8 +130,9 @@ pub enum StorageError {
 /// Durable bytes that are not what was written.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
-    "{path} is corrupt at offset {offset}: {what}. Nothing was changed. Keep the file; restore it from a copy of \
-     this node's folder; else this node is gone for good, and the others go on without it (docs/members.md)"
+    "{path} is corrupt at offset {offset}: {what}. Nothing was changed. Keep the damaged file, and restore \
+     it from a copy of this node's data directory. Otherwise this node is permanently lost, and the others \
+     continue without it (docs/members.md)"
 )]
 pub struct Corruption {
     pub path: PathBuf,
@@ -163,27 +169,27 @@ pub enum CorruptionKind {
     Standing(#[from] StandingError),
     #[error("the file is missing")]
     Missing,
-    #[error("the device cannot read this place")]
+    #[error("the disk cannot read this offset")]
     Unreadable,
     #[error("the file has {found} bytes, but the log says that it had {expected}")]
     Length { expected: u64, found: u64 },
-    #[error("it is of generation {found}, but the log began one of generation {expected} there")]
+    #[error("it belongs to generation {found}, but the log started a segment of generation {expected} there")]
     Generation { expected: u64, found: u64 },
-    #[error("it is not the copy that the manifest beside it names")]
+    #[error("it does not match the copy that the manifest lists")]
     NotTheCopy,
-    #[error("it holds history through {found:?}, and the manifest beside it says {said:?}")]
+    #[error("it contains history through {found:?}, but the manifest says {said:?}")]
     NotAsTheManifest { said: Option<u64>, found: Option<u64> },
-    #[error("its contents were changed or cut")]
+    #[error("its contents were modified or truncated")]
     Note,
     #[error("its header names segment {found}")]
     Misplaced { found: u64 },
-    #[error("it belongs to another birth of this node than the segments before it")]
+    #[error("it was created from a different bootstrap file than the segments before it")]
     OtherBirth,
     #[error("the header contradicts the entries before it")]
     Standpoint,
     #[error("expected entry {expected}, found another record")]
     NotTheEntry { expected: u64 },
-    #[error("a part of the snapshot was changed or cut")]
+    #[error("a part of the snapshot was modified or truncated")]
     SnapshotPart,
     #[error("its entries contradict a signed checkpoint")]
     Disbelieved,
@@ -194,10 +200,10 @@ pub enum CorruptionKind {
 pub enum PoisonError {
     /// A write or an fsync failed. It is unknown what reached the disk; the next open finds out. Nothing is retried,
     /// since after a failed fsync the kernel forgets which pages were not written.
-    #[error("storage failed and accepts nothing any more: {0}")]
+    #[error("storage has failed and accepts no more writes: {0}")]
     Failed(Arc<str>),
     /// The disk holds something else than was written. The next open reads that place and repairs it from peers.
-    #[error("the log is damaged, and the next start repairs it from the peers: {0}")]
+    #[error("the log is damaged, and will be repaired from the peers at the next startup: {0}")]
     Condemned(Arc<str>),
 }
 

@@ -222,8 +222,8 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<Gap>, StorageError> {
         Err(error) if is_malformed(&error) => {
             tracing::error!(
                 %error,
-                "which stretches of history this node lacks cannot be read: set aside. The next check of the whole log finds \
-                 them again, and `muster log verify` names those that are not filled"
+                "quarantined the unreadable list of gaps in this node's history. The next full log check \
+                 will find the gaps again, and `muster log verify` lists those that are not filled"
             );
             set_aside(disk, path)?;
             Ok(Vec::new())

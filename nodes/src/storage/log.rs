@@ -214,7 +214,7 @@ impl DurableLog {
         let Some(WriterThread { requests, thread, _lock }) = self.writer.lock().take() else { return Ok(()) };
         drop(requests);
         if thread.join().is_err() {
-            tracing::error!("the log's writer panicked");
+            tracing::error!("the log writer panicked");
         }
         self.poison.check()?;
         Ok(())
@@ -237,7 +237,7 @@ impl DurableLog {
 
     /// The writer ended by itself, so it failed.
     fn gone(&self) -> PoisonError {
-        self.poison.check().err().unwrap_or_else(|| self.poison.set("the log's writer is gone"))
+        self.poison.check().err().unwrap_or_else(|| self.poison.set("the log writer has stopped"))
     }
 }
 

@@ -89,7 +89,7 @@ impl NewestSegment {
     ) -> Result<Option<NewestSegment>, StorageError> {
         match NewestSegment::examine(disk, dir, owner) {
             Err(error @ StorageError::Corrupt(_)) => {
-                tracing::error!(%error, "the file that names the newest segment is damaged; it is written again");
+                tracing::error!(%error, "the file that names the newest segment is damaged; rewriting it");
                 Ok(None)
             }
             read => read,

@@ -32,7 +32,7 @@ impl Poison {
                 false
             }
             None => {
-                tracing::error!(reason = %kept, "this node must end");
+                tracing::error!(reason = %kept, "this node must shut down");
                 *poisoned = Some(kept.clone());
                 true
             }

@@ -28,7 +28,7 @@ pub(super) fn persist(disk: &dyn Disk, dir: &Path, tree: &Frontier) -> Result<()
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Frontier, StorageError> {
     let proven = match json_file::read::<ProvenFile>(disk, &dir.join(FILE)) {
         Err(error) if json_file::is_malformed(&error) => {
-            tracing::warn!(%error, "the record of this node's proven history is damaged: history is proven again");
+            tracing::warn!(%error, "the verification record of this node's history is damaged; verifying the history again");
             None
         }
         read => read?,

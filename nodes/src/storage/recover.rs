@@ -216,7 +216,7 @@ impl Recovery<'_> {
         match SegmentFile::open(path.clone(), Arc::clone(&file), segment, self.owner)? {
             Ok(opened) => Ok(Some(opened)),
             Err(_) if may_be_cut && length_of(&*file, &path)? <= HEADER_BYTES as u64 => {
-                tracing::warn!(file = %path.display(), "a segment whose creation was interrupted is removed");
+                tracing::warn!(file = %path.display(), "removing a segment whose creation was interrupted");
                 self.remove(&path)?;
                 Ok(None)
             }
@@ -240,8 +240,8 @@ impl Recovery<'_> {
             Some(damage) => {
                 tracing::error!(
                     %damage,
-                    "older history of this node is damaged; neither its votes nor its acknowledgements stand on it, so \
-                     the log is opened"
+                    "older history on this node is damaged; opening the log anyway, because no vote or \
+                     acknowledgment depends on it"
                 );
                 DamageNote::note(self.disk, self.dir, &damage).map(|_| ())
             }
@@ -330,9 +330,10 @@ fn may_be_missing(last: Option<LogIndex>) -> String {
     let kept = last
         .map_or_else(|| "no entry is left".to_owned(), |last| format!("entry {last} is the last one left"));
     format!(
-        "the end of the log was not written whole, and is cut: {kept}. Later ones come back from the other members. In a cluster of \
-         one member they are gone, and if the disk lost what it had confirmed, answers were given on them: look at the state of \
-         what was changed last, and change it again"
+        "the end of the log was incompletely written and has been truncated: {kept}. Later entries are \
+         recovered from the other members. In a cluster of one member they are lost, and if the disk lost \
+         writes that it had acknowledged, clients were told that those succeeded: check the most recent \
+         changes, and repeat any that are missing"
     )
 }
 

@@ -196,7 +196,7 @@ impl RepairedSegment {
     /// Removes it, since its entries are false or the disk is full.
     pub fn discard(&self) {
         if let Err(error) = remove_if_there(&*self.disk, &self.temporary) {
-            tracing::warn!(%error, "a file that was written for a repair could not be removed");
+            tracing::warn!(%error, "cannot remove a temporary repair file");
         }
     }
 }

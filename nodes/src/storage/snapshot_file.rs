@@ -173,7 +173,7 @@ impl SnapshotFiles {
     /// An error if there is no space for `bytes` more besides the reserve of the log.
     pub(super) fn check_room(&self, bytes: u64) -> Result<(), StorageError> {
         let SnapshotOptions { dir, reserve_bytes, .. } = &self.options;
-        let free = self.disk.free_bytes(dir).map_err(StorageError::io("asking for the room of", dir))?;
+        let free = self.disk.free_bytes(dir).map_err(StorageError::io("checking the free space of", dir))?;
         let needed = bytes.saturating_add(*reserve_bytes);
         if free < needed { Err(StorageError::NoRoom { dir: dir.clone(), free, needed }) } else { Ok(()) }
     }
@@ -202,7 +202,7 @@ impl SnapshotFiles {
         for name in
             names.iter().filter(|name| name.ends_with(".tmp") || snapshot_spill::index_of(name).is_some())
         {
-            tracing::warn!(name, free, "the disk is full: a partly received snapshot is removed");
+            tracing::warn!(name, free, "the disk is full; removing a partially received snapshot");
             remove_if_there(disk, &dir.join(name))?;
         }
         Ok(())

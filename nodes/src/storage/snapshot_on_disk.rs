@@ -158,7 +158,7 @@ pub(super) const DAMAGED: &str = "snap.damaged";
 /// Renames a damaged snapshot, so that raft neither installs nor sends it.
 pub(super) fn set_aside(disk: &dyn Disk, path: &Path, error: &StorageError) {
     let aside = path.with_extension(DAMAGED);
-    tracing::error!(%error, aside = %aside.display(), "a damaged snapshot is set aside");
+    tracing::error!(%error, aside = %aside.display(), "quarantined a damaged snapshot");
     if let Err(error) = disk.rename(path, &aside) {
         tracing::error!(%error, file = %path.display(), "cannot rename a damaged snapshot");
     }

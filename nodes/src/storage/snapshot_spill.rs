@@ -54,7 +54,7 @@ impl SnapshotFiles {
             }
         }
         let adopted = self.adopt(name, &path).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the pieces of a snapshot that were received before are unusable; they are fetched again");
+            tracing::warn!(%error, "the previously received snapshot chunks are unusable; fetching them again");
             None
         });
         // Space is needed for the missing pieces, and once more for the whole snapshot where it is stored.
@@ -85,7 +85,7 @@ impl SnapshotFiles {
         let snapshot = SnapshotOnDisk { path: path.to_owned(), file, header, cipher, shelf: None };
         let left = Spill { disk: Arc::clone(&self.disk), snapshot, kept: 0 };
         let (intact, is_torn) = left.intact()?;
-        tracing::info!(file = %path.display(), bytes = intact, is_torn, "receiving a snapshot continues where it was interrupted");
+        tracing::info!(file = %path.display(), bytes = intact, is_torn, "resuming an interrupted snapshot download");
         if is_torn {
             self.copied(name, &left, intact).map(Some)
         } else {
@@ -151,7 +151,7 @@ impl Spill {
     /// Removes the file, since its pieces will not be used.
     pub fn discard(self) {
         if let Err(error) = self.disk.remove(&self.snapshot.path) {
-            tracing::warn!(file = %self.snapshot.path.display(), %error, "cannot remove a snapshot that was received");
+            tracing::warn!(file = %self.snapshot.path.display(), %error, "cannot remove a received snapshot");
         }
     }
 

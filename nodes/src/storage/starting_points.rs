@@ -109,9 +109,9 @@ pub enum PointError {
     Unreadable(#[from] StorageError),
     #[error(transparent)]
     State(#[from] SnapshotError),
-    #[error("its contents are not those of its entry")]
+    #[error("its contents do not match its log entry")]
     Malformed,
-    #[error("the log has another entry there: it is of another history")]
+    #[error("the log has a different entry at that index, so it belongs to another history")]
     OtherHistory,
 }
 

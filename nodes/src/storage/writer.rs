@@ -144,7 +144,7 @@ struct PanicGuard(Poison);
 impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.set("the log's writer panicked");
+            self.0.set("the log writer panicked");
         }
     }
 }

@@ -27,7 +27,7 @@ impl DiskCalls {
     pub fn stuck(&self, time: Duration, is_meant: impl Fn(&Path) -> bool) -> Option<String> {
         let (began, path) = self.running.lock().values().find(|(_, path)| is_meant(path))?.clone();
         let waited = Some(began.elapsed()).filter(|waited| *waited >= time)?;
-        Some(format!("it has waited {} s for its disk, at {}", waited.as_secs(), path.display()))
+        Some(format!("it has been waiting {} s for disk I/O on {}", waited.as_secs(), path.display()))
     }
 }
 

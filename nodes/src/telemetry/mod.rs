@@ -38,7 +38,7 @@ pub enum TelemetryError {
     Filter { filter: String, why: String },
     #[error("cannot export traces to {endpoint}: {why}")]
     Exporter { endpoint: String, why: String },
-    #[error("telemetry was set up before in this process")]
+    #[error("telemetry was already initialized in this process")]
     SetTwice,
 }
 

@@ -21,7 +21,7 @@ struct Inner {
 }
 
 /// Follows a batch until it is dropped.
-#[must_use = "dropping it ends the following"]
+#[must_use = "dropping it stops tracing the batch"]
 pub struct TraceGuard {
     traced: TracedBatches,
     id: BatchId,

@@ -74,16 +74,16 @@ pub struct Finding {
     pub what: String,
 }
 
-/// How bad a trouble is, the least first.
+/// The severity of a health issue, from lowest to highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = TroubleSeverity)]
 pub enum Severity {
-    /// Terminals are served.
+    /// Terminals are still being served.
     Warning,
-    /// Terminals are not served, or automation stopped, or data is in doubt.
+    /// Terminals are not being served, automation has stopped, or data integrity is in doubt.
     Failure,
-    /// The cluster can decide nothing, or cannot be asked.
+    /// The cluster cannot commit writes, or cannot be reached.
     Outage,
 }
 
@@ -123,22 +123,22 @@ pub struct Alert {
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[schema(as = WhyNotCode)]
 pub enum NotReadyCode {
-    /// The log is being opened, or repaired.
+    /// The node is opening or repairing its log.
     Starting,
-    /// It is about to stop, and answers what it took in.
+    /// The node is shutting down, and is finishing the requests that it accepted.
     Draining,
-    /// Storage or raft failed: the process is about to end.
+    /// Storage or Raft failed, and the process is about to exit.
     Stopped,
-    /// No node leads, as far as this one knows.
+    /// The node knows of no leader.
     NoLeader,
-    /// It cannot commit: no majority answers it, its clock is off, its disk hangs, or the leader does not answer it.
+    /// The node cannot commit: it has no quorum, its clock is skewed, its disk is hanging, or the leader is not responding.
     NoQuorum,
-    /// The disk is nearly full, so it takes nothing in.
+    /// The disk is nearly full, so the node accepts no writes.
     NoRoom,
-    /// It is too far behind the leader.
+    /// The node is too far behind the leader.
     Lagging,
-    /// NATS cannot be reached, or must not be used.
+    /// NATS is unreachable, or must not be used.
     NoBus,
-    /// It is not in the NATS queue group, so that nothing of what terminals send comes to it.
+    /// The node is not in the NATS queue group, so it receives no messages from terminals.
     NotJoined,
 }

@@ -36,7 +36,7 @@ impl Cursors {
     pub fn open(disk: Arc<dyn Disk>, file: PathBuf, last: LogIndex) -> Self {
         let kept = json_file::read::<BTreeMap<String, LogIndex>>(&*disk, &file);
         if let Err(error) = &kept {
-            tracing::warn!(%error, "the file of webhook cursors is damaged: some events are delivered again");
+            tracing::warn!(%error, "the webhook cursor file is damaged; some events will be delivered again");
         }
         let is_lost = kept.is_err();
         let mut at = kept.ok().flatten().unwrap_or_default();

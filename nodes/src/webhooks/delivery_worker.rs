@@ -109,7 +109,7 @@ impl DeliveryWorker {
                     after,
                     from,
                     %why,
-                    "changes in between are not kept any more and will not be delivered"
+                    "some changes are no longer retained and will not be delivered"
                 );
                 self.to.counters.gaps.inc();
                 let now = self.to.clock.now();

@@ -58,7 +58,7 @@ impl CloudEvent {
         now: Timestamp,
     ) -> Self {
         let what_to_do = format!(
-            "read them with GET /v1/events/past?after={after}, or the state anew; what follows is complete"
+            "fetch them with GET /v1/events/past?after={after}, or reload the state; later events are complete"
         );
         let data = json!({ "after": after, "from": from, "what_to_do": what_to_do });
         event(cluster, format!("{generation}.{after}.gap"), GAP, now, data)
@@ -67,8 +67,8 @@ impl CloudEvent {
     /// The cluster was restored from a backup; changes above `after` follow.
     #[must_use]
     pub fn restored(cluster: ClusterId, generation: Generation, after: LogIndex, at: Timestamp) -> Self {
-        let what_to_do = "the cluster was restored from a backup, and changes that you heard after that backup are undone: \
-                          read the state anew; what follows is complete";
+        let what_to_do = "the cluster was restored from a backup, so changes that you received after that backup are undone; \
+            reload the state; later events are complete";
         let data = json!({ "after": after, "from": after + 1, "restored_at": at, "what_to_do": what_to_do });
         event(cluster, format!("{generation}.{}.restored", at.as_millis()), GAP, at, data)
     }

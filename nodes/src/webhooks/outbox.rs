@@ -177,8 +177,8 @@ impl Outbox {
                 event = first.id,
                 "type" = first.kind,
                 waiting = self.waiting.len(),
-                "the receiver answers 400, and takes nothing else: the event waits until it does. If it knows this type, see \
-                 whether it verifies with this secret"
+                "the receiver responds with 400 and accepts no other event, so this event stays queued. If \
+                 the receiver supports this event type, check that it verifies signatures with this secret"
             );
             self.due = Instant::now() + self.jittered();
         }
@@ -231,14 +231,14 @@ impl Outbox {
             event = event.id,
             "type" = event.kind,
             status,
-            "the receiver refused an event: it is skipped"
+            "the receiver rejected an event; skipping it"
         );
     }
 
     /// The receiver's answer about this event; none, after a pause, if it gave none.
     async fn attempt(&mut self, event: &Outgoing) -> Option<Answer> {
         let (why, wait) = match self.post(event).await {
-            Answer::Gone => ("it answered 410, gone, and is asked once a day".to_owned(), GONE_FOR),
+            Answer::Gone => ("the receiver responded with 410 Gone; retrying once a day".to_owned(), GONE_FOR),
             Answer::Failed { why, retry_after } => {
                 (why, self.jittered().max(retry_after.unwrap_or_default().min(RETRY_MAX)))
             }
@@ -247,7 +247,7 @@ impl Outbox {
         self.to.counters.failed.inc();
         let (webhook, retry_ms) =
             (self.to.counters.name(), u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
-        tracing::warn!(webhook, event = event.id, why, retry_ms, "not delivered: tried again");
+        tracing::warn!(webhook, event = event.id, why, retry_ms, "delivery failed; retrying");
         tokio::time::sleep(wait).await;
         self.pause = (2 * self.pause).min(RETRY_MAX);
         None

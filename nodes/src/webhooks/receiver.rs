@@ -79,7 +79,7 @@ impl Receiver {
             let roots =
                 reqwest::Certificate::from_pem_bundle(pem.as_bytes()).map_err(|e| refused(root_cause(e)))?;
             if roots.is_empty() {
-                return Err(refused(format!("`ca_file` {} holds no certificate", file.display())));
+                return Err(refused(format!("`ca_file` {} contains no certificate", file.display())));
             }
             http = http.tls_certs_only(roots);
         }
@@ -118,7 +118,7 @@ fn judge(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> Answer {
         409 | 413 | 415 | 422 => Answer::Refused(status.as_u16()),
         400 => Answer::Doubted,
         410 => Answer::Gone,
-        _ => Answer::Failed { why: format!("it answered {status}"), retry_after: retry_after(headers, now) },
+        _ => Answer::Failed { why: format!("it responded with {status}"), retry_after: retry_after(headers, now) },
     }
 }
 
@@ -133,7 +133,8 @@ fn root_cause(error: reqwest::Error) -> String {
     }
     match certificate {
         true => format!(
-            "{cause}; the webhook's `ca_file` must hold who signed it, and the host of its `url` be a name in it"
+            "{cause}; the webhook's `ca_file` must contain the issuing CA, and the certificate must be \
+             valid for the host in `url`"
         ),
         false => cause.to_string(),
     }

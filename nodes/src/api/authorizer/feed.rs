@@ -34,7 +34,7 @@ const EXAMINED_MAX: u32 = 100_000;
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct FeedQuery {
-    /// `cursor` of the last page. Without it, a listing of all devices begins.
+    /// The `cursor` from the previous page. Omit it to start a full listing of all devices.
     cursor: Option<String>,
 }
 
@@ -73,7 +73,7 @@ impl FeedCursor {
     }
 }
 
-/// The devices whose right to use the service changed since `cursor`. Waits up to a second for a change.
+/// Lists the devices whose authorization changed since `cursor`. Waits up to one second for a change.
 #[utoipa::path(get, path = "/v1/authorizer/devices", tag = "authorizer", operation_id = "follow_authorizations",
     params(FeedQuery), responses((status = 200, body = AuthorizationPage)))]
 pub(in crate::api) async fn follow(
@@ -82,11 +82,11 @@ pub(in crate::api) async fn follow(
     QueryParams(query): QueryParams<FeedQuery>,
 ) -> Result<Response, Refused> {
     require_level(&state)?;
-    let invalid = || Refused::malformed("query: `cursor` is not the cursor of a page");
+    let invalid = || Refused::malformed("query: `cursor` is not a valid cursor");
     let cursor = query.cursor.map(|text| FeedCursor::parse(&text).ok_or_else(invalid)).transpose()?;
     let _place = match state.places.authorizers.enter(&caller.name) {
         Ok(place) => place,
-        Err(full) => return Ok(limits::refuse(&state, full, "requests for the feed")),
+        Err(full) => return Ok(limits::refuse(&state, full, "feed requests")),
     };
     if cursor.is_some_and(|cursor| cursor.index > state.read(Projector::applied)) {
         // Either this node is behind the reader's last one, or the log was restored from a backup.

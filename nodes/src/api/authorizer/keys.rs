@@ -12,7 +12,7 @@ use events::keyring::{AuthorizerSecret, Keyring};
 use events::vocabulary::AuthorizerKeysRotated;
 use projector::AuthorizerKeyNumbers;
 
-/// The keys with which authorizers sign and verify access tokens.
+/// Returns the keys that authorizers use to sign and verify access tokens.
 #[utoipa::path(get, path = "/v1/authorizer/keys", tag = "authorizer", operation_id = "authorizer_keys",
     responses((status = 200, body = AuthorizerKeys)))]
 pub(in crate::api) async fn show(state: ApiState) -> Answer<AuthorizerKeys> {
@@ -20,11 +20,11 @@ pub(in crate::api) async fn show(state: ApiState) -> Answer<AuthorizerKeys> {
     // A node that is behind would hand out a key that was revoked, and to a login that was revoked.
     crate::api::freshness::require_current(&state).await?;
     let numbers = state.read(|fold| fold.authorizer_keys().clone());
-    let failed = || Refused::new(RefusalCode::Unavailable, "a key could not be derived", "ask another node");
+    let failed = || Refused::new(RefusalCode::Unavailable, "key derivation failed", "try another node");
     authorizer_keys(&state.deps.keyring, &numbers).map(Json).ok_or_else(failed)
 }
 
-/// Makes authorizers sign with the next key. That key is in the JWKS already, so no request fails.
+/// Rotates the authorizers' signing key. The next key is already in the JWKS, so no request fails.
 #[utoipa::path(post, path = "/v1/authorizer/keys/rotate", tag = "authorizer", operation_id = "rotate_authorizer_keys",
     request_body = RotateAuthorizerKeys, responses((status = 200, body = Done)))]
 pub(in crate::api) async fn rotate(

@@ -23,7 +23,7 @@ const INSTANCE_BYTES_MAX: usize = 64;
 /// Sessions that are compared with the state at once, while the projector waits.
 const SESSIONS_AT_ONCE: usize = 1_000;
 
-/// Reports how devices used the service. Scenarios count what is logged as `service_…` signals.
+/// Reports how devices used the service. Detection rules (scenarios) receive the logged observations as `service_…` signals.
 #[utoipa::path(post, path = "/v1/authorizer/usage", tag = "authorizer", operation_id = "report_usage",
     request_body = UsageReport, responses((status = 200, body = UsageReceipt)))]
 pub(in crate::api) async fn report(

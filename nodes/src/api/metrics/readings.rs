@@ -43,7 +43,7 @@ pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fm
         .backup_age_seconds
         .lock()
         .map_or(-1, |age| i64::try_from(age).unwrap_or(i64::MAX));
-    page.gauge("backup_age_seconds", "Age of the last good backup of this node; -1 if it has none", age);
+    page.gauge("backup_age_seconds", "Age of this node's last successful backup; -1 if there is none", age);
     serving(state, &mut page);
     webhooks(&state.deps, &mut page);
     counters(state, &mut page);
@@ -57,60 +57,60 @@ pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fm
 
 fn present(found: &[Finding], page: &mut Page, registry: &mut Registry) {
     let is_ready = found.iter().all(|finding| finding.trouble.unready.is_none());
-    page.gauge("node_ready", "1 if what devices send can be committed and answered", is_ready);
+    page.gauge("node_ready", "1 if messages from devices can be committed and answered", is_ready);
     let of_nodes = ALL.iter().filter(|trouble| trouble.seen != Seen::FromOutside);
     let each =
         of_nodes.map(|trouble| (trouble.code, found.iter().any(|finding| finding.trouble == *trouble)));
-    page.gauges("trouble", "1 while this node has the trouble; see docs/troubles.md", "code", each);
+    page.gauges("trouble", "1 while this node has the health issue; see docs/troubles.md", "code", each);
     let advice = Family::<Vec<(Text, Text)>, Gauge>::default();
     for Trouble { code, severity, next_step, .. } in found.iter().map(|finding| finding.trouble) {
         advice
             .get_or_create(&vec![("code", *code), ("severity", severity.as_str()), ("next_step", *next_step)])
             .set(1);
     }
-    registry.register("trouble_advice", "1 for each trouble that this node has, with the next step", advice);
+    registry.register("trouble_advice", "1 for each health issue on this node, labeled with the recommended next step", advice);
 }
 
 fn measured(measures: &Measures) -> Registry {
     let mut registry = Registry::with_prefix("muster");
-    let help = "How long fdatasync took";
+    let help = "Duration of fdatasync calls";
     registry.register_with_unit("disk_fsync", help, Unit::Seconds, measures.fsync_seconds.clone());
-    let help = "Bytes written to log and snapshots since the start";
+    let help = "Bytes written to the log and snapshots since startup";
     registry.register_with_unit("disk_written", help, Unit::Bytes, measures.written_bytes.clone());
-    let help = "How long the fold took for one entry";
+    let help = "Time taken to apply one log entry";
     registry.register_with_unit("fold_apply", help, Unit::Seconds, measures.apply_seconds.clone());
-    let help = "Entries applied since the start";
+    let help = "Log entries applied since startup";
     registry.register("fold_entries", help, measures.entries.clone());
-    let help = "Events applied since the start";
+    let help = "Events applied since startup";
     registry.register("fold_events", help, measures.events.clone());
-    let help = "Heartbeats applied as rows of a batch since the start";
+    let help = "Batched heartbeats applied since startup";
     registry.register("fold_heartbeats", help, measures.heartbeats.clone());
-    let help = "Operations ordered and settled since the start";
+    let help = "Commands issued and completed since startup";
     registry.register("operations", help, measures.operations.clone());
-    let help = "From the arrival of a heartbeat at this node to its sealed verdict";
+    let help = "Time from a heartbeat's arrival at this node to its encrypted verdict";
     registry.register_with_unit("ingress_verdict", help, Unit::Seconds, measures.verdict_seconds.clone());
-    let help = "Terms that began while this node ran";
+    let help = "Raft terms that began since startup";
     registry.register("raft_elections", help, measures.elections.clone());
-    let help = "Segments of the log that the last check found damaged; 1 if only a start did";
+    let help = "Corrupt log segments found by the last check; 1 if corruption was found only at startup";
     registry.register("log_damaged", help, measures.damaged_segments.clone());
-    let help = "Segments in this node's archive; 0 without one";
+    let help = "Segments in this node's archive; 0 if it has no archive";
     registry.register("archive_segments", help, measures.archived_segments.clone());
-    let help = "What this node's archive holds";
+    let help = "Size of this node's archive";
     registry.register_with_unit("archive", help, Unit::Bytes, measures.archived_bytes.clone());
-    let help = "The last entry of this node's own log that is archived";
+    let help = "Index of the last archived entry of this node's log";
     registry.register("archive_log_index", help, measures.archived_through.clone());
     let waiting = measures.archive.lock().as_ref().map_or(0, |archive| archive.waiting_segments);
-    let help = "Sealed segments that are not archived yet, since raft still needs their entries";
+    let help = "Closed segments that are not archived yet because Raft still needs their entries";
     registry.register(
         "archive_waiting_segments",
         help,
         ConstGauge::new(i64::try_from(waiting).unwrap_or(i64::MAX)),
     );
-    let help = "How often the archive could not be written since the start";
+    let help = "Failed archive writes since startup";
     registry.register("archive_failures", help, measures.archive_failures.clone());
-    let help = "How often no snapshot was made because there was no room for it";
+    let help = "Snapshots skipped for lack of disk space";
     registry.register("snapshots_skipped", help, measures.snapshots_skipped.clone());
-    let help = "How often history that peers gave was not what a signed checkpoint vouches for";
+    let help = "Times that history fetched from peers did not match a signed checkpoint";
     registry.register("log_histories_disbelieved", help, measures.histories_disbelieved.clone());
     registry
 }
@@ -123,22 +123,22 @@ fn raft(deps: &ApiDeps, page: &mut Page) {
         .read(|fold| (fold.applied(), fold.checkpoints().next_back().map_or(0, |last| last.size)));
     let leads = raft.current_leader == Some(raft.id);
     let committed = raft.cluster_committed.map_or(0, |log_id| log_id.index).max(applied);
-    page.gauge("raft_term", "The term that this node is in", raft.current_term);
-    page.gauge("raft_leads", "1 if this node leads", leads);
-    let help = "Id of the node that leads, 0 if none is known";
+    page.gauge("raft_term", "Current Raft term of this node", raft.current_term);
+    page.gauge("raft_leads", "1 if this node is the leader", leads);
+    let help = "Node id of the leader; 0 if unknown";
     page.gauge("raft_leader_node", help, raft.current_leader.unwrap_or(0));
-    page.gauge("raft_last_index", "Last index of the log", raft.last_log_index.unwrap_or(0));
-    page.gauge("raft_committed_index", "Highest index known to be committed", committed);
-    page.gauge("raft_applied_index", "Highest index applied", applied);
-    let help = "Entries that came in a snapshot and were not fetched from a peer yet";
+    page.gauge("raft_last_index", "Index of the last log entry", raft.last_log_index.unwrap_or(0));
+    page.gauge("raft_committed_index", "Highest log index known to be committed", committed);
+    page.gauge("raft_applied_index", "Highest applied log index", applied);
+    let help = "Entries covered by a received snapshot that have not been fetched from a peer yet";
     page.gauge("log_missing_entries", help, *deps.missing_history.borrow());
-    let help = "Entries of such history that no signed checkpoint vouched for yet";
+    let help = "Fetched entries that have not been verified against a signed checkpoint yet";
     page.gauge("log_unproven_entries", help, *deps.unproven_history.borrow());
-    let help = "Entries that the last signed checkpoint covers";
+    let help = "Entries covered by the last signed checkpoint";
     page.gauge("log_checkpoint_entries", help, checkpoint_entries);
-    let help = "1 if raft's timers fit the distance to the furthest voter";
+    let help = "1 if the Raft timeouts are long enough for the round-trip time to the furthest voter";
     page.gauge("raft_timers_fit", help, distance.misfit.is_none());
-    let help = "Round trip to the furthest voter, 0 before one answered";
+    let help = "Round-trip time to the furthest voter; 0 until a voter has responded";
     page.gauge("raft_round_trip_milliseconds", help, distance.round_trip_ms.unwrap_or(0));
     let last = raft.last_log_index.unwrap_or(0);
     let lags = raft.replication.iter().flatten().filter(|(peer, _)| **peer != raft.id);
@@ -146,7 +146,7 @@ fn raft(deps: &ApiDeps, page: &mut Page) {
         let matched = matched.map_or(0, |log_id| log_id.index);
         (peer.to_string(), last.saturating_sub(matched))
     });
-    page.gauges("raft_peer_lag_entries", "Entries that a peer lacks, told by the leader", "peer", lags);
+    page.gauges("raft_peer_lag_entries", "Replication lag of a peer in entries, reported by the leader", "peer", lags);
 }
 
 fn fold(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
@@ -155,37 +155,37 @@ fn fold(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
     let automation = deps.automation.now();
     let legitimacy = counts.legitimacy.iter().map(|(key, count)| (key.to_string(), *count));
     page.gauges("devices", "Devices", "legitimacy", legitimacy);
-    page.gauge("devices_silent", "Devices that spoke before and missed heartbeats", counted.silent);
-    let help = "Secrets under keys that this node's keyring lacks";
+    page.gauge("devices_silent", "Previously seen devices that have missed heartbeats", counted.silent);
+    let help = "Secrets encrypted with keys that are missing from this node's keyring";
     page.gauge("secrets_without_key", help, counted.lacking.iter().map(|one| one.secrets).sum::<u64>());
     let licenses = counts.licenses.iter().map(|(key, count)| (format!("{key:?}").to_lowercase(), *count));
     page.gauges("licenses", "Licenses", "state", licenses);
     let flags = counts.flags.iter().map(|(key, count)| (key.to_string(), *count));
-    page.gauges("flags_open", "Flags that nobody closed", "kind", flags);
+    page.gauges("flags_open", "Open flags", "kind", flags);
     let unsettled = counts.unsettled.iter().map(|(key, count)| (key.to_string(), *count));
-    page.gauges("operations_unsettled", "Orders that are not settled", "kind", unsettled);
-    let help = "1 if this node's state differs from another's: automation stopped";
+    page.gauges("operations_unsettled", "Commands that are not complete", "kind", unsettled);
+    let help = "1 if this node's state differs from another node's, which stops automation";
     page.gauge("fold_digest_mismatch", help, matches!(automation, Automation::Stopped { .. }));
     let runs = matches!(automation, Automation::Running) && !breaker.open;
-    page.gauge("automation_runs", "1 if what policy wants is ordered", runs);
-    let help = "1 if the blast-radius breaker stopped automation";
+    page.gauge("automation_runs", "1 if automation is issuing the commands that policies call for", runs);
+    let help = "1 if the circuit breaker has stopped automation";
     page.gauge("breaker_open", help, breaker.open);
-    let help = "Devices that automation restricted within the breaker's window";
+    let help = "Devices that automation restricted within the circuit breaker's window";
     page.gauge("breaker_restricted_devices", help, breaker.restricted);
-    let help = "Devices that automation may restrict within the breaker's window";
+    let help = "Maximum number of devices that automation may restrict within the circuit breaker's window";
     page.gauge("breaker_limit_devices", help, breaker.limit);
-    let help = "Rollouts of software update that do not go on by themselves";
+    let help = "Software rollouts that are stalled";
     page.gauge("updates_stalled", help, updates_stalled);
 }
 
 fn disk(data: &Path, page: &mut Page) {
     let sizes = [("log", LOG_FOLDER), ("snapshots", SNAPSHOT_FOLDER)];
     let sizes = sizes.map(|(name, folder)| (name, size_of(&data.join(folder))));
-    page.gauges("disk_used_bytes", "Bytes of files in the data directory", "folder", sizes);
+    page.gauges("disk_used_bytes", "Total size of the files in the data directory", "folder", sizes);
     // If the directory is gone, the metric is missing.
     if let Ok(stat) = rustix::fs::statvfs(data) {
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-        page.gauge("disk_free_bytes", "Bytes that are left to the data directory", free);
+        page.gauge("disk_free_bytes", "Free disk space available to the data directory", free);
     }
 }
 
@@ -196,14 +196,14 @@ fn serving(state: &ApiState, page: &mut Page) {
         ("disconnected", matches!(bus, BusHealth::Disconnected)),
         ("refused", matches!(bus, BusHealth::Refused(_))),
     ];
-    page.gauges("nats_state", "1 for how the connection to NATS stands", "state", states);
+    page.gauges("nats_state", "1 for the current state of the NATS connection", "state", states);
     page.gauge("ingress_joined", "1 if this node is in the NATS queue group", *state.deps.joined.borrow());
     let under_way = state.places.requests.taken() + state.places.changes.taken();
-    page.gauge("api_requests_under_way", "Requests under way", under_way);
-    page.gauge("api_watchers", "Watchers of live changes", state.places.watchers.taken());
+    page.gauge("api_requests_under_way", "API requests in progress", under_way);
+    page.gauge("api_watchers", "Clients subscribed to the event stream", state.places.watchers.taken());
     let IngressLevels { queued_heartbeats, queued_events, p384_running, p384_waiting } =
         (state.deps.ingress_levels)();
-    let help = "Now; see docs/metrics.md";
+    let help = "Current value; see docs/metrics.md";
     page.gauge("ingress_queued_heartbeats", help, queued_heartbeats);
     page.gauge("ingress_queued_events", help, queued_events);
     page.gauge("ingress_p384_running", help, p384_running);
@@ -215,17 +215,17 @@ fn webhooks(deps: &ApiDeps, page: &mut Page) {
     page.gauge("webhook_receivers_digest", help, receivers_digest(&deps.config.webhooks));
     let webhooks = (deps.webhooks)();
     let of = |count: fn(&WebhookReading) -> u64| webhooks.iter().map(move |one| (&one.name, count(one)));
-    let help = "Entries whose changes wait for delivery";
+    let help = "Log entries whose changes are waiting for delivery";
     page.gauges("webhook_waiting_entries", help, "webhook", of(|one| one.waiting));
     let now = deps.projector.read(projector::Projector::stamp);
     let age = |one: &WebhookReading| one.oldest_waiting.map_or(0, |since| now.millis_since(since) / 1_000);
     let (help, ages) =
-        ("Age of the oldest event that waits for delivery", webhooks.iter().map(|one| (&one.name, age(one))));
+        ("Age of the oldest event that is waiting for delivery", webhooks.iter().map(|one| (&one.name, age(one))));
     page.gauges("webhook_oldest_waiting_seconds", help, "webhook", ages);
-    page.counters("webhook_delivered", "Events taken", "webhook", of(|one| one.delivered));
-    page.counters("webhook_refused", "Events refused for good", "webhook", of(|one| one.refused));
-    page.counters("webhook_failed", "Attempts that failed", "webhook", of(|one| one.failed));
-    page.counters("webhook_gaps", "Stretches pushed out undelivered", "webhook", of(|one| one.gaps));
+    page.counters("webhook_delivered", "Events accepted by the receiver", "webhook", of(|one| one.delivered));
+    page.counters("webhook_refused", "Events permanently rejected by the receiver", "webhook", of(|one| one.refused));
+    page.counters("webhook_failed", "Failed delivery attempts", "webhook", of(|one| one.failed));
+    page.counters("webhook_gaps", "Log ranges whose changes were no longer available and were not delivered", "webhook", of(|one| one.gaps));
 }
 
 /// Refusals under one name with their reasons; every other counter under its own.
@@ -234,10 +234,10 @@ fn counters(state: &ApiState, page: &mut Page) {
     for (name, count) in state.counters_by_name() {
         match name.strip_prefix("ingress_refused_") {
             Some(reason) => refused.push((reason.to_lowercase(), count)),
-            None => page.counters(&name, "Since the start; see docs/metrics.md", UNLABELLED, [("", count)]),
+            None => page.counters(&name, "Total since startup; see docs/metrics.md", UNLABELLED, [("", count)]),
         }
     }
-    page.counters("ingress_refused", "Messages refused since the start", "reason", refused);
+    page.counters("ingress_refused", "Messages rejected since startup", "reason", refused);
 }
 
 /// The label of a metric that has one value.

@@ -111,22 +111,25 @@ fn add_dry_run(operation: &mut Value) {
         "name": DRY_RUN,
         "in": "query",
         "required": false,
-        "description": "Write nothing, and answer with 202 and whom it would hit. Nodes of earlier versions ignore it and write; \
-            as a field of the body it does the same, and they refuse it",
+        "description": "Write nothing, and respond with 202 and what the request would affect. Older nodes ignore this \
+            parameter and perform the write. A body field with the same name has the same effect, and older \
+            nodes reject it",
         "schema": { "type": "boolean" },
     });
     let confirmed = json!({
         "name": "Muster-Confirmed",
         "in": "header",
         "required": false,
-        "description": "Refuse it if it hits more terminals and codes than this, and more than a few. People must send it",
+        "description": "Reject the request if it affects more than a few terminals and codes, and more than this number. \
+            Required for human callers",
         "schema": { "type": "integer", "format": "int32", "minimum": 0 },
     });
     let list = json!({
         "name": "Muster-List",
         "in": "header",
         "required": false,
-        "description": "Any id that all parts of one list share, of up to 64 characters. They are one large change, and no other write joins it",
+        "description": "An id of up to 64 characters, shared by all requests that are parts of one list. They form one \
+            bulk change, which no other write joins",
         "schema": { "type": "string" },
     });
     operation["parameters"]
@@ -135,7 +138,7 @@ fn add_dry_run(operation: &mut Value) {
         .for_each(|all| all.extend([dry_run.clone(), confirmed.clone(), list.clone()]));
     let impact = json!({ "application/json": { "schema": { "$ref": format!("{SCHEMAS}Impact") } } });
     operation["responses"]["202"] =
-        json!({ "description": "A dry run: nothing was written", "content": impact });
+        json!({ "description": "Dry run: nothing was written", "content": impact });
 }
 
 /// What every read takes, whatever its own query is.
@@ -144,15 +147,16 @@ fn add_read_parameters(operation: &mut Value) {
         "name": "Muster-Read",
         "in": "header",
         "required": false,
-        "description": "`current`: the node first makes sure that it knows every confirmed change. If it cannot, the answer has \
-            the header `Muster-State-Age`, in seconds",
+        "description": "With `current`, the node first checks that it has applied every acknowledged write. If it cannot, \
+            the response has the `Muster-State-Age` header, in seconds",
         "schema": { "type": "string" },
     });
     let parameter = json!({
         "name": MIN_INDEX,
         "in": "query",
         "required": false,
-        "description": "Answer once this node applied this entry of the log: `index` of the answer to a write, to read what it did",
+        "description": "Respond only after this node has applied this log index. Pass `index` from a write's response to \
+            read your own write",
         "schema": { "type": "integer", "format": "int64", "minimum": 0 },
     });
     match operation.get_mut("parameters").and_then(Value::as_array_mut) {
@@ -164,7 +168,7 @@ fn add_read_parameters(operation: &mut Value) {
 /// OpenAPI demands a description of each answer.
 fn describe_answers(operation: &mut Value) {
     for (status, answer) in members_of(&mut operation["responses"]) {
-        let words = if status == "default" { "Refused; `code` and `reason` say why" } else { "Done" };
+        let words = if status == "default" { "Error; `code` and `reason` give the cause" } else { "Done" };
         if let Some(answer) = answer.as_object_mut() {
             answer.entry("description").or_insert(words.into());
         }

@@ -29,7 +29,7 @@ impl Person {
             || !name.bytes().all(|byte| byte.is_ascii_graphic())
         {
             return Err(format!(
-                "expected a name of 1 to {PERSON_NAME_BYTES_MAX} ASCII characters without blanks"
+                "expected a name of 1 to {PERSON_NAME_BYTES_MAX} ASCII characters without spaces"
             ));
         }
         if jobs.is_empty() {
@@ -49,22 +49,22 @@ impl std::str::FromStr for Person {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (name, jobs) = text.split_once(' ').ok_or("expected a name, a blank and jobs")?;
-        let jobs = jobs.split(',').map(|job| Job::named(job).ok_or_else(|| format!("`{job}` is no job")));
+        let (name, jobs) = text.split_once(' ').ok_or("expected a name, a space and a list of jobs")?;
+        let jobs = jobs.split(',').map(|job| Job::named(job).ok_or_else(|| format!("`{job}` is not a valid job")));
         Person::new(name, jobs.collect::<Result<_, _>>()?)
     }
 }
 
-/// The caller, as the node sees it.
+/// The caller's identity, as authenticated by the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Identity {
     pub name: String,
-    /// The role of the token or certificate, or the jobs of the person.
+    /// The role of the token or certificate, or the user's roles (jobs).
     pub role: String,
     pub is_person: bool,
-    /// Later versions may add rights.
+    /// The caller's permissions. Newer versions may add more.
     pub rights: Vec<String>,
-    /// The log index at which this login was last revoked; 0 if never. A session ends when it grows.
+    /// The log index at which this login was last revoked, or 0. Sessions end when it increases.
     pub revoked_index: LogIndex,
 }
 
@@ -75,11 +75,11 @@ impl Identity {
     }
 }
 
-/// Names the login to revoke or to restore.
+/// The login to revoke or restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SwitchLogin {
-    /// Of a person, a token or a certificate; capitals do not count.
+    /// The name of a user, token or certificate. Case-insensitive.
     #[schema(min_length = 1, max_length = 200)]
     pub name: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -90,28 +90,28 @@ pub struct SwitchLogin {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginList {
-    /// In the order of their names.
+    /// Sorted by name.
     pub logins: Vec<LoginView>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccessList {
-    /// In the order of their names.
+    /// Sorted by name.
     pub callers: Vec<CallerAccess>,
 }
 
-/// A token, a certificate or a person, with its role.
+/// A token, certificate or user, with its role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CallerAccess {
     pub name: String,
     /// `token`, `certificate` or `person`; `program` for a token or certificate that this node's configuration does not list.
     pub kind: String,
-    /// The role, or the jobs. It is empty if the name was only revoked.
+    /// The role, or the user's roles (jobs). Empty if the name is known only from a revocation.
     pub role: String,
-    /// The role is from this node's configuration. Otherwise it is the one of the last change.
+    /// True if the role comes from this node's configuration. Otherwise it is the role used for the last change.
     pub is_configured: bool,
     pub is_revoked: bool,
-    /// 0 if it made none.
+    /// The time of the caller's last change, or 0 if it has made none.
     pub last_change: Timestamp,
 }
 
@@ -133,21 +133,21 @@ page_query! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditPage {
-    /// The latest first.
+    /// Newest first.
     pub changes: Vec<AuditEntry>,
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// A login at the provider.
+/// A login at the identity provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccountLogin {
     /// The SHA-256 of the issuer, a zero byte and the subject, in hexadecimal.
     pub account: String,
-    /// The name that the provider gives now.
+    /// The name that the provider currently reports.
     pub name: String,
 }
 

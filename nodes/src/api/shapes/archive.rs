@@ -4,17 +4,17 @@ use crate::telemetry::measures::ArchiveReport;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What a node with `[retention]` found when it looked at its archive last.
+/// The result of a node's last check of its archive. Requires `[retention]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ArchiveView {
-    /// Why something cannot be archived, or which copy is damaged.
+    /// Why archiving failed, or which archived copy is damaged.
     pub failure: Option<String>,
-    /// Where the archive has segments of two histories.
+    /// Where the archive contains segments from two histories.
     pub mixed: Option<String>,
-    /// Folders of the histories that restores ended.
+    /// Directories that contain the histories from before each restore.
     pub earlier_histories: Vec<String>,
-    /// Sealed segments that are archived only once raft does not need their entries any more.
+    /// Closed segments that will be archived once Raft no longer needs their entries.
     pub waiting_segments: u64,
 }
 

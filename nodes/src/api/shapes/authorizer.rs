@@ -13,17 +13,17 @@ pub const VIOLATIONS_MAX: usize = 3_000;
 /// Sessions of one usage report.
 pub const SESSIONS_MAX: usize = 20_000;
 
-/// The keys of authorizers. They are secret.
+/// The authorizers' keys. Keep them secret.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct AuthorizerKeys {
     pub cluster: ClusterId,
-    /// Changes with each rotation; see `keys_version` of the feed.
+    /// Changes with each rotation; see `keys_version` in the feed.
     pub version: LogIndex,
     /// The key that verifies license tokens: an uncompressed P-384 point.
     pub license_key: Base64,
-    /// The P-256 scalar of the first of `keys`.
+    /// The P-256 private scalar of the first key in `keys`.
     pub signing_key: Base64,
-    /// The key that signs now, the one that will sign after the next rotation, and earlier ones that still verify.
+    /// The current signing key, the next signing key, and previous keys that are still valid for verification.
     pub keys: Vec<AuthorizerKey>,
 }
 
@@ -31,9 +31,9 @@ pub struct AuthorizerKeys {
 pub struct AuthorizerKey {
     /// An uncompressed P-256 point.
     pub public_key: Base64,
-    /// For HMAC-SHA256 of nonces and token ids.
+    /// The HMAC-SHA256 key for nonces and token ids.
     pub mac_key: Base64,
-    /// Of an earlier key: when it stops verifying.
+    /// For a previous key: when it stops being valid for verification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
 }
@@ -41,7 +41,8 @@ pub struct AuthorizerKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateAuthorizerKeys {
-    /// Sign with a key that was never published, and stop accepting all others at once. Every player must then renew its access token.
+    /// Sign with a key that was never published, and immediately stop accepting all other keys. Every player
+    /// must then renew its access token.
     #[serde(default)]
     pub revoke_previous: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,22 +50,22 @@ pub struct RotateAuthorizerKeys {
     pub reason: String,
 }
 
-/// One page of the feed of who may play.
+/// One page of the device authorization feed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorizationPage {
-    /// Send it with the next request, to any node.
+    /// Pass this in the next request, to any node.
     pub cursor: String,
-    /// A listing of all devices begins. When it ends, forget the devices that it did not contain.
+    /// True if this page starts a full listing. When the listing ends, discard the devices that it did not contain.
     pub reset: bool,
-    /// The log time up to which the reader now has every change; null while more pages follow.
+    /// The log time up to which the client now has every change; null while more pages follow.
     pub as_of: Option<Timestamp>,
     /// Fetch the keys again when this changes.
     pub keys_version: LogIndex,
     pub plans: Vec<AuthorizedPlan>,
     /// A device that was never listed has no license.
     pub devices: Vec<DeviceAuthorization>,
-    /// Periods whose changes a restore has lost. A license token from such a period is valid until it expires, even if the
-    /// cluster no longer knows its license or its renewal.
+    /// Periods whose changes were lost in a restore. A license token from such a period is valid until it
+    /// expires, even if the cluster no longer knows its license or its renewal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_periods: Vec<LostPeriod>,
 }
@@ -75,11 +76,11 @@ pub struct AuthorizedPlan {
     pub entitlements: Vec<String>,
 }
 
-/// The current right of one device to use the service.
+/// Whether a device is currently authorized to use the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceAuthorization {
     pub device: DeviceId,
-    /// Why it may not play, as `service.reason` of a device. Left out if it may.
+    /// Why the device is not authorized, as in a device's `service.reason`. Omitted if it is authorized.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub refusal: Option<ServiceReason>,
@@ -88,13 +89,13 @@ pub struct DeviceAuthorization {
     /// An index into `plans` of this page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<u32>,
-    /// A license token with a lower `lctr` opens no session.
+    /// A license token with a lower `lctr` cannot open a session.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub min_lease_to_open: u32,
-    /// Sessions that were opened with a lower `lctr` are refused.
+    /// Sessions that were opened with a lower `lctr` are rejected.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub min_lease_to_continue: u32,
-    /// A session request needs a proof by this key.
+    /// Session requests must include a proof signed by this key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hardware_key: Option<events::identity::hardware_key::HardwareKey>,
 }
@@ -103,11 +104,11 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-/// What one authorizer saw during one window. Name a device only if its proof or its access token was verified.
+/// What one authorizer observed during one window. Include a device only if its proof or access token was verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UsageReport {
-    /// Tells the processes of one login apart, so that each has its own share of the log. At most 64 bytes.
+    /// Distinguishes processes that share a login, so that each has its own log quota. At most 64 bytes.
     pub instance: String,
     /// From 1 to 300.
     pub window_seconds: u32,
@@ -124,11 +125,11 @@ pub struct UsageReport {
 pub struct LimitViolation {
     pub device: DeviceId,
     pub limit: DeviceLimit,
-    /// The requests above the limit, or the number of networks.
+    /// The number of requests above the limit, or the number of networks.
     pub amount: u32,
     /// The highest `lctr` among the device's sessions.
     pub lease: u32,
-    /// The log keeps only a keyed digest of its network.
+    /// The log stores only a keyed digest of the address's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub address: Option<IpAddr>,
@@ -147,25 +148,25 @@ pub enum DeviceLimit {
 #[serde(deny_unknown_fields)]
 pub struct ReportedSession {
     pub device: DeviceId,
-    /// The log keeps only a keyed digest of its network.
+    /// The log stores only a keyed digest of the address's network.
     #[schema(value_type = String)]
     pub address: IpAddr,
-    /// `lctr` of its license token.
+    /// The `lctr` of the session's license token.
     pub lease: u32,
-    /// Since it was opened.
+    /// Time since the session was opened.
     pub age_seconds: u32,
-    /// Since its license token was presented last.
+    /// Time since the session's license token was last presented.
     pub renewed_seconds_ago: u32,
-    /// It was refused because its license token is superseded.
+    /// True if the session was rejected because its license token is superseded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UsageReceipt {
-    /// The observations that were written to the log.
+    /// The number of observations written to the log.
     pub logged: u32,
-    /// Those that did not fit into the reporter's share of the log.
+    /// The number of observations dropped because they exceeded the reporter's log quota.
     pub dropped: u32,
     /// Whether any adopted scenario counts usage reports.
     pub has_rules: bool,

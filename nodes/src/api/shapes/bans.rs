@@ -14,7 +14,7 @@ pub struct BanSource {
     pub by: String,
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
-    /// The ban ends after this many seconds; never if left out.
+    /// The ban expires after this many seconds. If omitted, it does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
     #[schema(minimum = 1)]
     pub for_seconds: Option<u64>,
@@ -39,10 +39,10 @@ page_query! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BanPage {
-    /// In the order in which they were ordered.
+    /// Oldest first.
     pub bans: Vec<BanView>,
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

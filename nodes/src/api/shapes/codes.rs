@@ -6,12 +6,12 @@ use projector::view::LicenseView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Codes that the caller made (`codes`), or how many the node is to make (`count`). Plain codes travel inside TLS alone; the
-/// node keeps and logs only keyed digests.
+/// Either codes that the caller generated (`codes`), or the number of codes for the node to generate
+/// (`count`). Plain-text codes are sent only over TLS; the node stores and logs only keyed digests.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct IssueCodes {
-    /// The node names the issue if this is left out.
+    /// If omitted, the node generates a batch id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch: Option<CodeBatchId>,
     pub plan: Plan,
@@ -19,26 +19,26 @@ pub struct IssueCodes {
     pub reseller: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<PlainCode>,
-    /// With an `Idempotency-Key` a request that comes again gets the same codes again; without one they are lost with a lost
-    /// answer.
+    /// With an `Idempotency-Key`, a retry returns the same codes. Without one, the codes are lost if the
+    /// response is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1000)]
     pub count: Option<u32>,
-    /// What a customer or an order calls these codes; it can be changed and erased later.
+    /// A customer or order reference for these codes. It can be changed or erased later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64)]
     pub reference: Option<String>,
-    /// Makes them top-up codes, which extend the license of the terminal at which they are typed.
+    /// Makes them top-up codes, which extend the license of the terminal on which they are entered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub top_up: Option<TopUp>,
 }
 
-/// Which licenses a top-up code extends. At a terminal without a license it is an activation code.
+/// Which licenses a top-up code can extend. On a terminal without a license, it works as an activation code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TopUp {
     AnyPlan,
-    /// Only those whose plan has the same name as the code's.
+    /// Only licenses whose plan has the same name as the code's plan.
     SamePlan,
 }
 
@@ -48,37 +48,37 @@ impl std::fmt::Debug for IssueCodes {
     }
 }
 
-/// Codes were issued.
+/// The result of issuing codes.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct CodesDone {
-    /// As in `Done`.
+    /// The log index of this request, as in `Done`.
     pub index: LogIndex,
-    /// It was so already: nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
     pub batch: CodeBatchId,
-    /// Those that the node made; nobody can ask for them later.
+    /// The codes that the node generated. They cannot be retrieved later.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<PlainCode>,
 }
 
-/// A customer reads out a code.
+/// A code to look up.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FindCode {
     pub code: PlainCode,
 }
 
-/// What became of a code that was issued.
+/// The status of an issued code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CodeFound {
     pub fate: CodeFate,
     pub batch: CodeBatchId,
     pub plan: Plan,
     pub reseller: String,
-    /// What a customer or an order calls it.
+    /// The code's customer or order reference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
-    /// What it opened.
+    /// The license that the code created.
     pub license: Option<LicenseView>,
 }
 
@@ -87,7 +87,7 @@ pub struct CodeFound {
 pub enum CodeFate {
     Unused,
     Used,
-    /// Voided, or another code took its place.
+    /// The code was voided or replaced.
     Void,
 }
 

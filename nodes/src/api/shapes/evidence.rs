@@ -5,38 +5,38 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The head of the log is to be signed and committed now.
+/// A request to sign and commit a checkpoint now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignCheckpoint {}
 
-/// A signed head of the log, and the entry that carries it.
+/// A signed checkpoint, and the log entry that contains it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = CheckpointShown)]
 pub struct CheckpointAnswer {
     pub index: LogIndex,
     pub at: Timestamp,
     pub generation: Generation,
-    /// It covers so many entries: those of indices below this number.
+    /// The number of entries covered: all entries with an index below this number.
     pub size: u64,
-    /// Root of their RFC 6962 tree, in base64.
+    /// The root of their RFC 6962 Merkle tree, in base64.
     pub root: String,
-    /// The C2SP note, which the checkpoint key's public part alone verifies.
+    /// The C2SP signed note. Verifying it requires only the public checkpoint key.
     pub note: String,
 }
 
-/// The last checkpoints, and what this node's own log says of them.
+/// The latest checkpoints, and how they compare with this node's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = CheckpointsShown)]
 pub struct CheckpointList {
-    /// This node's own tree; none while it does not know it.
+    /// This node's own Merkle tree; null while it is unknown.
     pub tree: Option<TreeHead>,
     pub verdict: CheckpointVerdict,
-    /// The latest first.
+    /// Newest first.
     pub checkpoints: Vec<CheckpointAnswer>,
 }
 
-/// The tree of what this node applied.
+/// The Merkle tree of the entries that this node has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = TreeShown)]
 pub struct TreeHead {
@@ -53,7 +53,7 @@ pub enum CheckpointVerdict {
     Equal,
     /// One of the two logs was altered; automation stopped.
     Differs,
-    /// There is none, or it came before this node's state.
+    /// There is no checkpoint, or it predates this node's state.
     Unknown,
 }
 
@@ -71,13 +71,13 @@ pub struct AskProof {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ProofShown)]
 pub struct ProofAnswer {
-    /// It covers so many entries.
+    /// The number of entries covered.
     pub size: u64,
-    /// The proof's file, for `muster log check`.
+    /// The contents of the proof file, for `muster log check`.
     pub proof: String,
 }
 
-/// How many secrets the cluster's present state keeps under a key-encryption key.
+/// How many secrets in the current state are encrypted with a key-encryption key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyUse {
     /// `device` or `session`.
@@ -85,7 +85,7 @@ pub struct KeyUse {
     /// The key's number in the keyring.
     pub key: u32,
     pub secrets: u64,
-    /// For a session key: terminals whose present session uses it. None from an older node.
+    /// For a session key: the number of terminals whose current session uses it. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminals: Option<u64>,
 }

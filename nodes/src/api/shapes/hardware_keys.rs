@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindDevice {
-    /// What `muster-agent hardware-key public` prints on the customer's terminal. The request is refused if the device has
-    /// proven another key.
+    /// The output of `muster-agent hardware-key public` on the customer's terminal. The request is rejected
+    /// if the device has proven a different key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<HardwareKey>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -14,7 +14,7 @@ pub struct Liveness {
     pub why: Option<String>,
 }
 
-/// Whether this node is of use now: to operators (`/health/api`), to operators and terminals (`/health/ready`).
+/// Whether this node can serve operators (`/health/api`), or both operators and terminals (`/health/ready`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Ready)]
 pub struct Readiness {
@@ -23,10 +23,10 @@ pub struct Readiness {
     pub why_not: Vec<NotReadyReason>,
     pub leader: Option<NodeId>,
     pub applied: LogIndex,
-    /// Entries that a leader is known to have committed and this node has not applied.
+    /// Entries that are known to be committed, but that this node has not applied.
     pub lag_entries: u64,
-    /// The node's troubles, also those with which it is ready. Without details and without those of automation, since
-    /// anybody may ask: `GET /v1/status` has all.
+    /// The node's health issues, including those that do not affect readiness. Details and automation issues
+    /// are omitted because this endpoint is unauthenticated; `GET /v1/status` has them all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub troubles: Vec<TroubleView>,
 }

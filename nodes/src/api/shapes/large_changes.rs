@@ -25,7 +25,7 @@ pub struct LargeChangePage {
     pub next: Option<Cursor>,
 }
 
-/// Who confirms, rejects or undoes a large change, and why.
+/// Who confirms, rejects or undoes a bulk change, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LargeChangeDecision {
@@ -39,12 +39,12 @@ pub struct LargeChangeDecision {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LargeChangeDone {
     pub index: LogIndex,
-    /// It was done before; nothing was changed.
+    /// True if this was already done, so nothing was changed.
     pub duplicate: bool,
     pub large_change: LargeChangeView,
-    /// How many of its parts the state no longer allowed, and why the first one was refused.
+    /// How many parts of the change the current state no longer allowed, and why the first was rejected.
     pub warning: Option<String>,
-    /// Of an undo: the devices and licenses that it did not change back, each with the reason.
+    /// For an undo: the devices and licenses that were not reverted, each with the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_alone: Vec<String>,
 }

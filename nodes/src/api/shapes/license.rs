@@ -10,37 +10,39 @@ use utoipa::ToSchema;
 /// A license after the change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LicenseDone {
-    /// As in `Done`.
+    /// The log index of this request, as in `Done`.
     pub index: LogIndex,
-    /// The log said this already; nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
-    /// As the node that answers knows it.
+    /// The license as known to the responding node.
     pub license: LicenseView,
-    /// After a change that ends the service at once: the token that a device still holds.
+    /// After a change that ends service immediately: the token that a device still holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<TokenLeft>,
-    /// After a reissue or a conversion: the code, if the node made it. Nobody can ask for it later, except by the same `Idempotency-Key`.
+    /// After a reissue or conversion: the code, if the node generated it. It can be retrieved later only by
+    /// retrying with the same `Idempotency-Key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<PlainCode>,
-    /// A consequence that the caller may not expect, such as paid time that was given up.
+    /// A consequence that the caller may not expect, such as forfeited paid time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// A license token that counts until its lease ends, unless its device hears before that it must delete it.
+/// A license token that stays valid until its lease ends, unless the terminal is told to delete it first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenLeft {
     pub device: DeviceId,
-    /// The device deletes it with its next verdict. False while members of an older version run, which cannot say so.
+    /// True if the terminal deletes the token with its next verdict. False while older members, which do not
+    /// support this, are running.
     pub recalled: bool,
-    /// If the device hears nothing it can go on until then at the latest.
+    /// The latest time until which the terminal can keep working if it receives no verdict.
     pub until: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferLicense {
-    /// The device that has it now; if another has, nothing is changed.
+    /// The device that currently has the license. If another device has it, nothing is changed.
     pub from: DeviceId,
     pub to: DeviceId,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,8 +55,8 @@ pub struct TransferLicense {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RenewLicense {
-    /// The new end, in milliseconds since 1970 or RFC 3339, not before the present one; 0 is without end. Absolute, so
-    /// that the same request twice renews once.
+    /// The new end date, in milliseconds since 1970 or RFC 3339, not before the current one; 0 means no
+    /// expiry. It is an absolute time, so repeating the request renews only once.
     #[serde(deserialize_with = "moment::read")]
     pub expires: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -67,8 +69,8 @@ pub struct RenewLicense {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelLicense {
-    /// When it ends, in milliseconds since 1970 or RFC 3339, not after its present end. If this is left out or past, it ends now.
-    /// Up to 24 hours after its present end means that end.
+    /// When the license ends, in milliseconds since 1970 or RFC 3339, not after its current end. If omitted
+    /// or in the past, it ends now. A time up to 24 hours after the current end is treated as that end.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
     pub ends: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,7 +80,7 @@ pub struct CancelLicense {
     pub reason: String,
 }
 
-/// Changes of many licenses, such as those of a billing run.
+/// Changes to multiple licenses, such as those from a billing run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeLicenses {
@@ -96,10 +98,10 @@ pub struct ChangeLicenses {
 pub struct LicenseRow {
     pub license: LicenseId,
     pub action: LicenseAction,
-    /// For `renew` as `expires` of a renewal, for `cancel` as `ends` of a cancellation, and for `pause` as `until` of a pause.
+    /// Same as `expires` for `renew`, `ends` for `cancel`, and `until` for `pause`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
     pub ends: Option<Timestamp>,
-    /// For `change_plan`: the name of a plan that codes were issued with. It starts now.
+    /// For `change_plan`: the name of a plan that codes were issued with. It takes effect immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
 }
@@ -117,7 +119,7 @@ pub enum LicenseAction {
     Void,
 }
 
-/// Who asks for a change that has no parameters, and why.
+/// Who requests a change that has no parameters, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SwitchLicense {
@@ -128,11 +130,11 @@ pub struct SwitchLicense {
     pub reason: String,
 }
 
-/// A change that makes a new code.
+/// A change that creates a new code.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReissueLicense {
-    /// A new code, made by the caller, who gives it to the owner; the node makes one if it is left out.
+    /// A new code that the caller generated and will give to the owner. If omitted, the node generates one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<PlainCode>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

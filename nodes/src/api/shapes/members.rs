@@ -10,10 +10,10 @@ pub struct MemberView {
     pub name: String,
     pub region: String,
     pub address: String,
-    /// None from an older node.
+    /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standing: Option<MemberStanding>,
-    /// This node itself is reachable.
+    /// Always true for the responding node itself.
     pub reachable: bool,
     pub why: Option<String>,
     pub applied: Option<LogIndex>,
@@ -25,33 +25,33 @@ pub struct MemberView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberStanding {
-    /// Counts towards the majority.
+    /// Counts toward the quorum.
     Voter,
-    /// Has the log and serves, and does not vote.
+    /// Replicates the log and serves requests, but does not vote.
     Learner,
-    /// Will vote once it has the log.
+    /// Will become a voter once it has caught up.
     Joining,
-    /// Will be removed once the others are a majority without it.
+    /// Will be removed once the others have a quorum without it.
     Leaving,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddMember {
-    /// One that no member ever had.
+    /// An id that no member has ever had.
     #[schema(minimum = 1)]
     pub id: NodeId,
     #[schema(min_length = 1, max_length = 200)]
     pub name: String,
     pub region: RegionName,
-    /// `host:port` under which its peers reach it.
+    /// The `host:port` at which its peers reach it.
     #[schema(max_length = 300)]
     pub address: String,
-    /// One that does not vote takes messages in and answers them all the same.
+    /// Whether the member votes. A non-voting member still receives and answers messages.
     #[serde(default = "votes")]
     #[schema(default = true)]
     pub votes: bool,
-    /// For whom, if not for the caller.
+    /// On whose behalf the change is made. Defaults to the caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,
@@ -66,7 +66,7 @@ fn votes() -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveMember {
-    /// For whom, if not for the caller.
+    /// On whose behalf the change is made. Defaults to the caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

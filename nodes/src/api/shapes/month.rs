@@ -39,8 +39,8 @@ impl Month {
         };
         let shown: String = trim(text).chars().take(40).collect();
         match month {
-            None => Err(format!("`{shown}` is no month; write {this}, `this` or `last`")),
-            Some(month) if month > this => Err(format!("{month} has not begun")),
+            None => Err(format!("`{shown}` is not a valid month; use {this}, `this` or `last`")),
+            Some(month) if month > this => Err(format!("{month} has not started yet")),
             Some(month) => Ok(month),
         }
     }

@@ -5,13 +5,13 @@ use events::ids::{DeviceId, LicenseId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Sets the labels that are printed on the cases of units: all of them, or none if one device is unknown.
+/// Sets the labels printed on the units' enclosures. If any device is unknown, nothing is changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LabelUnits {
     #[schema(min_items = 1, max_items = 512)]
     pub labels: Vec<DeviceLabel>,
-    /// Who says so; the caller if left out.
+    /// Who makes the change. Defaults to the caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
@@ -21,7 +21,7 @@ pub struct LabelUnits {
 #[schema(as = Labelled)]
 pub struct DeviceLabel {
     pub device: DeviceId,
-    /// Leave it out, or send null, to erase it.
+    /// To erase it, omit it or send null.
     #[schema(max_length = 64)]
     pub label: Option<String>,
 }
@@ -32,14 +32,14 @@ pub struct DeviceLabel {
 pub struct ReferToCodes {
     #[schema(min_items = 1, max_items = 1000)]
     pub codes: Vec<PlainCode>,
-    /// Leave it out, or send null, to erase it.
+    /// To erase it, omit it or send null.
     #[schema(max_length = 64)]
     pub reference: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
 
-/// Sets a reference of its own for each code or license.
+/// Sets an individual reference for each code or license.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetReferences {
@@ -49,7 +49,7 @@ pub struct SetReferences {
     pub by: Option<String>,
 }
 
-/// It has `code` or `license`.
+/// Specify either `code` or `license`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReferenceRow {
@@ -57,7 +57,7 @@ pub struct ReferenceRow {
     pub code: Option<PlainCode>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub license: Option<LicenseId>,
-    /// Leave it out, or send null, to erase it.
+    /// To erase it, omit it or send null.
     #[schema(max_length = 64)]
     pub reference: Option<String>,
 }
@@ -66,14 +66,14 @@ pub struct ReferenceRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReferToLicense {
-    /// Leave it out, or send null, to erase it.
+    /// To erase it, omit it or send null.
     #[schema(max_length = 64)]
     pub reference: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
 
-/// With `skip_unknown`: the known items have their names.
+/// The result with `skip_unknown`: the known items were updated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = NamedInPart)]
 pub struct PartialNaming {
@@ -81,7 +81,7 @@ pub struct PartialNaming {
     pub index: u64,
     /// Nothing was changed.
     pub duplicate: bool,
-    /// The places of the unknown items in the request, counted from 0.
+    /// Zero-based positions of the unknown items in the request.
     #[serde(default)]
     pub unknown: Vec<usize>,
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::{IntoParams, ToSchema};
 
-/// Where the next page begins; opaque.
+/// An opaque cursor that marks the start of the next page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 pub struct Cursor(pub String);
@@ -88,12 +88,13 @@ page_query! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HardwareKeyFilter {
-    /// It has proven no key.
+    /// The device has not proven a key.
     None,
-    /// It has proven a key, and is not bound.
+    /// The device has proven a key, but is not bound to it.
     Proven,
     Bound,
-    /// It is bound, and was refused after its last heartbeat: its chip has failed, or it is off and has a copy.
+    /// The device is bound, and was rejected after its last heartbeat: either its chip has failed, or it is
+    /// off and has a clone.
     Refused,
 }
 
@@ -109,12 +110,12 @@ pub enum DeviceOrder {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DevicePage {
     pub devices: Vec<DeviceSummary>,
-    /// Give this as `after` for the next page.
+    /// Pass this as `after` to get the next page.
     pub next: Option<Cursor>,
-    /// With `changed_since`: give that of the last page as `changed_since` of the next reading, which then misses nothing.
+    /// With `changed_since`: pass the last page's value as `changed_since` in the next poll, so that no change is missed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_of: Option<Timestamp>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -142,16 +143,16 @@ page_query! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FlagPage {
-    /// The latest first.
+    /// Newest first.
     pub flags: Vec<FlagView>,
-    /// Which of these people found right, and which wrong. Nobody judged the others.
+    /// For each reviewed flag: true if it was confirmed, false if it was a false positive. Unreviewed flags are omitted.
     #[serde(default)]
     pub right: BTreeMap<FlagId, bool>,
-    /// The log index up to which this node knew what became of the flags.
+    /// The log index up to which the flags' outcomes are known to this node.
     #[serde(default)]
     pub through: Option<LogIndex>,
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -194,10 +195,10 @@ pub enum LicenseOrder {
 pub struct LicensePage {
     pub licenses: Vec<LicenseView>,
     pub next: Option<Cursor>,
-    /// With `changed_since`: give that of the last page as `changed_since` of the next reading, which then misses nothing.
+    /// With `changed_since`: pass the last page's value as `changed_since` in the next poll, so that no change is missed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_of: Option<Timestamp>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -216,10 +217,10 @@ page_query! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationPage {
-    /// The latest first.
+    /// Newest first.
     pub operations: Vec<OperationView>,
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -231,24 +232,24 @@ page_query! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SourcePage {
-    /// In the order in which they were first heard.
+    /// In the order in which they were first seen.
     pub sources: Vec<SourceView>,
     pub next: Option<Cursor>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CodePage {
-    /// In the order of their issue.
+    /// In the order in which they were issued.
     pub batches: Vec<CodeBatchView>,
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LotPage {
-    /// In the order of their ids.
+    /// Sorted by id.
     pub lots: Vec<LotView>,
     /// All stations of these lots.
     pub stations: Vec<StationView>,

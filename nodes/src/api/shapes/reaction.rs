@@ -12,20 +12,20 @@ use projector::{AdoptionPreview, CaseView, HeldStep, LadderView, PartView, Polic
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// The policies in force, and how far automation is from being stopped.
+/// The active policies, and how close the circuit breaker is to its limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Policies {
-    /// None before the first adoption: then a proven clone is restricted until a person reinstates it.
+    /// Null before policies are first adopted. Until then, a proven clone is restricted until an operator reinstates it.
     pub adopted: Option<PoliciesView>,
     pub breaker: BreakerView,
-    /// Steps that the breaker holds: `GET /v1/operations/held`.
+    /// Number of steps that the circuit breaker is holding; see `GET /v1/operations/held`.
     #[serde(default)]
     pub held: u32,
-    /// Lots and regions in which automation restricted devices within the breaker's window.
+    /// Lots and regions in which automation restricted devices within the circuit breaker's window.
     pub parts: Vec<PartView>,
 }
 
-/// Policies as somebody wrote them.
+/// The source text of a set of policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyText {
@@ -34,7 +34,7 @@ pub struct PolicyText {
     pub text: String,
 }
 
-/// Policies as they were understood, and what they would do at once.
+/// The parsed policies and their immediate effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyReport {
     pub policies: Vec<Policy>,
@@ -51,8 +51,8 @@ pub struct AdoptPolicies {
     pub by: String,
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
-    /// Adopt them although they want to restrict more devices at once than the breaker allows. The breaker holds back
-    /// the rest.
+    /// Adopt the policies even if they would restrict more devices at once than the circuit breaker allows.
+    /// It holds the excess steps.
     #[serde(default)]
     pub beyond_breaker: bool,
 }
@@ -71,10 +71,10 @@ page_query! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CasePage {
-    /// The latest first.
+    /// Newest first.
     pub cases: Vec<CaseView>,
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -83,9 +83,9 @@ pub struct CasePage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CaseDetail {
     pub case: CaseView,
-    /// None if the case is about no device.
+    /// Null if the case is not about a device.
     pub legitimacy: Option<Legitimacy>,
-    /// What comes next, by policy.
+    /// The next escalation step, by policy.
     pub ladders: Vec<LadderView>,
 }
 
@@ -102,7 +102,7 @@ pub struct DecideCases {
     pub reason: String,
 }
 
-/// What became of each case, in the order in which they were named.
+/// The result for each case, in request order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DecidedCases {
     pub cases: Vec<DecidedCase>,
@@ -111,7 +111,7 @@ pub struct DecidedCases {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DecidedCase {
     pub case: CaseNumber,
-    /// None if the log refused it.
+    /// Null if the decision was rejected.
     pub done: Option<Done>,
     pub refused: Option<String>,
 }
@@ -130,23 +130,23 @@ page_query! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldPage {
-    /// How many match, on all pages.
+    /// The total number of matches across all pages.
     pub count: u32,
-    /// Those of the earliest findings first.
+    /// Oldest flag first.
     pub steps: Vec<HeldStep>,
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Findings whose steps automation is to take, although the breaker holds them.
+/// Flags whose held steps automation should take despite the circuit breaker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseHeld {
     #[schema(min_items = 1, max_items = 1000)]
     pub flags: Vec<FlagId>,
-    /// Only steps that this policy wants; those of any policy if left out.
+    /// Release only this policy's steps. If omitted, steps of all policies are released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     #[schema(min_length = 1, max_length = 200)]
@@ -155,7 +155,7 @@ pub struct ReleaseHeld {
     pub reason: String,
 }
 
-/// Findings to close, so that automation does not take the steps that the breaker holds.
+/// Flags to close, so that automation does not take their held steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DropHeld {
@@ -167,15 +167,15 @@ pub struct DropHeld {
     pub reason: String,
 }
 
-/// What became of each finding. One that was named twice is listed once.
+/// The result for each flag. Duplicates in the request are listed once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = AnsweredHeld)]
 pub struct HeldStepsAnswer {
     /// The log index.
     pub index: LogIndex,
-    /// The step of these was released or dropped.
+    /// Flags whose step was released or dropped.
     pub done: Vec<FlagId>,
-    /// Nothing was changed about these.
+    /// Flags that were left unchanged.
     pub refused: Vec<RefusedStep>,
 }
 
@@ -186,7 +186,7 @@ pub struct RefusedStep {
     pub why: String,
 }
 
-/// A person allows a step that automation asked for, or does not.
+/// An operator's approval or rejection of a step that automation proposed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = AnswerAsk)]

@@ -3,25 +3,25 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What a node measures to the other voters, and whether its timers fit it.
+/// A node's round-trip time to the other voters, and whether its Raft timeouts are long enough for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DistanceView {
-    /// Round trip to the furthest voter; none before one answered.
+    /// Round-trip time to the furthest voter; null until a voter has responded.
     pub round_trip_ms: Option<u64>,
-    /// The field of the node's configuration that does not fit this, and why.
+    /// The setting that is too short for this round-trip time, and why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub misfit: Option<String>,
-    /// Where the leader should be, the best region first.
+    /// Preferred regions for the leader, in order of preference.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leader_regions: Vec<String>,
 }
 
-/// Terminals of one region that should send heartbeats.
+/// Terminals in one region that are expected to send heartbeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegionTerminalsView {
-    /// Within the time of a few heartbeats.
+    /// Terminals seen within the last few heartbeat intervals.
     pub heard: u64,
-    /// Missed more than three heartbeats.
+    /// Terminals that missed more than three heartbeats.
     pub silent: u64,
 }
 
@@ -29,13 +29,13 @@ pub struct RegionTerminalsView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatsView {
     pub connected: bool,
-    /// Why the server cannot be used, though it answers.
+    /// Why the server cannot be used, although it is reachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
-    /// `host:port` of the server that it uses.
+    /// The `host:port` of the server in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
-    /// It is one of another region, since none of its own region serves the node.
+    /// True if the server is in another region, because none in the node's own region is usable.
     #[serde(default)]
     pub is_far: bool,
 }

@@ -24,7 +24,7 @@ page_query! {
 pub struct SalePage {
     pub codes: Vec<SoldCode>,
     pub next: Option<Cursor>,
-    /// On an empty first page: the cluster does not know this reference.
+    /// Set on an empty first page if the cluster does not know this reference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -39,7 +39,7 @@ page_query! {
     }
 }
 
-/// A batch, and a page of its codes in the order of their issue.
+/// A batch, and a page of its codes in the order in which they were issued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BatchPage {
     pub batch: CodeBatchView,
@@ -54,7 +54,7 @@ pub struct ResellerPage {
     pub next: Option<Cursor>,
 }
 
-/// A code without its text.
+/// A code's record, without the code itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SoldCode {
     /// The id of the license that it created, or will create.
@@ -64,12 +64,12 @@ pub struct SoldCode {
     pub plan: Plan,
     pub reseller: String,
     pub redeemed: Option<LicenseView>,
-    /// Of a code that was used as a top-up: the license that it extended.
+    /// For a code that was used as a top-up: the license that it extended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extended: Option<LicenseId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
-    /// The device of `redeemed`, while it has that license.
+    /// The device in `redeemed`, as long as it has that license.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device: Option<FoundDevice>,
 }
@@ -77,7 +77,7 @@ pub struct SoldCode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VoidSale {
-    /// The whole reference, in any case.
+    /// The complete reference. Case-insensitive.
     #[schema(min_length = 1, max_length = 64)]
     pub reference: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,30 +89,30 @@ pub struct VoidSale {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SaleDone {
-    /// As in `Done`.
+    /// The log index of this request, as in `Done`.
     pub index: LogIndex,
-    /// It was so already: nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
-    /// How many of its codes are void now without having been redeemed.
+    /// The number of codes that are now void and were not redeemed.
     pub codes: u32,
-    /// How many of its licenses have ended now, without those that were converted to a code before.
+    /// The number of licenses that have now ended, excluding those that were converted to a code before.
     pub licenses: u32,
-    /// How many of `codes` were top-ups whose time this request took off a license.
+    /// How many of `codes` were top-ups whose time this request removed from a license.
     #[serde(default)]
     #[schema(required = false)]
     pub top_ups: u32,
-    /// Paid time of other orders that ended with these licenses.
+    /// Describes paid time from other orders that ended with these licenses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// The card of a code was lost before the code was redeemed.
+/// Replaces a code whose card was lost before it was redeemed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceCode {
-    /// `license` of the lost code, as `GET /v1/sales` gives it.
+    /// The lost code's `license`, as returned by `GET /v1/sales`.
     pub license: LicenseId,
-    /// The new code; the node makes one if it is left out.
+    /// The new code. If omitted, the node generates one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<PlainCode>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -124,13 +124,13 @@ pub struct ReplaceCode {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CodeReplacement {
-    /// As in `Done`.
+    /// The log index of this request, as in `Done`.
     pub index: LogIndex,
-    /// It was so already: nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
     /// The id of the license that the new code will create.
     pub license: LicenseId,
-    /// The new code, if the node made it. Nobody can ask for it later, except by the same `Idempotency-Key`.
+    /// The new code, if the node generated it. It can be retrieved later only by retrying with the same `Idempotency-Key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<PlainCode>,
 }
@@ -142,18 +142,18 @@ pub struct VoidCodes {
     pub codes: Vec<VoidCode>,
 }
 
-/// A list was judged row by row: a refused row does not keep the others from being done.
+/// The result for each row of a list. A rejected row does not affect the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RowsDone {
-    /// As in `Done`.
+    /// The log index of this request, as in `Done`.
     pub index: LogIndex,
-    /// In the order of the request.
+    /// In request order.
     pub rows: Vec<RowDone>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RowDone {
-    /// It was so already: nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
     pub refused: Option<Refusal>,
     /// As in `LicenseDone`.

@@ -11,23 +11,23 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// What to do if no node can test scenarios on its log.
-pub const UNTESTED: &str = "test them on recent history (`--since 7d`) or on a node's files (`muster scenario adopt \
-                            --data DIR`), or adopt them without a test (`--blind`); experimental ones need none";
+pub const UNTESTED: &str = "test them on recent history (`--since 7d`) or on a node's files (`muster scenario adopt --data DIR`), or \
+    adopt them without a test (`--blind`); experimental scenarios need no test";
 
-/// The scenarios in force, and how often their findings were right.
+/// The active detection rules (scenarios), and how often their flags were correct.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ScenariosInForce {
-    /// None before the first adoption: then the fold counts replays and refused codes by itself.
+    /// Null before scenarios are first adopted. Until then, built-in rules count replays and rejected codes.
     pub adopted: Option<AdoptionView>,
     pub scenarios: Vec<ScenarioStanding>,
-    /// What the protocol proves, without any scenario: each kind of finding under its own name.
+    /// Detections that the protocol proves without a scenario, listed by kind.
     #[serde(default)]
     pub proven: Vec<ScenarioStanding>,
     /// Subjects that scenarios do not flag.
     pub allowed: Vec<AllowanceView>,
 }
 
-/// One scenario, and what came of the findings of this version of it within 30 days.
+/// A scenario, with the outcomes of the flags that this version of it raised in the last 30 days.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ScenarioStanding {
     pub name: String,
@@ -37,51 +37,51 @@ pub struct ScenarioStanding {
     pub says: String,
     pub raised: u32,
     pub raised_per_day: f64,
-    /// When it raised the last one.
+    /// When it last raised a flag.
     #[serde(default)]
     pub last: Option<Timestamp>,
-    /// Flags of it that are open.
+    /// The number of its open flags.
     pub open: u32,
     /// Devices that the open flags name, and how many of them have a license.
     #[serde(default)]
     pub devices: u32,
     #[serde(default)]
     pub licensed: u32,
-    /// Flags that people found right: they confirmed the flag, or upheld its case.
+    /// True positives: an operator confirmed the flag, or upheld its case.
     #[serde(default)]
     pub confirmed: u32,
-    /// Flags that people found wrong: they reversed its case, or closed the flag and nobody confirmed it.
+    /// False positives: an operator reversed the flag's case, or closed the flag and nobody confirmed it.
     pub cleared: u32,
-    /// The policies that answer its findings; none: nothing follows.
+    /// The policies that respond to its flags. If empty, no action is taken.
     #[serde(default)]
     pub answered_by: Vec<String>,
-    /// The part of the judged flags that are right; none while nobody judged any.
+    /// The fraction of reviewed flags that are true positives; null if none was reviewed.
     pub precision: Option<f64>,
 }
 
-/// One flag, with who took part and what follows.
+/// A flag, with its participants and its consequences.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FlagDetail {
     pub flag: FlagView,
-    /// Whether people found it right, as the precision of its scenario counts it; none while nobody judged it.
+    /// Whether the flag counts as a true positive in its scenario's precision; null if it was not reviewed.
     pub right: Option<bool>,
-    /// The finding in words; none if the protocol proved it.
+    /// A description of the detection; null if the protocol proved it.
     pub says: Option<String>,
-    /// Who took part, each with an entry of the log that shows it.
+    /// The participants, each with a log entry as evidence.
     #[serde(default)]
     pub members: Vec<Member>,
     /// The devices that it names.
     pub devices: Vec<DeviceSummary>,
     /// The case that automation opened for it.
     pub case: Option<CaseView>,
-    /// Where its subject stands, by policy.
+    /// The subject's position in the escalation steps, by policy.
     pub ladders: Vec<LadderView>,
-    /// Whom each step for it hits, or would hit.
+    /// What each step for this flag affects, or would affect.
     #[serde(default)]
     pub steps: Vec<StepHits>,
 }
 
-/// Scenarios as somebody wrote them.
+/// The source text of a set of scenarios.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScenarioText {
@@ -90,26 +90,26 @@ pub struct ScenarioText {
     pub text: String,
 }
 
-/// What an adoption of scenarios would change at once.
+/// The immediate effect of adopting a set of scenarios.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScenarioReport {
-    /// The policies that would answer each scenario.
+    /// The policies that would respond to each scenario.
     pub answered_by: BTreeMap<String, Vec<String>>,
-    /// Policies that would answer nothing any more, since no scenario that they name would be in force.
+    /// Policies that would never trigger, because none of the scenarios that they name would be active.
     pub idle_policies: Vec<String>,
-    /// The first lots, resellers, sources and others that a scenario names and the cluster does not know, in words. They
-    /// select nobody.
+    /// Descriptions of the first lots, resellers, sources and other names that a scenario uses but the
+    /// cluster does not know. They match nothing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unknown_names: BTreeMap<String, Vec<String>>,
-    /// What policies would do about open flags of scenarios that are on trial now and would not be any more. It follows with
-    /// the next signal of each.
+    /// What policies would do about the open flags of scenarios whose trial would end. Each action follows
+    /// the flag's next signal.
     pub preview: AdoptionPreview,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptScenarios {
-    /// The whole set as TOML; what it does not name is not in force any more.
+    /// The whole set as TOML. Scenarios that it omits are deactivated.
     #[schema(max_length = 65536)]
     pub text: String,
     #[schema(min_length = 1, max_length = 200)]
@@ -118,7 +118,7 @@ pub struct AdoptScenarios {
     pub reason: String,
 }
 
-/// Rules to be tried on this node's log; those that are left out are the ones that the log adopted.
+/// Rules to back-test against this node's log. If scenarios or policies are omitted, those adopted in the log are used.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TryScenarios {
@@ -130,8 +130,8 @@ pub struct TryScenarios {
     #[schema(max_length = 65536)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policies: Option<String>,
-    /// Try them only from this log time on, beginning with the cluster's state at that time: milliseconds since 1970 or
-    /// RFC 3339. Without it the whole log is read.
+    /// Start the test at this log time, from the cluster's state at that time, in milliseconds since 1970 or
+    /// RFC 3339. If omitted, the whole log is read.
     #[serde(default, deserialize_with = "moment::given", skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
 }
@@ -139,10 +139,10 @@ pub struct TryScenarios {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AllowSubject {
-    /// As a flag names it: `source eu.shop-7`.
+    /// The subject as it appears in a flag, such as `source eu.shop-7`.
     #[schema(min_length = 1, max_length = 200)]
     pub subject: String,
-    /// Log time in milliseconds since 1970 or RFC 3339; none ends an allowance now.
+    /// The expiry as log time, in milliseconds since 1970 or RFC 3339. Null ends the allowance now.
     #[serde(default, deserialize_with = "moment::given")]
     pub until: Option<Timestamp>,
     #[schema(min_length = 1, max_length = 200)]

@@ -12,22 +12,22 @@ use utoipa::{IntoParams, ToSchema};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct SearchQuery {
-    /// An id or the beginning of a device's, a label, an activation code, a reference, a source, the number of a case.
-    /// Upper case, blanks and dashes do not matter.
+    /// An id, a device id prefix, a label, an activation code, a reference, a source or a case number. Case,
+    /// spaces and dashes are ignored.
     #[param(min_length = 1, max_length = 200)]
     pub words: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SearchAnswer {
-    /// Results; those whose whole name matches come first.
+    /// The results, exact matches first.
     pub found: Vec<SearchResult>,
-    /// There are more results than are listed: type more of the name.
+    /// True if there are more results than are listed. Use a longer search term to narrow them.
     pub more: bool,
-    /// If nothing was found: what differs from the words by a typing error or two, and by no more than the others.
+    /// If nothing was found: the closest matches that differ from the search term by one or two typos.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub similar: Vec<SearchResult>,
-    /// If nothing was found: why, if the words look like a code or like the number of a case.
+    /// If nothing was found and the search term looks like a code or a case number: the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
@@ -36,7 +36,7 @@ pub struct SearchAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SearchResult {
     pub by: FoundBy,
-    /// The words match the whole name, not a part of it.
+    /// True for an exact match, false for a partial match.
     pub whole: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device: Option<FoundDevice>,
@@ -48,7 +48,7 @@ pub struct SearchResult {
     pub case: Option<CaseNumber>,
 }
 
-/// What the words matched.
+/// What the search term matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FoundBy {
@@ -66,7 +66,7 @@ pub struct FoundDevice {
     pub device: DeviceId,
     pub legitimacy: Legitimacy,
     pub label: Option<String>,
-    /// Nodes before 0.2.0 leave it out.
+    /// Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<Service>,
 }
@@ -74,22 +74,22 @@ pub struct FoundDevice {
 /// A code that was sold, or the license that it created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FoundLicense {
-    /// Nothing while nobody redeemed the code.
+    /// Null until the code is redeemed.
     pub license: Option<LicenseId>,
-    /// Only while nobody redeemed the code: the id that its license will have.
+    /// Until the code is redeemed: the id that its license will have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<LicenseId>,
-    /// Nothing of a code that was not redeemed.
+    /// Null for a code that was not redeemed.
     pub state: Option<LicenseState>,
     /// The code was voided or replaced.
     pub is_void: bool,
     pub batch: Option<CodeBatchId>,
     pub reseller: Option<String>,
     pub reference: Option<String>,
-    /// The plan of the code. Nodes before 0.2.0 leave it out.
+    /// The code's plan. Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<Plan>,
-    /// As `kind` of its batch.
+    /// The `kind` of the code's batch.
     #[serde(default, skip_serializing_if = "CodeKind::is_activation")]
     #[schema(value_type = String)]
     pub kind: CodeKind,

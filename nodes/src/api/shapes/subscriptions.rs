@@ -11,10 +11,10 @@ use utoipa::ToSchema;
 pub struct ChangePlan {
     #[schema(min_length = 1, max_length = 64)]
     pub name: String,
-    /// If left out: those of the codes that were last issued with this plan name.
+    /// Defaults to the entitlements of the codes most recently issued with this plan name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entitlements: Option<Vec<String>>,
-    /// In milliseconds since 1970 or RFC 3339. If this is left out or past, it starts now.
+    /// In milliseconds since 1970 or RFC 3339. If omitted or in the past, the plan starts now.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::upper_bound")]
     pub starts: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -27,7 +27,7 @@ pub struct ChangePlan {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PauseLicense {
-    /// When it resumes, in milliseconds since 1970 or RFC 3339.
+    /// When the license resumes, in milliseconds since 1970 or RFC 3339.
     #[serde(deserialize_with = "moment::read")]
     pub until: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -37,13 +37,13 @@ pub struct PauseLicense {
     pub reason: String,
 }
 
-/// Names an unused or void code by `code` or by `code_id`.
+/// Identifies an unused or void code by `code` or by `code_id`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UseCode {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<PlainCode>,
-    /// `license` of the code, as `GET /v1/sales` gives it.
+    /// The code's `license`, as returned by `GET /v1/sales`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code_id: Option<LicenseId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,7 +56,7 @@ pub struct UseCode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UndoLicenseChange {
-    /// The `index` of a move of the license. `undoable` of the license is the latest one that can be undone.
+    /// The `index` of a change to the license. The license's `undoable` field gives the latest change that can be undone.
     pub change: LogIndex,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
@@ -68,7 +68,8 @@ pub struct UndoLicenseChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MarkStolen {
-    /// The customer's new device, which gets the license. Without it the license stays, and can be transferred later.
+    /// The customer's new device, which receives the license. If omitted, the license is not moved, and can
+    /// be transferred later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<DeviceId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -80,9 +81,9 @@ pub struct MarkStolen {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StolenDone {
-    /// As in `Done`.
+    /// The log index of this request, as in `Done`.
     pub index: LogIndex,
-    /// It was so already: nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
     /// With `to`: the transfer of the license.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -4,7 +4,7 @@ use crate::troubles::{Finding, NotReadyCode, Seen, Severity};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// One trouble, with its cause and the next step.
+/// A health issue, with its cause and the recommended next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TroubleView {
     /// Such as `NO_ROOM`. Newer versions add codes.
@@ -12,12 +12,12 @@ pub struct TroubleView {
     pub severity: Severity,
     pub what: String,
     pub next_step: String,
-    /// Its section in the guide.
+    /// The section of the troubleshooting guide that covers it.
     pub guide: String,
-    /// The node is not ready because of it. Then it is only a warning while another node serves.
+    /// Set if the issue makes the node not ready. It is then only a warning as long as another node is serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_ready: Option<NotReadyCode>,
-    /// It is a fact of the log, which every node reports.
+    /// True if the issue is derived from the log, so every node reports it.
     #[serde(default)]
     pub of_cluster: bool,
 }

@@ -14,15 +14,15 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateUpdate {
-    /// As `muster update sign` wrote it.
+    /// The offer as written by `muster update sign`.
     pub offer: Base64,
-    /// The public update key that signed it, 97 bytes: what the terminals pin. The node checks the signature.
+    /// The public update key that signed the offer and that the terminals pin, 97 bytes. The node verifies the signature.
     pub update_key: Base64,
     pub rules: RolloutRules,
-    /// Whom it begins with, and when terminals may install.
+    /// Which devices update first, and when terminals may install.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanUpdate>,
-    /// No warning if the artifact ran as another version before.
+    /// Suppresses the warning that the artifact was previously rolled out as another version.
     #[serde(default)]
     pub same_artifact: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -32,32 +32,32 @@ pub struct CreateUpdate {
     pub reason: String,
 }
 
-/// What an operator plans beside phases and limits.
+/// Optional scheduling for a rollout, in addition to its phases and limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct PlanUpdate {
-    /// Devices that get the offer before any part of the fleet ...
+    /// Devices that receive the offer before the rest of the fleet.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub first_devices: Vec<DeviceId>,
-    /// ... or the group that they are in.
+    /// A group whose devices receive the offer first, as an alternative to `first_devices`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_group: Option<String>,
-    /// The next phase follows after so long at the earliest.
+    /// The minimum time before the next phase starts.
     #[serde(deserialize_with = "events::span::seconds")]
     pub first_seconds: u32,
-    /// The rollout begins then, in milliseconds since 1970 or RFC 3339; at once if left out.
+    /// When the rollout starts, in milliseconds since 1970 or RFC 3339. If omitted, it starts immediately.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
     pub not_before: Option<Timestamp>,
-    /// When terminals may install, by their own clocks and time zones; empty is always.
+    /// When terminals may install, by their own clocks and time zones. Empty means at any time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<UpdateWindow>,
-    /// For terminals whose agent knows no windows: how far their clocks are ahead of UTC. Without it they do not get
-    /// the offer of a rollout that has windows.
+    /// The UTC offset to assume for terminals whose agent does not support windows. If omitted, they are not
+    /// offered a rollout that has windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub utc_offset_minutes: Option<i16>,
 }
 
-/// Pause, resume, abort, retry, push.
+/// A request to pause, resume, abort, retry or push a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SwitchUpdate {
@@ -71,23 +71,23 @@ pub struct SwitchUpdate {
 /// A rollout after the change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpdateDone {
-    /// As in `Done`.
+    /// The log index of this request, as in `Done`.
     pub index: LogIndex,
-    /// The log said this already; nothing was changed.
+    /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
     pub rollout: RolloutId,
-    /// As the node that answers knows it; none if it lags.
+    /// The rollout as known to the responding node; null if that node is lagging.
     pub update: Option<RolloutView>,
     /// What the node could not check, or finds unusual.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Rollouts, the newest first.
+/// Rollouts, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpdateList {
     pub updates: Vec<RolloutView>,
-    /// Older ones that are not listed.
+    /// The number of older rollouts that are not listed.
     pub left_out: u64,
 }
 
@@ -100,16 +100,16 @@ pub struct AskUpdateDevices {
     pub limit: Option<usize>,
 }
 
-/// A page of them.
+/// A page of the devices in a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpdateDevices {
     pub devices: Vec<RolloutDeviceView>,
-    /// Where the next page begins; none on the last one.
+    /// The cursor for the next page; null on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Cursor>,
 }
 
-/// Devices join or leave a group.
+/// Devices to add to or remove from a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeGroup {
@@ -137,10 +137,10 @@ page_query! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceGroups {
     pub groups: Vec<DeviceGroup>,
-    /// Where the next page begins; none on the last one.
+    /// The cursor for the next page; null on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Cursor>,
-    /// On an empty first page: a name in the conditions that the cluster does not know.
+    /// Set on an empty first page if a filter contains a name that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -149,7 +149,7 @@ pub struct DeviceGroups {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceGroup {
     pub group: String,
-    /// How many devices are in it.
+    /// The number of devices in the group.
     pub count: u32,
     pub devices: Vec<DeviceId>,
 }

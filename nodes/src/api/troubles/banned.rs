@@ -26,7 +26,7 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, counted: &FleetCounts) {
     let all: u64 = counted.terminals.values().map(|region| region.heard + region.silent).sum();
     let sources = match counted.banned.len() {
         1 => format!("the source {largest} is"),
-        count => format!("{count} sources, above all {largest}, are"),
+        count => format!("{count} sources, mainly {largest}, are"),
     };
     let trouble = if most { &TERMINALS_BANNED } else { &DEVICES_BANNED };
     found.extend((most || some).then(|| {

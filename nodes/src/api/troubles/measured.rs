@@ -22,7 +22,7 @@ pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> 
     let free_bytes = deps.disk_space.borrow().free_bytes;
     if free_bytes < DISK_LOW_BYTES {
         found
-            .push(troubles::DISK_LOW.because(format!("{} MB are left for its data", free_bytes / 1_000_000)));
+            .push(troubles::DISK_LOW.because(format!("{} MB of disk space is left for its data", free_bytes / 1_000_000)));
     }
     let log = deps.config.data_directory.join(LOG_FOLDER);
     let stuck = deps.measures.disk_calls.stuck(FOLDER_HANGS_AFTER, |path| !path.starts_with(&log));
@@ -45,10 +45,10 @@ fn late_deliveries(
     now: Timestamp,
 ) -> Option<String> {
     if *waiting > WEBHOOK_WAITING_MAX {
-        return Some(format!("the changes of {waiting} entries wait for the receiver {name}"));
+        return Some(format!("changes from {waiting} log entries are waiting for the receiver {name}"));
     }
     let since = oldest_waiting.filter(|since| now.millis_since(*since) > WEBHOOK_AGE_MILLIS_MAX)?;
-    Some(format!("the receiver {name} has not accepted an event of {since}, and all later ones wait"))
+    Some(format!("the receiver {name} has not accepted an event from {since}, which blocks all later events"))
 }
 
 /// In many fleets people switch a large part of the devices off every night, so twice the number of a day ago is usual. A

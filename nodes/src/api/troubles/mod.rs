@@ -98,7 +98,7 @@ impl TroubleLog {
         self.0.retain(|code, (_, logged)| {
             let lasts = found.iter().any(|finding| finding.trouble.code == *code);
             if !lasts && logged.is_some() {
-                tracing::info!(trouble = code, "the trouble is over");
+                tracing::info!(trouble = code, "the health issue is resolved");
             }
             lasts
         });

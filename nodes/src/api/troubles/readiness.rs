@@ -64,16 +64,17 @@ fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<F
     let mut found = Vec::new();
     match Leadership::of(metrics) {
         _ if !space.is_enough() => found.push(troubles::NO_ROOM.because(format!(
-            "the disk is nearly full: {free_bytes} bytes are left, less than {reserve_bytes}, so the node accepts nothing"
+            "the disk is nearly full: {free_bytes} bytes are left, below the reserve of {reserve_bytes}, so \
+             the node accepts no writes"
         ))),
-        Leadership::Nobody => found.push(troubles::NO_LEADER.because("no node leads, as far as this one knows")),
+        Leadership::Nobody => found.push(troubles::NO_LEADER.because("this node knows of no leader")),
         _ if *deps.serving.borrow() => {}
         Leadership::Here { .. } | Leadership::HereSoon => {
             found.push(troubles::NO_QUORUM.because(why_the_leader_waits(state, metrics)));
         }
         Leadership::Elsewhere(leader) if answers(state, leader.node) => is_behind = true,
         Leadership::Elsewhere(leader) => {
-            found.push(troubles::NO_QUORUM.because(format!("the leader (node {}) does not answer", leader.node)));
+            found.push(troubles::NO_QUORUM.because(format!("the leader (node {}) is not responding", leader.node)));
         }
     }
     if is_behind {
@@ -89,17 +90,17 @@ fn answers(state: &ApiState, peer: NodeId) -> bool {
 /// Names the members that the leader waits for, so that nobody looks for the fault at the leader.
 fn why_the_leader_waits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> String {
     if state.deps.clock_guard.verdict().is_off() {
-        return "it leads, but its clock is off those of the others".to_owned();
+        return "it is the leader, but its clock differs from those of the other members".to_owned();
     }
     let peers = metrics.replication.iter().flatten().filter(|(peer, _)| **peer != metrics.id);
     let waited_for = peers.filter_map(|(&peer, matched)| match answers(state, peer) {
-        false => Some(format!("node {peer} does not answer")),
+        false => Some(format!("node {peer} is not responding")),
         true if matched.map(|at| at.index) < metrics.last_log_index => {
-            Some(format!("node {peer} answers, but stores no entries"))
+            Some(format!("node {peer} responds, but is not storing entries"))
         }
         true => None,
     });
-    ["it leads, and waits for a majority".to_owned()]
+    ["it is the leader, and is waiting for a quorum".to_owned()]
         .into_iter()
         .chain(waited_for)
         .collect::<Vec<_>>()

@@ -24,17 +24,18 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
         // A positive difference of the others means that this clock is behind.
         let way = if by_millis < 0 { "ahead of" } else { "behind" };
         let time = humantime::format_duration(Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000));
-        found.push(troubles::CLOCK_OFF.because(format!("its clock is {time} {way} those of the others")));
+        found.push(troubles::CLOCK_OFF.because(format!("its clock is {time} {way} those of the other members")));
     }
     for member in status.members.iter().filter(|member| !member.reachable) {
-        let lost = |why| troubles::PEER_LOST.because(format!("it does not reach {}: {why}", member.name));
+        let lost = |why| troubles::PEER_LOST.because(format!("it cannot reach {}: {why}", member.name));
         found.extend(member.why.iter().map(lost));
     }
     let misfit = status.distance.iter().flat_map(|distance| &distance.misfit);
     found.extend(misfit.map(|why| troubles::TIMERS_DO_NOT_FIT.because(why)));
     for KeyUse { purpose, key, secrets, .. } in &status.lacking_keys {
         found.push(troubles::KEYS_LACKING.because(format!(
-            "its keyring lacks {purpose} key {key}, which encrypts {secrets} secrets: it refuses their terminals"
+            "its keyring is missing {purpose} key {key}, which encrypts {secrets} secrets, so it rejects \
+             those terminals"
         )));
     }
     let (heard, silent) = heard_and_silent(status);
@@ -79,7 +80,7 @@ fn at_the_breaker(status: &Status) -> Option<String> {
         )
     };
     let stopped = if tripped {
-        "a person stopped automation".to_owned()
+        "an operator stopped automation".to_owned()
     } else if open {
         let until = stopped_until(until);
         format!(
@@ -95,8 +96,8 @@ fn at_the_breaker(status: &Status) -> Option<String> {
     };
     Some(match status.held_steps {
         0 => stopped,
-        1 => format!("{stopped}; 1 more step waits"),
-        steps => format!("{stopped}; {steps} more steps wait"),
+        1 => format!("{stopped}; 1 more step is waiting"),
+        steps => format!("{stopped}; {steps} more steps are waiting"),
     })
 }
 

@@ -19,8 +19,8 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
         let RestoreProgress { restored_at, returned, not_returned, awaiting_code, .. } = restore;
         let all = returned + not_returned;
         let what = format!(
-            "the cluster was restored at {restored_at}; {not_returned} of {all} terminals have not returned, and \
-             {awaiting_code} wait for their activation code"
+            "the cluster was restored at {restored_at}; {not_returned} of {all} terminals have not \
+             reconnected, and {awaiting_code} are waiting for their activation code"
         );
         (not_returned * 100 > all || *awaiting_code > 0).then(|| (status.stamp.millis_since(*restored_at), what))
     });

@@ -14,17 +14,17 @@ const LOG_AHEAD_MILLIS_MAX: u64 = 30_000;
 
 /// Why the node takes no part.
 pub(super) fn of_disk(state: &ApiState) -> Option<Finding> {
-    let older = "it came back with an older copy of its disk";
+    let older = "it restarted with an older copy of its disk";
     match &*state.deps.disk_guard.state().borrow() {
         DiskState::Unchecked | DiskState::Current => None,
         DiskState::Waits { silent } if !silent.is_empty() => {
-            Some(troubles::OLDER_DISK.because(format!("{older}, and waits for {}", named(silent))))
+            Some(troubles::OLDER_DISK.because(format!("{older}, and is waiting for {}", named(silent))))
         }
         DiskState::Waits { .. } | DiskState::CatchesUp { .. } => {
-            Some(troubles::OLDER_DISK.because(format!("{older}, and catches up")))
+            Some(troubles::OLDER_DISK.because(format!("{older}, and is catching up")))
         }
         DiskState::LeftOut { committed } => Some(troubles::HISTORY_DIFFERS.because(format!(
-            "it has committed entries up to {committed}, and the other members went on without some of them"
+            "it has committed entries up to {committed}, but the other members continued without some of them"
         ))),
     }
 }
@@ -34,7 +34,7 @@ pub(super) fn others(state: &ApiState) -> Vec<Finding> {
     let without = state.deps.disk_guard.went_on_without();
     if !without.is_empty() {
         let what = format!(
-            "it went on from an older disk without {}, which may have later entries",
+            "it continued from an older disk without {}, which may have later entries",
             named(&without)
         );
         found.push(troubles::WENT_ON_WITHOUT_VOTER.because(what));
@@ -42,13 +42,13 @@ pub(super) fn others(state: &ApiState) -> Vec<Finding> {
     if let Some(ClockJump { by_millis, believed_in_millis }) = clock.doubted_jump(log_time) {
         let (by, left) = (rounded(by_millis), rounded(believed_in_millis));
         let what =
-            format!("the clocks jumped forward by {by}; the log follows them in {left}, and cannot go back");
+            format!("the clocks jumped forward by {by}; log time will follow in {left}, and cannot be moved back");
         found.push(troubles::CLOCKS_JUMPED.because(what));
     }
     let ahead = clock.log_ahead_millis(log_time);
     if ahead > LOG_AHEAD_MILLIS_MAX {
         let (by, left) = (rounded(ahead), rounded(catch_up_millis(ahead)));
-        let what = format!("log time is {by} ahead of the clocks; it runs slower, and they meet in {left}");
+        let what = format!("log time is {by} ahead of the clocks; it runs slower until they catch up in {left}");
         found.push(troubles::LOG_TIME_AHEAD.because(what));
     }
     found

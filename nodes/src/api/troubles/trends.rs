@@ -83,7 +83,7 @@ impl Trends {
 
     fn stands_still(&self, now: &Sample) -> Option<String> {
         let applied = now.applied.filter(|_| self.still_looks >= STILL_LOOKS_MAX)?;
-        Some(format!("a leader and a majority answer, but nothing was committed after entry {applied}"))
+        Some(format!("the leader and a quorum are responding, but nothing was committed after entry {applied}"))
     }
 
     /// Refusals alone raise nothing, since anybody can cause them. They only tell why a fleet is silent.
@@ -97,7 +97,7 @@ impl Trends {
         // Terminals try again within minutes, and each node sees its share.
         (count >= COUNT_MIN.max(now.silent / 50)).then(|| {
             format!(
-                "{} terminals are silent, and it refused {count} attempts within a minute ({name})",
+                "{} terminals are silent, and it rejected {count} attempts within a minute ({name})",
                 now.silent
             )
         })
@@ -106,7 +106,7 @@ impl Trends {
     fn fell(&self, now: &Sample) -> Option<String> {
         let before = *self.hour.front().filter(|_| self.hour.len() == HOUR)?;
         (2 * now.heard < before && before - now.heard >= FLEET_MIN)
-            .then(|| format!("{} terminals are heard; an hour ago {before} were", now.heard))
+            .then(|| format!("{} terminals are sending heartbeats, down from {before} an hour ago", now.heard))
     }
 
     fn slow(&self, now: &Sample) -> Option<String> {
@@ -115,7 +115,7 @@ impl Trends {
         let slow = now.slow_verdicts.saturating_sub(before.slow_verdicts);
         let all = now.verdicts.saturating_sub(before.verdicts);
         (slow >= COUNT_MIN && slow * 100 > all)
-            .then(|| format!("{slow} of {all} verdicts of the last minute took longer than a second"))
+            .then(|| format!("{slow} of {all} verdicts in the last minute took longer than a second"))
     }
 }
 

@@ -107,14 +107,14 @@ impl Core {
         let (disk, dir) = (deps.disk.clone(), deps.config.data_directory.clone());
         let mut maintenance = vec![
             ("backfill", backfilling.run().boxed()),
-            ("cursors of webhooks", webhooks.keep_cursors().boxed()),
+            ("webhook cursors", webhooks.keep_cursors().boxed()),
             ("webhooks", webhooks.run().boxed()),
             ("disk space", DiskSpaceWatch { disk, dir, space: disk_space.clone() }.run().boxed()),
             // It may end by itself.
             ("scrubbing", scrubbing.run().then(|()| std::future::pending()).boxed()),
             ("segment watch", segment_watch.run().boxed()),
-            ("starting points", point_keeper.run().boxed()),
-            ("the tree's index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
+            ("replay snapshots", point_keeper.run().boxed()),
+            ("the Merkle tree index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
         ];
         maintenance.extend(retaining.map(|retaining| ("retention", retaining.run().boxed())));
         let serving = watch::Sender::new(false);

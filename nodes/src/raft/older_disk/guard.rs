@@ -145,7 +145,7 @@ impl DiskGuard {
                 Some(PeerReply::Vote(VoteResponse::new(vote, standing.last.map(id_from_log), false)))
             }
             (_, None) => {
-                Some(PeerReply::Refused("this node's disk does not fit the cluster's log".to_owned()))
+                Some(PeerReply::Refused("this node's disk is inconsistent with the cluster's log".to_owned()))
             }
         }
     }
@@ -235,8 +235,8 @@ impl DiskGuard {
                     witness,
                     ?held,
                     seen = ?seen.held,
-                    "this node came back with an older copy of its disk: it neither votes nor acknowledges until every voter \
-                     has answered, and then it catches up"
+                    "this node restarted with an older copy of its disk; it will not vote or acknowledge \
+                     entries until every voter has responded, and will then catch up"
                 );
                 *state = DiskState::Waits { silent: BTreeSet::new() };
             }
@@ -280,7 +280,7 @@ impl GuardedTransport {
     async fn admit(&self, to: &PeerAddress, request: &PeerRequest) -> Result<(), PeerError> {
         match self.0.may_send(to, request).await {
             true => Ok(()),
-            false => Err(PeerError::Unreachable { node: to.node, why: "this node takes no part".to_owned() }),
+            false => Err(PeerError::Unreachable { node: to.node, why: "this node is not participating in the cluster".to_owned() }),
         }
     }
 }
@@ -298,7 +298,7 @@ impl PeerTransport for GuardedTransport {
             {
                 tracing::error!(
                     node = to.node,
-                    "a member came back with an older copy of its disk: it is given the lost entries again"
+                    "a member restarted with an older copy of its disk; resending the lost entries"
                 );
                 self.0.exchange(to, None).await;
             }

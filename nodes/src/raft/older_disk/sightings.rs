@@ -28,7 +28,7 @@ impl Sightings {
     /// Members report again, so a damaged file is dropped.
     pub fn read(disk: &dyn Disk, file: &Path) -> Self {
         let kept = json_file::read(disk, file).inspect_err(|error| {
-            tracing::warn!(%error, "what this node saw on the members' disks is lost; they report it again");
+            tracing::warn!(%error, "this node's record of the members' disk states is lost; the members will report them again");
         });
         kept.ok().flatten().unwrap_or_default()
     }

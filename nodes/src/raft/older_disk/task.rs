@@ -119,7 +119,7 @@ impl DiskTask {
         match tokio::task::spawn_blocking(move || json_file::persist(&*disk, &file, &text)).await {
             Ok(Ok(())) => *written = now,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "what this node saw on the members' disks cannot be stored")
+                tracing::warn!(%error, "cannot store this node's record of the members' disk states")
             }
             Err(_) => {}
         }
@@ -185,7 +185,7 @@ impl DiskTask {
         if flushed.is_some_and(|last| last.leader_id.term >= term) {
             self.guard.sightings.lock().own = None;
             self.enter(DiskState::Current);
-            tracing::warn!("this node has caught up from its older disk, and takes part again");
+            tracing::warn!("this node has caught up from its older disk, and is participating again");
         }
     }
 

@@ -6,20 +6,21 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error("{dir} holds no backup")]
+    #[error("{dir} contains no backup")]
     NoBackup { dir: PathBuf },
     #[error(
-        "{dir} holds no backup of node {node}. To use the backup of another node, restore every node with `--until latest`"
+        "{dir} contains no backup of node {node}. To use the backup of another node, restore every node \
+         with `--until latest`"
     )]
     NoBackupOfNode { dir: PathBuf, node: NodeId },
     #[error(
-        "the backup {dir} is incomplete: it lacks {file}, so the backup or a copy of it was cut off. Copy it again, or name \
-         another backup with --from"
+        "the backup {dir} is incomplete: {file} is missing, so the backup or a copy of it was interrupted. \
+         Copy it again, or choose another backup with --from"
     )]
     Incomplete { dir: PathBuf, file: PathBuf },
-    #[error("{file} is damaged or cut off. Copy it again, or name another backup with --from")]
+    #[error("{file} is damaged or truncated. Copy it again, or choose another backup with --from")]
     DamagedList { file: PathBuf },
-    #[error("{file} is damaged or cut off{}. {}", and_others(*others), damage_advice(intact.as_deref()))]
+    #[error("{file} is damaged or truncated{}. {}", and_others(*others), damage_advice(intact.as_deref()))]
     Damaged {
         file: PathBuf,
         others: usize,
@@ -31,48 +32,50 @@ pub enum BackupError {
          it and all older segments to cold storage"
     )]
     DamagedArchive { file: PathBuf },
-    #[error("{dir} is of cluster {found}, and this node is of cluster {expected}")]
+    #[error("{dir} belongs to cluster {found}, but this node belongs to cluster {expected}")]
     OtherCluster { dir: PathBuf, found: ClusterId, expected: ClusterId },
     #[error(
-        "the backup {dir} is of node {found}, and this is node {expected}. To use the backup of another node, restore every \
-         node with `--until latest`"
+        "the backup {dir} belongs to node {found}, but this is node {expected}. To use the backup of \
+         another node, restore every node with `--until latest`"
     )]
     OtherNode { dir: PathBuf, found: NodeId, expected: NodeId },
     #[error(
-        "the data directory is not empty: {file} is there. Nothing was changed. Move the directory away and keep it"
+        "the data directory is not empty: it contains {file}. Nothing was changed. Move the directory \
+         elsewhere and keep it"
     )]
     NotEmpty { file: PathBuf },
-    #[error("{dir} holds no log; run this on the node's machine, after its first start")]
+    #[error("{dir} contains no log; run this on the node's machine, after its first start")]
     NoLog { dir: PathBuf },
-    #[error("{to} is inside {source_dir}, which is backed up; choose a folder on another disk")]
+    #[error("{to} is inside {source_dir}, which is being backed up; choose a directory on another disk")]
     InsideSource { to: PathBuf, source_dir: PathBuf },
     #[error("another backup is writing to {dir}")]
     Busy { dir: PathBuf },
     #[error(
-        "{path} belongs to another user. Run this backup once as root: it gives the folder to the node's user"
+        "{path} belongs to another user. Run this backup once as root, which makes the node's user the \
+         owner of the directory"
     )]
     ForeignFiles { path: PathBuf },
-    #[error("the node changed its files during each attempt to copy them; run it again, it continues")]
+    #[error("the node changed its files during every attempt to copy them; run the backup again to resume it")]
     KeepsChanging,
-    #[error("no backup was made, because the copy does not pass its check: {0}")]
+    #[error("no backup was made, because the copy failed verification: {0}")]
     FailedCheck(StorageError),
     #[error(
         "the keyring is older than the data, so the latest changes would be lost; use its newest copy ({0})"
     )]
     OldKeyring(StorageError),
-    #[error("{dir} holds no log segments; expected a data directory, an archive or a backup")]
+    #[error("{dir} contains no log segments; expected a data directory, an archive or a backup")]
     NoHistory { dir: PathBuf },
     #[error("the log does not reach index {wanted}: its last available entry is {last}")]
     BeyondEnd { wanted: LogIndex, last: LogIndex },
-    #[error("the backup has no entry from that time or before it")]
+    #[error("the backup has no entry at or before that time")]
     BeforeBeginning,
     #[error(
-        "the state at entry {last} cannot be computed: the backup lacks the entries before {first}, and has no snapshot from \
-         between the two. Choose a later point or an earlier backup, or copy the segments from cold storage into the folder \
-         `archive` of the backup"
+        "the state at entry {last} cannot be computed: the backup lacks the entries before {first}, and has \
+         no snapshot between the two. Choose a later point or an earlier backup, or copy the segments from \
+         cold storage into the backup's `archive` directory"
     )]
     NoSnapshot { first: LogIndex, last: LogIndex },
-    #[error("entry {index} cannot be read any more; check the disk of the backup, and run the restore again")]
+    #[error("entry {index} can no longer be read; check the backup's disk, and run the restore again")]
     Unreadable { index: LogIndex },
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -89,13 +92,13 @@ fn and_others(count: usize) -> String {
 fn damage_advice(intact: Option<&Path>) -> String {
     let otherwise = match intact {
         Some(dir) => {
-            format!("Otherwise restore with `--from {}`, which does not share the damage", dir.display())
+            format!("Otherwise restore with `--from {}`, which is not affected by the damage", dir.display())
         }
         None => {
             "Otherwise use an off-site copy, or the backup of another node with `--until latest`".to_owned()
         }
     };
     format!(
-        "If the node still has its data, run `muster cluster backup` again: it copies damaged files anew. {otherwise}"
+        "If the node still has its data, run `muster cluster backup` again to replace the damaged files. {otherwise}"
     )
 }

@@ -190,7 +190,7 @@ fn check_history(
                 return Err(StorageError::IncompleteArchive { archive, file }.into());
             }
             (Err(_), None) => not_included
-                .push("the archived segments, because the node has no `[retention]` any more".to_owned()),
+                .push("the archived segments, because the node no longer has `[retention]`".to_owned()),
             (checked, _) => checked?,
         }
         not_included.extend(

@@ -29,7 +29,7 @@ pub(super) fn install(
         }
         // A rebuilt segment was lost or damaged, so everything is rebuilt again.
         Ok(_) | Err(StorageError::Corrupt(_)) => {
-            tracing::warn!("the rebuilt log is damaged: it is rebuilt again");
+            tracing::warn!("the rebuilt log is damaged; rebuilding it again");
             need.rebuilt_through = None;
             need.generation += 1;
             need.persist(disk, dir, &options.owner())?;

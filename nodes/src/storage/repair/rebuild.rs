@@ -118,7 +118,7 @@ impl Rebuild {
                 return refused("it does not follow the entry before it");
             }
             if self.intact.get(at).is_some_and(|held| *held != fingerprint(body)) {
-                return refused("this node holds another one, intact");
+                return refused("this node has a different, intact entry at that index");
             }
             last = Some(*at);
         }

@@ -138,8 +138,9 @@ impl Retention {
         tracing::warn!(
             folder = %folder.display(),
             from_segment = others.first(),
-            "the archive held another history than this log, as after a restore from a backup: it is kept in a folder of its \
-             own, which `muster replay --data` reads. If the cluster was restored, `muster cluster restored` must be run"
+            "the archive contained a different history than this log, as happens after a restore from a \
+             backup; that history is kept in a separate directory, which `muster replay --data` can read. \
+             If the cluster was restored, run `muster cluster restored`"
         );
         Ok(())
     }
@@ -213,7 +214,7 @@ impl Retention {
             self.share(folder, &self.archive, line.segment)?;
             manifest.add(&*self.disk, line)?;
         }
-        tracing::warn!(folder = %folder.display(), "this log continues an earlier history: the archive has it again");
+        tracing::warn!(folder = %folder.display(), "this log continues an earlier history, which is back in the archive");
         Ok(())
     }
 

@@ -65,7 +65,7 @@ impl ArchiveIdentity {
             (Some(known), Some(found)) if known.id == found.id => return Ok(Some(known.lost)),
             // Releases before 0.2.0 recorded no id, but a log without its beginning has an archive.
             (None, _) if self.has_manifest()? || !self.has_removed_segments()? => return Ok(None),
-            (Some(_), Some(_)) => "it has another id".to_owned(),
+            (Some(_), Some(_)) => "it has a different id".to_owned(),
             (Some(_), None) if self.has_manifest()? => format!("it has no {ARCHIVE_ID_FILE}"),
             (_, _) => "it is missing or empty".to_owned(),
         };

@@ -184,7 +184,7 @@ impl Manifest {
         for text in bytes.split_inclusive(|byte| *byte == b'\n').filter(|text| text.ends_with(b"\n")) {
             let malformed = |why| StorageError::ManifestMalformed { path: path.clone(), offset: length, why };
             if !is_as_written(text) {
-                return Err(malformed("the line was changed".to_owned()));
+                return Err(malformed("the line was modified".to_owned()));
             }
             let line: ArchivedSegment =
                 serde_json::from_slice(text).map_err(|error| malformed(error.to_string()))?;

@@ -177,7 +177,7 @@ impl Retention {
         if let Some(damaged) = damaged.first() {
             let (path, archive) = (segment_path(&self.log, damaged.segment), self.archive.display());
             unfinished.get_or_insert(format!(
-                "{} is damaged, and is not removed until it is mended or the copy from {archive} is put in its place",
+                "{} is damaged, and will not be removed until it is repaired or replaced with the copy from {archive}",
                 path.display()
             ));
         }
@@ -234,7 +234,7 @@ impl Retention {
             if self.compare(&headers, &manifest, segment, true)? != CopyStatus::Same {
                 tracing::warn!(
                     segment,
-                    "the archive lacks the bytes of this segment: it stays, and is archived again"
+                    "the archive does not contain this segment's data; keeping the segment and archiving it again"
                 );
                 self.doubted.store(segment, Ordering::Relaxed);
                 break;
@@ -302,7 +302,7 @@ impl Retention {
     /// Refuses a copy that would use the log's reserved space.
     fn check_room(&self, bytes: u64) -> Result<(), StorageError> {
         let (disk, dir, needed) = (&*self.disk, &self.archive, bytes + self.reserve_bytes);
-        let asking = |error| StorageError::io("asking for the room of", dir)(error);
+        let asking = |error| StorageError::io("checking the free space of", dir)(error);
         if disk.are_on_one(&self.log, dir).map_err(asking)? {
             let free = disk.free_bytes(dir).map_err(asking)?;
             if free < needed {

@@ -79,7 +79,7 @@ impl RetiredSegments {
         };
         let Ok(derived) = RetiredSegments::derive(disk, dir, owner) else { return Err(error) };
         let Some(derived) = derived else { return Err(error) };
-        tracing::warn!(%error, through = derived.through, "the record of removed segments is damaged: it is read from the first remaining header");
+        tracing::warn!(%error, through = derived.through, "the record of removed segments is damaged; recovering it from the first remaining header");
         if owner.cluster.is_some() && owner.node.is_some() {
             derived.persist(disk, dir, owner)?;
         }
@@ -102,7 +102,7 @@ impl RetiredSegments {
             return Ok(());
         }
         let (through, generation) = (derived.through, line.generation);
-        tracing::warn!(through, "the record of removed segments is missing: it is written again");
+        tracing::warn!(through, "the record of removed segments is missing; rewriting it");
         RetiredSegments { generation, ..derived }.persist(disk, dir, owner)
     }
 

@@ -80,7 +80,7 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
     pub fn prove(&mut self, request: ProofRequest, head: Checkpoint, note: &str) -> Result<ProofFile, S> {
         match self.prove_once(request, head, note) {
             Err(TreeError::Prover(ProverError::OtherRoot)) if self.newest_stored().is_some() => {
-                tracing::warn!("the hashes in `tree/` do not give the signed root: the whole log is read");
+                tracing::warn!("the hashes in `tree/` do not match the signed root; reading the whole log");
                 self.valid_before = 0;
                 (self.computed, self.subtrees, self.leaves) = Default::default();
                 self.prove_once(request, head, note)

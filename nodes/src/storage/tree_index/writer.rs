@@ -213,7 +213,7 @@ impl Edge {
 fn of_folder(number: usize, result: Result<(), StorageError>) -> Result<(), StorageError> {
     match result {
         Err(error) if number > 0 => {
-            tracing::debug!(%error, "the archive gets no copy of the tree's hashes");
+            tracing::debug!(%error, "cannot copy the Merkle tree hashes to the archive");
             Ok(())
         }
         result => result,
