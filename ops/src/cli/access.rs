@@ -1,4 +1,4 @@
-//! `muster access`: who did what, and whose login is revoked.
+//! `muster access`: the audit log, and revocation of logins.
 
 use super::{Global, Signature};
 use anyhow::Result;
@@ -14,44 +14,44 @@ use projector::view::{AuditEntry, LoginView};
 
 #[derive(Subcommand)]
 pub(crate) enum AccessCommand {
-    /// Show the name and the rights of this context
+    /// Show the identity and permissions of the current context
     Show,
-    /// List who did what, the latest first
+    /// Show the audit log, newest first
     Changes(ChangesArguments),
-    /// List the names that made changes, and those that are revoked
+    /// List the identities that have made changes or are revoked
     List {
-        /// List who has access, with which roles: the configured tokens and certificates, and everybody who made a change
+        /// List identities with their roles: configured tokens and certificates, and everyone who has made a change
         #[arg(long)]
         roles: bool,
     },
-    /// Refuse a person, token or certificate at once, and end its sessions and streams
+    /// Revoke a user, token or certificate immediately, and end its sessions and streams
     Revoke(LoginArguments),
-    /// Let a revoked name log in again
+    /// Allow a revoked identity to log in again
     Restore(LoginArguments),
 }
 
 #[derive(Args)]
 pub(crate) struct ChangesArguments {
-    /// Only the changes of this person, token or certificate
+    /// Only changes made by this user, token or certificate
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Only the changes of this device
+    /// Only changes to this device
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    /// Only the changes of this day in UTC, such as 2026-11-22 or yesterday
+    /// Only changes on this day (UTC), such as 2026-11-22 or yesterday
     #[arg(long, value_name = "DAY", conflicts_with = "since")]
     day: Option<String>,
-    /// Only the changes since then, such as 2h or 2026-11-22
+    /// Only changes since this time, such as 2h or 2026-11-22
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// List at most this many
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
 }
 
 #[derive(Args)]
 pub(crate) struct LoginArguments {
-    /// The name, as `muster access list` shows it
+    /// Name of the identity, as shown by `muster access list`
     name: String,
     #[command(flatten)]
     signature: Signature,
@@ -60,7 +60,7 @@ pub(crate) struct LoginArguments {
 pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
     match command {
         AccessCommand::Show => global.print(&global.api()?.identity().await?, |own| {
-            format!("{} ({}) has the rights {}", own.name, own.role, own.rights.join(", "))
+            format!("{} ({}) has these permissions: {}", own.name, own.role, own.rights.join(", "))
         }),
         AccessCommand::Changes(arguments) => changes(global, arguments).await,
         AccessCommand::List { roles: true } => {
@@ -129,11 +129,11 @@ const LOGINS: &[Column<LoginView>] = &[
 const CALLERS: &[Column<CallerAccess>] = &[
     ("name", |caller| caller.name.clone()),
     ("kind", |caller| caller.kind.clone()),
-    ("role or jobs", |caller| if caller.role.is_empty() { "-".to_owned() } else { caller.role.clone() }),
+    ("roles", |caller| if caller.role.is_empty() { "-".to_owned() } else { caller.role.clone() }),
     ("known from", |caller| if caller.is_configured { "configuration" } else { "audit log" }.to_owned()),
     ("login", |caller| if caller.is_revoked { "revoked" } else { "allowed" }.to_owned()),
     ("last change", |caller| super::time_text::when(caller.last_change)),
 ];
 
 const NOT_LISTED: &str =
-    "People of a login provider, and certificates that name their own role, appear after their first change.";
+    "Single sign-on users, and certificates that specify their own role, appear after their first change.";

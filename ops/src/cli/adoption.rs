@@ -1,4 +1,5 @@
-//! What people are shown before they put other rules in force: which rules change, and whom that would hit at once.
+//! The preview that an operator sees before adopting rules: which rules change, and which devices they would affect
+//! immediately.
 
 use crate::honest_fleet::HonestFleet;
 use anyhow::Result;
@@ -45,8 +46,8 @@ impl RulesInForce {
         adopted_at(&self.scenarios)
     }
 
-    /// Posts an adoption in place of the rules that are in force `since`. Returns none if somebody adopted others after these
-    /// were read: the preview is wrong then, and must be shown again.
+    /// Posts an adoption that replaces the rules adopted at `since`. Returns `None` if someone else adopted rules
+    /// after these were read. The preview is then stale and must be shown again.
     pub(super) async fn replace(
         &self,
         api: &Api,
@@ -63,7 +64,7 @@ impl RulesInForce {
                 return Ok(false);
             };
             say(&format!(
-                "other {rules} were adopted meanwhile, by {by}. Nothing was changed; the preview follows again\n"
+                "{by} adopted other {rules} in the meantime. Nothing was changed; an updated preview follows\n"
             ));
             Ok(true)
         };
@@ -77,7 +78,7 @@ pub(super) fn set_of(known: &ScenariosInForce) -> Result<ScenarioSet> {
     Ok(ScenarioSet::read_adopted(text)?)
 }
 
-/// The fields of one rule, in the order in which people read them.
+/// The fields of one rule, in display order.
 pub(super) type Fields = Vec<(String, String)>;
 
 /// A field of a rule that differs.
@@ -133,38 +134,39 @@ impl std::fmt::Display for FieldChange {
 /// Which steps would begin `when`, for how many devices, and how many of them have a license.
 pub(super) fn human_preview(preview: &AdoptionPreview, when: &str) -> String {
     let AdoptionPreview { devices, licensed, allowed, steps, .. } = preview;
-    let mut table = Table::with_head(&["policy", when, "for", "with a license", "such as"]);
+    let mut table = Table::with_head(&["policy", when, "count", "with a license", "examples"]);
     for NextStep { policy, step, how, count, licensed, subjects } in steps {
         let step = match how {
             StepStart::Taken => step.to_string(),
-            StepStart::Asked => format!("ask people to allow {step}"),
+            StepStart::Asked => format!("request approval for {step}"),
             StepStart::Simulated => format!("{step}, simulated"),
-            StepStart::LeftToPeople => format!("tell people: the software answers no {step}"),
+            StepStart::LeftToPeople => format!("notify operators: the agent does not support {step}"),
         };
         let named: Vec<_> = subjects.iter().take(NAMED).map(FlagSubject::name).collect();
         table.row([policy.clone(), step, count.to_string(), licensed.to_string(), named.join(", ")]);
     }
     let steps = if steps.is_empty() { String::new() } else { format!("{table}\n") };
     let loses = match devices {
-        0 => format!("{when}, nobody loses anything\n"),
+        0 => format!("{when}, no device would be affected\n"),
         _ => format!(
-            "{when}, {devices} would lose something, {licensed} of them with a license; the breaker allows {allowed} now\n"
+            "{when}, {devices} would be affected, {licensed} of them with a license; the circuit breaker \
+             currently allows {allowed}\n"
         ),
     };
     steps + &loses
 }
 
-/// Judges the honest fleet by these rules, and tells a person why the command waits.
+/// Runs these rules against the simulated legitimate fleet, and tells an interactive user why the command is waiting.
 pub(super) async fn on_honest_fleet(rules: Rules) -> Result<HonestFleet> {
     if std::io::stderr().is_terminal() {
-        say("testing them on history and on the honest fleet; --blind skips this");
+        say("testing the rules against history and a simulated legitimate fleet; --blind skips this");
     }
     HonestFleet::judged_by(rules).await
 }
 
 /// Asks whether to adopt what was shown.
 pub(super) fn confirmed() -> Result<bool> {
-    agrees("Put them in force?")
+    agrees("Adopt these rules?")
 }
 
 #[cfg(test)]
@@ -219,12 +221,12 @@ mod tests {
             steps: vec![step],
             ..AdoptionPreview::default()
         };
-        let text = human_preview(&preview, "at once");
+        let text = human_preview(&preview, "immediately");
         assert_eq!(
             text.lines().last(),
-            Some("at once, 5 would lose something, 4 of them with a license; the breaker allows 10 now")
+            Some("immediately, 5 would be affected, 4 of them with a license; the circuit breaker currently allows 10")
         );
         assert_eq!(text.matches("dev_").count(), NAMED, "{text}");
-        assert!(human_preview(&AdoptionPreview::default(), "at once").contains("nobody loses anything"));
+        assert!(human_preview(&AdoptionPreview::default(), "immediately").contains("no device would be affected"));
     }
 }

@@ -14,16 +14,16 @@ use std::path::PathBuf;
 /// Where the signals of a log are stored.
 #[derive(Args, Default)]
 pub(crate) struct SignalOptions {
-    /// Store the log's signals in this folder [default: `signals` in the data directory, for a log of more than 32
-    /// MiB]
+    /// Directory for the cache of detection signals [default: `signals` in the data directory, if the log is larger
+    /// than 32 MiB]
     #[arg(long, value_name = "DIR")]
     signals: Option<PathBuf>,
-    /// Read the whole log again, and replace the stored signals
+    /// Read the entire log again and rebuild the signal cache
     #[arg(long)]
     fresh: bool,
 }
 
-/// Evaluates a log with its stored signals, and folds the rest.
+/// Back-tests a log, using the cached signals and replaying the remaining entries.
 pub(crate) fn back_test(
     global: &Global,
     files: &Files,
@@ -33,7 +33,7 @@ pub(crate) fn back_test(
 ) -> Result<BackTestReport> {
     let keyring = read_keyring(&files.keyring(global)?)?;
     let data = files.data()?;
-    // With several folders it is unknown from which one an entry was read, so nothing is stored.
+    // With several directories, the origin of an entry is unknown, so nothing is cached.
     let store = match data {
         [folder] => {
             let log_bytes = open_logs(data, &keyring)?.bytes_total()?;
@@ -59,8 +59,8 @@ pub(crate) fn back_test(
     warn_of_damage(&fold.compensated_damage());
     if let Some(why) = not_stored {
         say(&format!(
-            "muster: warning: the log's signals are not kept, so that the next run takes as long: {why}. Name a folder for them \
-             with --signals DIR"
+            "muster: warning: cannot cache the log's signals, so the next run will take just as long: {why}. \
+             Choose a cache directory with --signals DIR"
         ));
     }
     Ok(trial.report())
@@ -84,11 +84,11 @@ pub(crate) fn back_test_from_state(
     refuse_nothing(Some(span.since), &report).map(|()| report)
 }
 
-/// A report without findings would look as if the rules found nothing.
+/// Fails if the range is empty, because an empty report would suggest that the rules detect nothing.
 pub(super) fn refuse_nothing(since: Option<Moment>, report: &BackTestReport) -> Result<()> {
     let BackTestReport { through, until, .. } = report;
     if until.as_millis() == 0 {
-        return Err(coded(USAGE, "nothing was tested: the log has no event, or none up to --until"));
+        return Err(coded(USAGE, "nothing was tested: the log has no events, or none up to --until"));
     }
     let is_later = match since {
         None => false,
@@ -96,8 +96,8 @@ pub(super) fn refuse_nothing(since: Option<Moment>, report: &BackTestReport) -> 
         Some(Moment::Time(since)) => since > *until,
     };
     let what = format!(
-        "nothing was tested: --since is later than the last entry, {until} (log index {through}). A span such as 30d counts back \
-         from now"
+        "nothing was tested: --since is later than the last entry, {until} (log index {through}). A duration \
+         such as 30d counts back from the current time"
     );
     if is_later { Err(coded(USAGE, what)) } else { Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! Prints a back-test for people.
+//! Formats a back-test report for terminal output.
 
 use super::time_text::when;
 use control::output::Table;
@@ -20,7 +20,7 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         report.signals,
         report.through
     );
-    let mut table = Table::with_head(&["", "", "was", "would be", "more", "fewer"]);
+    let mut table = Table::with_head(&["", "", "actual", "would be", "more", "fewer"]);
     let mut head = "flags";
     let mut row = |head: &str, what: String, compared: &Comparison| {
         let Comparison { was, would, more, fewer } = compared;
@@ -36,13 +36,13 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         row(std::mem::take(&mut head), kind.to_string(), compared);
     }
     if steps.keys().any(|kind| takes(*kind)) {
-        row("", "restricted, and pay".to_owned(), paying);
+        row("", "restricted, with a license".to_owned(), paying);
     }
     let others = [
-        ("findings only reported to people", reported),
+        ("flags that only notify operators", reported),
         ("banned sources", banned),
-        ("steps that need an approval", asked),
-        ("times that the breaker stopped", stopped),
+        ("steps that need approval", asked),
+        ("circuit breaker trips", stopped),
     ];
     for (what, compared) in others {
         if *compared != Comparison::default() {
@@ -50,7 +50,7 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         }
     }
     match report.flags.is_empty() && report.reactions.is_nothing() {
-        true => text.push_str("no findings, neither before nor with the new rules\n"),
+        true => text.push_str("no flags with either the old or the new rules\n"),
         false => text.push_str(&table.to_string()),
     }
     text.push_str(&human_hits(report));
@@ -66,7 +66,7 @@ fn human_hits(report: &BackTestReport) -> String {
         return String::new();
     }
     let heads =
-        ["scenario", "status", "raises", "flags", "a day", "devices", "with license", "first", "last"];
+        ["scenario", "status", "raises", "flags", "per day", "devices", "with license", "first", "last"];
     let mut table = Table::with_head(&heads);
     let time = |time: Option<Timestamp>| time.map_or_else(|| "-".to_owned(), |time| time.to_string());
     for hits in hits() {
@@ -85,7 +85,7 @@ fn human_hits(report: &BackTestReport) -> String {
     format!("\n{table}")
 }
 
-/// Scenarios that found nothing, and how near they came to a finding.
+/// Scenarios that raised no flag, and how close they came to their threshold.
 fn human_quiet(scenarios: &[ScenarioHits]) -> String {
     let (mut table, mut without) =
         (Table::with_head(&["found nothing", "signals", "fullest bucket"]), Vec::new());
@@ -109,9 +109,9 @@ fn human_quiet(scenarios: &[ScenarioHits]) -> String {
 pub(super) fn fullest(hits: &ScenarioHits) -> String {
     let Tally { most, most_of, .. } = &hits.counted;
     let whose = most_of.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));
-    // Then the finding is that of another scenario.
+    // A bucket can exceed its capacity without a flag only if another scenario has already raised one.
     let is_known = *most > u64::from(hits.capacity);
-    let known = if is_known { format!("; it had a flag {} already", hits.raises) } else { String::new() };
+    let known = if is_known { format!("; it already had a {} flag", hits.raises) } else { String::new() };
     format!("{most} of {}{whose}{known}", hits.capacity)
 }
 
@@ -121,7 +121,7 @@ fn human_lists(report: &BackTestReport) -> String {
         format!("+ {} on {} at {}, log index {}{says}", flag.kind, flag.subject, flag.raised_at, flag.raised)
     };
     let hit = |mark: char, hit: &Hit| {
-        let pays = if hit.licensed { ", pays" } else { "" };
+        let pays = if hit.licensed { ", has a license" } else { "" };
         format!(
             "{mark} {} {} at {}, log index {}, because of {}{pays}",
             hit.step, hit.device, hit.at, hit.index, hit.because
@@ -152,20 +152,20 @@ fn human_limits(reactions: &Reactions) -> String {
     let mut text = String::new();
     if reactions.held_most > 0 {
         text.push_str(&format!(
-            "\nThe breaker would have held up to {} steps at once: these rules want more than it allows. Find out why before you \
-             adopt them.\n",
+            "\nThe circuit breaker would have held up to {} steps at once, because these rules exceed its \
+             limits. Investigate this before you adopt them.\n",
             reactions.held_most
         ));
     }
     if reactions.unable > 0 {
         text.push_str(&format!(
-            "\n{} devices would be challenged, but their software answers no challenges: nothing is taken from them, and people \
-             are told.\n",
+            "\n{} devices would be challenged, but their agent does not support challenges. They keep their \
+             service, and operators are notified.\n",
             reactions.unable
         ));
     }
     if !reactions.not_known.is_empty() {
-        text.push_str("\nnot known from a log:\n");
+        text.push_str("\ncannot be determined from a log:\n");
         reactions.not_known.iter().for_each(|what| text.push_str(&format!("  {what}\n")));
     }
     text
@@ -201,7 +201,7 @@ mod tests {
         let text = human_quiet(&[hits("near", 30, 4), hits("late", 9, 6), hits("deaf", 0, 0)]);
         for says in [
             "near           30       4 of 5, source eu.shop-7\n",
-            "late           9        6 of 5, source eu.shop-7; it had a flag code_bruteforce already\n",
+            "late           9        6 of 5, source eu.shop-7; it already had a code_bruteforce flag\n",
             "\nno signals for deaf\n",
         ] {
             assert!(text.contains(says), "{text}");

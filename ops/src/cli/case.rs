@@ -1,4 +1,4 @@
-//! `muster case`: why a device was restricted, and people's decisions about it.
+//! `muster case`: shows why a device was restricted, and records an operator's decision.
 
 use super::case_text::{human_ask, human_ladder, way_back};
 use super::lists::{fail_if_refused, send_in_parts};
@@ -22,87 +22,88 @@ use projector::view::FlagSubject;
 use projector::{CaseStanding, CaseView};
 use std::collections::BTreeSet;
 
-/// Cases of one request.
+/// Cases per request.
 const CASES_AT_ONCE: usize = 1_000;
 
 #[derive(Subcommand)]
 pub(crate) enum CaseCommand {
-    /// List cases, the latest first; only those in force, unless --all
+    /// List open cases, newest first
     List(ListArguments),
-    /// Show one case, by the number on the terminal's screen: whom it is about, why, until when, and what gives the rights back
+    /// Show a case by the number on the terminal's screen
+    ///
+    /// The output shows who is affected, why, until when, and how to restore service.
     Show {
-        /// The case's number, such as 100-072
+        /// Case number, such as 100-072
         case: CaseNumber,
     },
-    /// Decide one or several cases, or all that meet conditions
+    /// Reverse or uphold cases
     ///
-    /// `--reverse` reinstates the devices, closes the findings, and stops automation for these devices for an hour.
-    /// `--uphold` confirms that the reaction was right and makes it no longer: it ends at its normal time. To restrict a
-    /// device longer, use `muster device restrict`. Both decisions count in the statistics of the rule that raised the
-    /// finding.
+    /// `--reverse` reinstates the devices, closes the flags, and suspends automation for these devices for one hour.
+    /// `--uphold` confirms that the response was correct but does not extend it. To restrict a device for longer, use
+    /// `muster device restrict`. Both decisions count in the statistics of the rule that raised the flag.
     ///
-    /// With conditions instead of numbers, all cases are meant in which something was taken and nobody decided yet.
-    /// `muster case list` shows them with the same conditions.
+    /// With filters instead of case numbers, the command selects every undecided case in which a step was taken.
+    /// `muster case list` accepts the same filters.
     #[command(
-        after_help = "EXAMPLE\n  muster case decide --reverse --kind clone --since 2h --reason 'a wrong rule, ticket 4711'"
+        after_help = "EXAMPLE\n  muster case decide --reverse --kind clone --since 2h --reason 'faulty rule, ticket 4711'"
     )]
     Decide(DecideArguments),
 }
 
 #[derive(Args)]
 pub(crate) struct ListArguments {
-    /// Also cases that have ended
+    /// Include cases that have ended
     #[arg(long)]
     all: bool,
-    /// Only cases that ask people to allow a step
+    /// Only cases with a step that awaits approval
     #[arg(long)]
     asks: bool,
     #[command(flatten)]
     filter: FilterArguments,
-    /// Only about this device
+    /// Only cases for this device
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    /// Show at most this many
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
 
-/// Conditions on cases. All that are given must hold.
+/// Case filters. A case must match all of them.
 #[derive(Args)]
 pub(crate) struct FilterArguments {
-    /// Only because of findings of this kind, such as clone
+    /// Only cases caused by flags of this kind, such as clone
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
-    /// Only what this policy did
+    /// Only cases opened by this policy
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
-    /// Only about devices of this lot (lot_…)
+    /// Only cases for devices in this lot (lot_…)
     #[arg(long, value_name = "LOT")]
     lot: Option<LotId>,
-    /// Only cases that were opened from this moment on: a time, a day, a span before now (2h), or a log index (4711)
+    /// Only cases opened at or after this point: a time, a day, a duration before now (2h), or a log index (4711)
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
 }
 
 #[derive(Args)]
 pub(crate) struct DecideArguments {
-    /// The cases' numbers; or --kind, --policy, --lot, --since or --all
+    /// Case numbers. Alternatively, use --kind, --policy, --lot, --since or --all
     #[arg(value_name = "CASE", conflicts_with_all = ["kind", "policy", "lot", "since", "all"])]
     cases: Vec<CaseNumber>,
     #[command(flatten)]
     filter: FilterArguments,
-    /// All cases in which something was taken and nobody decided yet
+    /// Select every undecided case in which a step was taken
     #[arg(long, conflicts_with_all = ["kind", "policy", "lot", "since"])]
     all: bool,
-    /// The reaction was wrong: reinstate the devices
+    /// The response was wrong: reinstate the devices
     #[arg(long, required_unless_present = "uphold", conflicts_with = "uphold")]
     reverse: bool,
-    /// The reaction was right
+    /// The response was correct: leave it in place
     #[arg(long)]
     uphold: bool,
     #[command(flatten)]
     signature: Signature,
-    /// Do not ask for a confirmation
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -146,7 +147,7 @@ impl FilterArguments {
         self.kind.is_none() && self.are_known_to_the_api()
     }
 
-    /// Warns if no policy of this name is in force. Not every role may ask that.
+    /// Warns if no active policy has this name. Does nothing if the caller's role cannot read policies.
     async fn warn_of_policy(&self, api: &Api) {
         let Some(name) = &self.policy else { return };
         let Ok(Policies { adopted, .. }) = api.get("/v1/policies").await else { return };
@@ -170,7 +171,7 @@ impl FilterArguments {
             && of_lot.is_none_or(is_of_lot)
     }
 
-    /// The open cases in which something was taken and nobody decided yet.
+    /// The open, undecided cases in which a step was taken.
     async fn undecided(&self, api: &Api) -> Result<Vec<CaseNumber>> {
         let mut query = vec![("open", "true".to_owned())];
         query.extend(self.kind.map(|kind| ("kind", kind.to_string())));
@@ -188,7 +189,7 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
     let DecideArguments { mut cases, filter, all, reverse, signature: Signature { reason, by }, yes, .. } =
         arguments;
     if cases.is_empty() && !all && filter.are_none() {
-        let why = "which cases? Give their numbers, or --kind, --policy, --lot, --since or --all";
+        let why = "no cases selected; specify case numbers, or --kind, --policy, --lot, --since or --all";
         return Err(usage(why));
     }
     let decision = if reverse { Decision::Reversed } else { Decision::Upheld };
@@ -198,8 +199,8 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
         cases = filter.undecided(&api).await?;
         let count = counted(cases.len(), "case");
         let question = match decision {
-            Decision::Reversed => format!("Give back what was taken in {count}?"),
-            Decision::Upheld => format!("Say that the reaction was right in {count}?"),
+            Decision::Reversed => format!("Reverse {count} and restore service?"),
+            Decision::Upheld => format!("Uphold {count}?"),
         };
         if !cases.is_empty() && !yes && !agrees(&question)? {
             return global.print(&DecidedCases { cases: Vec::new() }, |_| "nothing was changed".to_owned());
@@ -217,11 +218,11 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
     fail_if_refused(refused, cases.len(), "case")
 }
 
-/// A line for each case that was named. Of those that conditions chose, only the refused ones have a line.
+/// One line per case that was given by number. For cases selected by filters, only rejected ones get a line.
 fn human_decided(decided: &DecidedCases, decision: Decision, by_condition: bool) -> String {
     let said = decided.cases.iter().filter_map(|case| match (&case.done, &case.refused) {
         (Some(_), _) if by_condition => None,
-        (Some(done), _) if done.duplicate => Some(format!("{} was {decision} before", case.case)),
+        (Some(done), _) if done.duplicate => Some(format!("{} was already {decision}", case.case)),
         (Some(done), _) => Some(format!("{} {decision} at log index {}", case.case, done.index)),
         (None, why) => {
             Some(format!("{} refused: {}", case.case, why.as_deref().unwrap_or("no reason given")))
@@ -230,7 +231,7 @@ fn human_decided(decided: &DecidedCases, decision: Decision, by_condition: bool)
     let last = decided.cases.iter().filter_map(|case| Some(case.done.as_ref()?.index)).max();
     let sum = match last {
         _ if !by_condition => None,
-        None => Some("no such case waits for a decision".to_owned()),
+        None => Some("no matching case is awaiting a decision".to_owned()),
         Some(last) => {
             let done = decided.cases.iter().filter(|case| case.done.is_some()).count();
             Some(format!("{} {decision}, the last at log index {last}", counted(done, "case")))
@@ -241,43 +242,43 @@ fn human_decided(decided: &DecidedCases, decision: Decision, by_condition: bool)
 
 const COLUMNS: &[Column<CaseView>] = &[
     ("case", |case| case.case.to_string()),
-    ("standing", |case| case.standing.as_str().to_owned()),
-    ("what", what),
+    ("status", |case| case.standing.as_str().to_owned()),
+    ("step", what),
     ("until", |case| end(case.until)),
-    ("why", |case| case.kind.to_string()),
+    ("flag kind", |case| case.kind.to_string()),
     ("label", |case| or_dash(case.label.as_ref())),
-    ("about", |case| case.subject.to_string()),
+    ("subject", |case| case.subject.to_string()),
     ("opened", |case| case.opened_at.to_string()),
     ("decision", |case| or_dash(case.decision.as_ref().map(|decided| decided.decision))),
 ];
 
-/// The step that was taken, or that people are asked for.
+/// The step that was taken or that awaits approval.
 fn what(case: &CaseView) -> String {
     let asked = case.asks.as_ref().filter(|asks| !asks.settled).map(|asks| format!("{}?", asks.kind));
     asked.unwrap_or_else(|| or_dash(case.step))
 }
 
-/// What a person on the telephone needs comes first.
+/// The facts that support staff need during a call come first.
 fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     let case = &detail.case;
     let mut text = format!("case {}  {}\n", case.case, standing(case, now));
     let mut say = |head: &str, what: &str| text.push_str(&format!("{head:<14}{what}\n"));
-    say("about", &about(detail));
-    say("why", &case.reason);
+    say("subject", &about(detail));
+    say("reason", &case.reason);
     if !case.effect.is_empty() && case.standing != CaseStanding::Ended {
         say("effect", &case.effect);
     }
-    way_back(case).iter().for_each(|way| say("way back", way));
+    way_back(case).iter().for_each(|way| say("remedy", way));
     if let Some((device, legitimacy)) = held_besides(detail) {
-        say("besides", &format!("the device is {legitimacy}: `muster device explain {device}` says why"));
+        say("note", &format!("the device is {legitimacy}: `muster device explain {device}` shows why"));
     }
     if case.asks.is_some() {
-        say("asks", &human_ask(case));
+        say("approval", &human_ask(case));
     }
     if case.standing == CaseStanding::Asks {
         let number = case.case;
         say(
-            "answer",
+            "next step",
             &format!("`muster operation approve {number} --reason …`, or `reject` instead of `approve`"),
         );
     }
@@ -285,9 +286,9 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
         say("decision", &format!("{} by {}: {}", decided.decision, decided.by, decided.reason));
     }
     let step = case.step.map_or("nothing yet", |step| step.as_str());
-    let policy = case.policy.as_deref().unwrap_or("the built-in one, from before there were policies");
-    say("done", &format!("{step}, since {}, by policy {policy}", case.opened_at));
-    say("finding", &format!("{} {}, log index {}", case.kind, case.flag, joined(&case.evidence, ", ")));
+    let policy = case.policy.as_deref().unwrap_or("(built-in default)");
+    say("step", &format!("{step}, since {}, by policy {policy}", case.opened_at));
+    say("flag", &format!("{} {}, log index {}", case.kind, case.flag, joined(&case.evidence, ", ")));
     detail.ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
     text.trim_end().to_owned()
 }
@@ -295,12 +296,12 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
 fn standing(case: &CaseView, now: Timestamp) -> String {
     match case.standing {
         CaseStanding::Ended => format!("ended {}", case.ended_at),
-        CaseStanding::Asks => "waits for people".to_owned(),
+        CaseStanding::Asks => "awaiting approval".to_owned(),
         CaseStanding::InForce => format!("in force {}", until_when(case.until, now)),
     }
 }
 
-/// By which a person sees that it is the customer's device.
+/// Details that let support staff confirm that this is the customer's device.
 fn about(detail: &CaseDetail) -> String {
     let CaseDetail { case, legitimacy, .. } = detail;
     let subject = match (&case.subject, case.device) {
@@ -316,7 +317,7 @@ fn about(detail: &CaseDetail) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-/// The device, if another order than that of this case holds it back.
+/// The device and its state, if a command outside of this case restricts or revokes it.
 fn held_besides(detail: &CaseDetail) -> Option<(DeviceId, Legitimacy)> {
     let CaseDetail { case, legitimacy, .. } = detail;
     let is_bound =
@@ -348,10 +349,10 @@ mod tests {
             text.lines().take(5).collect::<Vec<_>>(),
             [
                 "case 100-072  in force until 2026-09-22T14:13:20.000Z, 2h 0m from now",
-                &format!("about         SN 0070-11, device {device}, restricted, reference order 4711"),
-                "why           Another terminal uses the identity of this one.",
+                &format!("subject       SN 0070-11, device {device}, restricted, reference order 4711"),
+                "reason        Another terminal uses the identity of this one.",
                 "effect        the device takes software updates and does nothing else",
-                "way back      ask for the proof of purchase, then `muster case decide 100-072 --reverse`",
+                "remedy        ask for the proof of purchase, then `muster case decide 100-072 --reverse`",
             ]
         );
     }
@@ -361,10 +362,10 @@ mod tests {
         let text = text(json!({ "standing": "ended", "ended_at": 1_790_086_400_000_u64 }));
         assert!(text.starts_with("case 100-072  ended 2026-09-22T14:13:20.000Z\n"), "{text}");
         assert!(
-            text.contains("besides       the device is restricted: `muster device explain dev_"),
+            text.contains("note          the device is restricted: `muster device explain dev_"),
             "{text}"
         );
-        assert!(!text.contains("effect") && !text.contains("way back"), "nothing is in force: {text}");
+        assert!(!text.contains("effect") && !text.contains("remedy"), "nothing is in force: {text}");
     }
 
     #[test]
@@ -372,8 +373,8 @@ mod tests {
         let asks = json!({ "kind": "revoke", "needed": 2, "given": [], "until": 0, "settled": false });
         let changes = json!({ "standing": "asks", "step": null, "effect": "", "way_back": "", "asks": asks });
         let text = text(changes);
-        assert!(text.contains("answer        `muster operation approve 100-072 --reason …`"), "{text}");
-        assert!(!text.contains("way back"), "{text}");
+        assert!(text.contains("next step     `muster operation approve 100-072 --reason …`"), "{text}");
+        assert!(!text.contains("remedy"), "{text}");
     }
 
     #[test]

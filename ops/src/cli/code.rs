@@ -35,58 +35,64 @@ use zeroize::Zeroizing;
 #[derive(Subcommand)]
 pub(crate) enum CodeCommand {
     Issue(IssueArguments),
-    /// List code batches: how many codes were issued, used and voided
+    /// List code batches, with counts of issued, used and voided codes
     Show {
         /// Only the batches of this reseller
         #[arg(long, value_name = "NAME")]
         reseller: Option<String>,
     },
-    /// List resellers: how many of their codes were issued, used and voided
+    /// List resellers, with counts of issued, used and voided codes
     Resellers,
-    /// Show what happened to a code: type it, or give it on standard input; on the command line it would stay in the
-    /// shell's history
+    /// Look up the status of a code
+    ///
+    /// Type the code at the prompt or pass it on standard input. It is not accepted as an argument, which keeps it out
+    /// of the shell history.
     Find,
-    /// List the codes of an order or a batch, and what became of each. Without either it is `show`
+    /// List the codes of an order or batch, with their status
+    ///
+    /// Without --reference or --batch, this is the same as `muster code show`.
     List {
-        /// The whole reference of an order or a customer
+        /// Exact order or customer reference
         #[arg(long, value_name = "TEXT")]
         reference: Option<String>,
-        /// The batch (cba_…)
+        /// Batch ID (cba_…)
         #[arg(long, value_name = "BATCH", conflicts_with = "reference")]
         batch: Option<CodeBatchId>,
     },
-    /// Make a void code valid again: type it, or give it on standard input. A code that replaced it becomes void
+    /// Make a voided code valid again
+    ///
+    /// Type the code at the prompt or pass it on standard input. If another code replaced it, that code is voided.
     Restore {
-        /// The code's id (lic_…) instead of its text
+        /// Select the code by its ID (lic_…) instead of its text
         #[arg(long, value_name = "ID")]
         id: Option<LicenseId>,
         #[command(flatten)]
         signature: Signature,
     },
     Replace(sale::ReplaceArguments),
-    /// Void codes that must not be redeemed any more: those of a list, an order or a batch
+    /// Void the codes of a list, order or batch, so that they cannot be redeemed
     Void {
         /// CSV file (mode 0600) with the columns code,reason
         #[arg(long, value_name = "FILE", required_unless_present_any = ["reference", "id", "batch"])]
         list: Option<PathBuf>,
-        /// The whole reference of an order: its unused codes become void, and its licenses end now
+        /// Exact order reference. The order's unused codes are voided, and its licenses end immediately
         #[arg(long, value_name = "TEXT", conflicts_with = "list", requires = "reason")]
         reference: Option<String>,
-        /// The id of an unused code (lic_…), as `muster code list` shows it; may be given again
+        /// ID of an unused code (lic_…), as shown by `muster code list`; can be repeated
         #[arg(long, value_name = "ID", conflicts_with_all = ["list", "reference"], requires = "reason")]
         id: Vec<LicenseId>,
         /// All unused codes of this batch (cba_…)
         #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "reference", "id"], requires = "reason")]
         batch: Option<CodeBatchId>,
-        /// Why they are voided; the log keeps it
+        /// Reason for voiding the codes, recorded in the log
         #[arg(long, value_name = "TEXT", conflicts_with = "list")]
         reason: Option<String>,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Set the references of customers or orders for codes, so that `muster find` finds them
+    /// Attach customer or order references to codes, so that `muster find` can look them up
     Reference {
-        /// CSV file (mode 0600) with the columns code,reference; an empty reference erases
+        /// CSV file (mode 0600) with the columns code,reference. An empty reference erases the existing one
         #[arg(long, value_name = "FILE")]
         list: PathBuf,
         #[command(flatten)]
@@ -94,49 +100,49 @@ pub(crate) enum CodeCommand {
     },
 }
 
-/// Issue codes: into a CSV file (mode 0600) and, as keyed digests, into the log
+/// Issue activation codes and write them to a CSV file
 ///
-/// Each has 100 random bits and a check character. The cluster stores only keyed digests, so the codes are only in the CSV
-/// file.
+/// Each code has 100 random bits and a check character. The cluster stores only keyed digests, so the CSV file (mode
+/// 0600) is the only copy of the codes.
 #[derive(Args)]
 pub(crate) struct IssueArguments {
-    /// How many, at most 100,000
+    /// Number of codes, at most 100,000
     #[arg(long, value_name = "N", required_unless_present = "resume")]
     count: Option<usize>,
-    /// New file for the codes
+    /// Output file for the codes; must not exist
     #[arg(long, value_name = "FILE", required_unless_present = "resume")]
     out: Option<PathBuf>,
-    /// Send the cluster the codes of an earlier, interrupted issue, with its terms and its reference
+    /// Resume an interrupted run: register the codes in this file with their original terms and reference
     #[arg(long, value_name = "FILE", conflicts_with_all = ["count", "out"])]
     resume: Option<PathBuf>,
     /// The plan that each code grants [default: basic]
     #[arg(long, value_name = "NAME")]
     plan: Option<String>,
-    /// An entitlement of the plan; may be given again
+    /// An entitlement of the plan; can be repeated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     entitlement: Option<Vec<String>>,
-    /// Days from activation; 0 means no end [default: 365]
+    /// License term in days from activation; 0 means that the license never expires [default: 365]
     #[arg(long, value_name = "DAYS", value_parser = super::span(Unit::Days))]
     term_days: Option<u64>,
     /// Lifetime of a license token, in hours [default: 72]
     #[arg(long, value_name = "HOURS", value_parser = super::span(Unit::Hours))]
     lease_hours: Option<u64>,
-    /// Do not warn of a term of 25 years or more
+    /// Do not warn about a term of 25 years or more
     #[arg(long)]
     far_off: bool,
-    /// Issue top-up codes: typed at a terminal that has a license, they add their term to it
+    /// Issue top-up codes, which extend the existing license of the terminal on which they are entered
     #[arg(long, conflicts_with = "resume")]
     top_up: bool,
-    /// The top-up codes extend only licenses that have the same plan
+    /// Allow the top-up codes to extend only licenses with the same plan
     #[arg(long, requires = "top_up")]
     same_plan: bool,
-    /// Who sells them [default: direct]
+    /// Reseller that sells the codes [default: direct]
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
-    /// Reference of a customer or an order; it can be changed and erased later
+    /// Customer or order reference; can be changed or erased later
     #[arg(long, value_name = "TEXT")]
     reference: Option<String>,
-    /// Begin the file with a byte-order mark, so that a spreadsheet shows letters such as ü
+    /// Start the file with a byte-order mark, so that spreadsheets display characters such as ü correctly
     #[arg(long, conflicts_with = "resume")]
     spreadsheet: bool,
 }
@@ -193,7 +199,7 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::Restore { id, signature } => {
             let done: Done = global.api()?.post("/v1/codes/restore", &code_or_id(id, signature)?).await?;
             global.print(&done, |done| match done.duplicate {
-                true => "the code is valid; this was already so, and nothing changed".to_owned(),
+                true => "the code is valid; this was already the case, so nothing changed".to_owned(),
                 false => format!("the code is valid again; done at log index {}", done.index),
             })
         }
@@ -205,7 +211,7 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::Void { id, batch, reason: Some(reason), consent, .. } => {
             super::license::change_list::void_codes(global, (id, batch), consent, reason).await
         }
-        CodeCommand::Void { .. } => Err(usage("give --list, or --reason with --reference, --id or --batch")),
+        CodeCommand::Void { .. } => Err(usage("specify --list, or --reason with --reference, --id or --batch")),
         CodeCommand::Reference { list, consent } => {
             super::naming::refer_to_codes(global, &list, consent).await
         }
@@ -218,7 +224,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         times::plausible(end, super::now(), arguments.far_off).map_err(usage)?;
     }
     if arguments.top_up && arguments.term_days == Some(0) {
-        return Err(usage("--term-days is 0, expected the time that a top-up code adds"));
+        return Err(usage("--term-days must be greater than 0 for top-up codes: it is the time that each code adds"));
     }
     let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);
     if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())
@@ -236,7 +242,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
             codes.write_csv_for(out, arguments.spreadsheet)?;
             (codes, out.clone())
         }
-        _ => return Err(usage("give --count and --out, or --resume")),
+        _ => return Err(usage("specify --count and --out, or --resume")),
     };
     let earlier = UnsentNote::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
     let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
@@ -298,7 +304,7 @@ fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
     let SaleTerms { plan, reseller } = &codes.sold;
     Err(usage(format!(
         "the codes in {} were sold as plan {}, entitlements [{}], for {} seconds, with a lease of {} seconds, by {reseller}; \
-             leave out the flags that say otherwise",
+             omit the options that conflict with these terms",
         file.display(),
         plan.name,
         plan.entitlements.join(","),
@@ -353,7 +359,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let api = global.api()?;
     let orders = read_void_list(list)?;
     let count = counted(orders.len(), "code");
-    let question = Some(format!("{} lists {count}. Void each?", list.display()));
+    let question = Some(format!("{} lists {count}. Void all of them?", list.display()));
     let mut results = Vec::with_capacity(orders.len());
     let mut has_lists = true;
     let send = async |some: &[VoidOrder]| {
@@ -421,7 +427,7 @@ fn human_voided(results: &[VoidResult]) -> String {
     let done: Vec<_> = results.iter().filter_map(|line| line.done.as_ref()).collect();
     let before = done.iter().filter(|done| done.duplicate).count();
     let refused = results.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));
-    let mut lines = vec![format!("{} codes are void; {before} of them were void before", done.len())];
+    let mut lines = vec![format!("{} codes are void; {before} of them were already void", done.len())];
     lines.extend(super::lists::by_reason(refused));
     lines.join("\n")
 }

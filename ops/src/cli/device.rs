@@ -28,34 +28,42 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(crate) enum DeviceCommand {
-    /// List devices, in the order of their import
+    /// List devices in import order
     List(ListArguments),
-    /// Show the state of one device: session, license, flags, operations
+    /// Show a device's session, license, flags and commands
     Show {
-        /// The device's id (dev_…)
+        /// Device ID (dev_…)
         device: DeviceId,
     },
-    /// Show the history of a device: burning, boots, activation, flags with evidence, operations
-    Explain(ExplainArguments),
-    /// Order a device to do nothing but software update
-    Restrict(TimedOrderArguments),
-    /// Reinstate a restricted or revoked device, and close its findings
-    Reinstate(OrderArguments),
-    /// Revoke a device: it gets no service until somebody reinstates it
-    Revoke(OrderArguments),
-    /// Order a device to begin a new session with its key, without a code; this also ends copies of the old session
-    Rekey(TimedOrderArguments),
-    /// Notify people about this device: through the event stream, and webhooks as `device.notified`
-    Notify(TimedOrderArguments),
-    /// Ask a device to prove more than the key of its session: what a copy may lack
+    /// Show a device's history
     ///
-    /// The terminal answers by itself, within a heartbeat or two; `code` is for its customer to type. `muster device explain`
-    /// shows what each terminal with this identity has proven.
+    /// The history covers provisioning, boots, activation, flags with their evidence, and commands.
+    Explain(ExplainArguments),
+    /// Restrict a device to software updates only
+    Restrict(TimedOrderArguments),
+    /// Reinstate a restricted or revoked device and close its flags
+    Reinstate(OrderArguments),
+    /// Revoke a device, which denies it service until it is reinstated
+    Revoke(OrderArguments),
+    /// Make a device start a new session
+    ///
+    /// The device uses its own key, so no activation code is needed. This also ends any copies of the old session.
+    Rekey(TimedOrderArguments),
+    /// Send a notification about a device
+    ///
+    /// The notification appears in the event stream, and webhooks receive it as `device.notified`.
+    Notify(TimedOrderArguments),
+    /// Challenge a device to prove that it is not a copy
+    ///
+    /// A challenge asks for factors beyond the session key, which a copy may lack. The terminal responds automatically
+    /// within one or two heartbeats, except for the `code` factor, which the customer must type. `muster device
+    /// explain` shows what each terminal with this identity has proven.
     Challenge(ChallengeArguments),
     Bind(binding::BindArguments),
-    /// Let a device open sessions without its hardware key, as after a repair
+    /// Allow a device to start sessions without its hardware key, for example after a repair
     ///
-    /// Copies of the device then can too, so check the proof of purchase first. A waiting terminal plays again within a minute.
+    /// Copies of the device can then start sessions too, so check the proof of purchase first. A terminal that is
+    /// waiting regains service within a minute.
     Unbind(OrderArguments),
     MarkStolen(theft::StolenArguments),
     MarkFound(theft::FoundArguments),
@@ -64,13 +72,13 @@ pub(crate) enum DeviceCommand {
 
 #[derive(Args)]
 pub(crate) struct ListArguments {
-    /// Only devices of this legitimacy: provisioned, legitimate, suspect, restricted, revoked or retired
+    /// Only devices in this legitimacy state: provisioned, legitimate, suspect, restricted, revoked or retired
     #[arg(long, value_name = "STATE")]
     legitimacy: Option<Legitimacy>,
     /// Only devices of this lot (lot_…)
     #[arg(long, value_name = "LOT")]
     lot: Option<LotId>,
-    /// Only devices whose last message came through this source: REGION.NAME, or NAME in all regions
+    /// Only devices whose last message came from this NATS user (source): REGION.NAME, or NAME for all regions
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
     /// Only devices with an open flag of this kind, such as clone
@@ -79,62 +87,65 @@ pub(crate) struct ListArguments {
     /// Only devices whose license is in this state: active, suspended or expired
     #[arg(long, value_name = "STATE", value_parser = ["active", "suspended", "expired"])]
     license: Option<String>,
-    /// Only silent devices, which missed more than three heartbeats
+    /// Only silent devices, which have missed more than three heartbeats
     #[arg(long)]
     silent: bool,
-    /// Only devices whose activation a restore has lost, and that need their code again
+    /// Only devices whose activation was lost in a restore and that need their activation code again
     #[arg(long)]
     activation_lost: bool,
     /// Only devices whose last message came through this region
     #[arg(long, value_name = "NAME")]
     region: Option<RegionName>,
-    /// Only devices with this whole label
+    /// Only devices with this exact label
     #[arg(long, value_name = "LABEL")]
     label: Option<String>,
-    /// Only devices whose license has this whole reference
+    /// Only devices whose license has this exact reference
     #[arg(long, value_name = "REFERENCE")]
     reference: Option<String>,
-    /// Only devices that run this version
+    /// Only devices that run this firmware version
     #[arg(long, value_name = "VERSION")]
     firmware: Option<u32>,
-    /// Only devices that were heard, and run a lower version
+    /// Only devices that have been seen and run a firmware version below this one
     #[arg(long, value_name = "VERSION")]
     firmware_below: Option<u32>,
-    /// Only devices that may play, or only those that may not
+    /// Only devices that are allowed service (true) or denied service (false)
     #[arg(long, value_name = "true|false")]
     may_play: Option<bool>,
-    /// Only devices that may not play for this reason, such as expired, paused or stolen
+    /// Only devices that are denied service for this reason, such as expired, paused or stolen
     #[arg(long, value_name = "REASON")]
     reason: Option<ServiceReason>,
-    /// Only devices with no hardware key, with a proven one that can be bound, bound ones, or bound ones that get no session
+    /// Only devices whose hardware key is in this state: none, proven (ready to bind), bound, or refused (bound, and
+    /// denied a session)
     #[arg(long, value_name = "STATE", value_parser = ["none", "proven", "bound", "refused"])]
     hardware_key: Option<String>,
-    /// Order by this [default: imported]
+    /// Sort by this field [default: imported]
     #[arg(long, value_name = "FIELD", value_parser = ["imported", "changed", "last_heard", "firmware"])]
     order: Option<String>,
     #[command(flatten)]
     changed: super::lists::Changed,
-    /// Show at most this many
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
 
 #[derive(Args)]
 pub(crate) struct ExplainArguments {
-    /// The device's id (dev_…)
+    /// Device ID (dev_…)
     device: DeviceId,
-    /// Show every line. The node reads its whole log for this, which takes as long as a replay; without it the node
-    /// returns only the first and last lines, which it has in memory
+    /// Show the complete history
+    ///
+    /// The node reads its entire log, which takes as long as a replay. Without this option, the node returns only the
+    /// first and last lines, which it keeps in memory.
     #[arg(long, conflicts_with = "data")]
     whole: bool,
-    /// Read the complete history from a node's data directory instead of asking a node. May be given again for
-    /// several nodes of one cluster
+    /// Read the complete history from a node's data directory instead of querying a node; can be repeated for several
+    /// nodes of one cluster
     #[arg(long, value_name = "DIR", num_args = 1..)]
     data: Vec<PathBuf>,
-    /// The cluster's keyring, for --data [default: the one that the context names]
+    /// Cluster keyring, used with --data [default: the keyring in the context file]
     #[arg(long, value_name = "FILE", requires = "data")]
     keyring: Option<PathBuf>,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long, requires = "data")]
     progress: bool,
 }
@@ -223,7 +234,7 @@ const COLUMNS: &[Column<DeviceSummary>] = &[
     ("epoch", |device| device.epoch.to_string()),
     ("source", |device| or_dash(device.source.as_ref())),
     ("heartbeats", |device| device.heartbeats.to_string()),
-    ("last heard", |device| when(device.last_heard)),
+    ("last seen", |device| when(device.last_heard)),
     ("flags", |device| device.flags.len().to_string()),
     ("service", |device| service_text(device.service.as_ref())),
 ];

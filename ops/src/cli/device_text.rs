@@ -15,9 +15,9 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
     let summary = &detail.summary;
     let mut text = format!(
         "{device}  {legitimacy}\n\
-         burned        unit {unit} of {lot} at {station}, {}; record {record}; imported at log index {}\n\
+         provisioned   unit {unit} of {lot} at {station}, {}; record {record}; imported at log index {}\n\
          session       epoch {} ({} pending, {} superseded kept), suite {}, source {}\n\
-         heard         {}, the last {}; boot {}, firmware {}\n",
+         received      {}, most recently {}; boot {}, firmware {}\n",
         when(summary.burned_at),
         summary.imported,
         summary.epoch,
@@ -55,11 +55,11 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
     detail.ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
     for operation in &detail.operations {
         let settled = operation.settled.map_or_else(
-            || "not settled".to_owned(),
+            || "pending".to_owned(),
             |settled| format!("{} at log index {}", settled.settlement, settled.index),
         );
         text.push_str(&format!(
-            "operation     {} ordered at log index {} ({}): {settled}\n",
+            "command       {} issued at log index {} ({}): {settled}\n",
             operation.directive.kind, operation.directive.id.index, operation.ordered_at
         ));
     }
@@ -68,7 +68,7 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
 
 pub(super) fn human_story(story: &Story) -> String {
     let hint = match story.lines.iter().any(|line| line.left_out.is_some()) {
-        true => "\n`muster device explain --whole` shows the lines that were left out",
+        true => "\n`muster device explain --whole` shows the omitted lines",
         false => "",
     };
     let ladders: String = story.ladders.iter().map(human_ladder).collect();
@@ -78,7 +78,7 @@ pub(super) fn human_story(story: &Story) -> String {
 pub(super) fn human_replayed_story(story: &DeviceStory) -> String {
     let (summary, lines) = (&story.summary, human_lines(&story.lines));
     format!(
-        "{} is {}, as of log index {}\n{lines}{} heartbeats, the last {}",
+        "{} is {}, as of log index {}\n{lines}{} heartbeats, most recently {}",
         summary.device,
         summary.legitimacy,
         story.applied,
@@ -87,7 +87,7 @@ pub(super) fn human_replayed_story(story: &DeviceStory) -> String {
     )
 }
 
-/// How a device stands now, why, and its cases.
+/// The current state of a device, the reason for it, and its cases.
 pub(super) fn human_present(story: &Story) -> String {
     let Story { summary, explanation, cases, .. } = story;
     let now = super::now();
@@ -115,14 +115,14 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
     if let Some(update) = update {
         let result = update.failure.clone().unwrap_or_else(|| control::output::name_of(&update.state));
         say("update", format!("to firmware {} by {}: {result}", update.firmware, update.rollout));
-        update.words.iter().for_each(|words| say("it said", words.clone()));
+        update.words.iter().for_each(|words| say("update output", words.clone()));
     }
     for seen in usage {
         let reports = counted(u64::from(seen.reports), "report");
-        say("service", format!("{} ({reports}, the last {})", seen.summary, seen.last));
+        say("service", format!("{} ({reports}, most recently {})", seen.summary, seen.last));
     }
     for RefusedView { reason, source, count, last } in refusals {
-        say("refused", format!("{} as {reason} at {source}, the last {last}", counted(*count, "time")));
+        say("rejected", format!("{} as {reason} at {source}, most recently {last}", counted(*count, "time")));
     }
     for holder in holders {
         let source = holder.source.as_ref().map_or("an unknown source", |source| source.as_str());
@@ -131,13 +131,13 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
                 let proof = proof_of(holder).map_or_else(String::new, |proof| format!("; {proof}"));
                 format!(", {standing}{proof}")
             }
-            None if holder.is_current => ", holds the session now".to_owned(),
+            None if holder.is_current => ", has the current session".to_owned(),
             None => String::new(),
         };
         say(
-            "holder",
+            "terminal",
             format!(
-                "at {source}, start {} of its agent, firmware {}; epoch {} since {}, heard {}{now}",
+                "at {source}, agent start {}, firmware {}; epoch {} since {}, last seen {}{now}",
                 holder.boot_count, holder.firmware, holder.epoch, holder.since, holder.last_heard
             ),
         );
@@ -147,7 +147,7 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
 
 /// The lines of a history.
 fn human_lines(lines: &[StoryLine]) -> String {
-    let mut table = Table::with_head(&["log index", "when", "what"]);
+    let mut table = Table::with_head(&["log index", "time", "event"]);
     for line in lines {
         table.row([line.index.to_string(), when(line.stamp), line.what.clone()]);
     }
@@ -160,7 +160,7 @@ pub(super) fn human_flag(flag: &FlagView) -> String {
         format!("; cleared by {} at log index {}: {}", cleared.by, cleared.index, cleared.reason)
     });
     format!(
-        "{} {} on {}, raised {} at log index {}, shown {}, evidence at {}{cleared}",
+        "{} {} on {}, raised {} at log index {}, seen {}, evidence at {}{cleared}",
         flag.id,
         flag.kind,
         flag.subject,

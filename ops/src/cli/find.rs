@@ -1,4 +1,4 @@
-//! `muster find`: finds a device, license or source by what a customer reads out.
+//! `muster find`: looks up a device, license or source by an identifier that a customer provides.
 
 use super::Global;
 use super::device::ask_story;
@@ -11,15 +11,16 @@ use control::output::{Format, or_dash, table};
 use control::views::search::{found_by, license_text, only_device, search, service_text};
 use nodes::api::shapes::{SearchAnswer, SearchResult};
 
-/// Find a device, a license or a source by what a customer reads out.
+/// Look up a device, license or source by any identifier that a customer provides
 ///
-/// Takes the beginning of a device's id, the label printed on its case, an activation code, a customer's or an order's
-/// reference, a source, or the number that a restricted terminal shows. Upper case, blanks and dashes do not matter. If
-/// it finds one device, it also says how that stands, why, until when, and what to do. Ends with 5 if nothing is found;
-/// then it lists what differs by a typing error or two.
+/// Accepts a device ID prefix, the label printed on the terminal, an activation code, a customer or order reference, a
+/// NATS user (source), or the case number that a restricted terminal shows. Case, spaces and dashes are ignored.
+///
+/// If exactly one device matches, the command also shows its state, the reason, how long it lasts, and what to do. If
+/// nothing matches, it lists near matches (one or two typos) and exits with status 5.
 #[derive(Args)]
 pub(crate) struct FindArguments {
-    /// The words that were read out
+    /// Search terms
     #[arg(value_name = "WORDS", required = true)]
     words: Vec<String>,
 }
@@ -35,10 +36,10 @@ pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()>
     if !answer.found.is_empty() {
         return Ok(());
     }
-    Err(answered(CHECK_FAILED, answer.why.unwrap_or_else(|| "nothing has this name".to_owned())))
+    Err(answered(CHECK_FAILED, answer.why.unwrap_or_else(|| "no match found".to_owned())))
 }
 
-/// If all that was found is one device: how it stands, why, and what to do.
+/// If exactly one device matched: its state, the reason, and what to do.
 async fn present(api: &Api, answer: &SearchAnswer) -> Option<String> {
     let device = only_device(answer)?;
     let story = ask_story(api, device, false).await.ok()?;
@@ -50,7 +51,7 @@ fn human(answer: &SearchAnswer) -> String {
         ([], []) => "nothing found".to_owned(),
         ([], similar) => format!("nothing found, but these are similar:\n{}", human_table(similar)),
         (found, _) if answer.more => {
-            format!("{}there are more results; give more of the name\n", human_table(found))
+            format!("{}there are more results; narrow the search\n", human_table(found))
         }
         (found, _) => human_table(found),
     }
@@ -62,7 +63,7 @@ fn human_table(found: &[SearchResult]) -> String {
         &[
             ("found by", |found| found_by(found).to_owned()),
             ("device", |found| or_dash(found.device.as_ref().map(|device| device.device))),
-            ("stands", |found| or_dash(found.device.as_ref().map(|device| device.legitimacy))),
+            ("state", |found| or_dash(found.device.as_ref().map(|device| device.legitimacy))),
             ("service", |found| {
                 service_text(found.device.as_ref().and_then(|device| device.service.as_ref()))
             }),

@@ -1,4 +1,4 @@
-//! `muster flag`: findings of attacks.
+//! `muster flag`: detected attacks.
 
 mod clear;
 mod export;
@@ -24,28 +24,32 @@ use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(crate) enum FlagCommand {
-    /// List flags with their evidence (log indices); open ones only, unless --all
+    /// List open flags with their evidence (log indices)
     List(TableArguments),
     Export(export::ExportArguments),
     Report(report::ReportArguments),
-    /// Show one flag: what was found, since when, who took part and who of them has a license, and whom each step hits
+    /// Show the details of a flag
+    ///
+    /// The output shows what was detected and when, which devices are involved, which of them have a license, and
+    /// which devices each escalation step affects.
     Show {
-        /// The flag's id (fla_…)
+        /// Flag ID (fla_…)
         flag: FlagId,
     },
-    /// Say that a flag is right; it counts for the scenario that raised it
+    /// Confirm a flag as a true positive
     ///
-    /// An open flag stays open. One that was closed as wrong stays closed, and counts as right from now on. If a person
-    /// reversed the flag's case, it is wrong, and cannot be confirmed.
+    /// The confirmation counts in the statistics of the scenario that raised the flag. An open flag stays open. A flag
+    /// that was closed as a false positive stays closed but now counts as a true positive. A flag cannot be confirmed
+    /// if an operator reversed its case.
     Confirm(JudgeArguments),
     Clear(clear::ClearArguments),
 }
 
 #[derive(Args)]
 pub(crate) struct JudgeArguments {
-    /// The flag's id (fla_…)
+    /// Flag ID (fla_…)
     flag: FlagId,
-    /// Take an earlier confirmation back
+    /// Withdraw an earlier confirmation
     #[arg(long)]
     withdraw: bool,
     #[command(flatten)]
@@ -54,7 +58,7 @@ pub(crate) struct JudgeArguments {
 
 #[derive(Args)]
 pub(crate) struct ListArguments {
-    /// Also cleared flags
+    /// Include cleared flags
     #[arg(long)]
     all: bool,
     #[command(flatten)]
@@ -63,16 +67,16 @@ pub(crate) struct ListArguments {
 
 #[derive(Args)]
 struct FilterArguments {
-    /// Only of this kind, such as clone
+    /// Only flags of this kind, such as clone
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
-    /// Only on this device
+    /// Only flags on this device
     #[arg(long, value_name = "DEVICE", conflicts_with = "source")]
     device: Option<DeviceId>,
-    /// Only on this source: REGION.NAME, or NAME in all regions
+    /// Only flags on this NATS user (source): REGION.NAME, or NAME for all regions
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
-    /// Only what this scenario found
+    /// Only flags raised by this scenario
     #[arg(long, value_name = "NAME")]
     scenario: Option<String>,
 }
@@ -81,7 +85,7 @@ struct FilterArguments {
 pub(crate) struct TableArguments {
     #[command(flatten)]
     filter: ListArguments,
-    /// Show at most this many, the latest ones
+    /// Maximum number of results; the newest flags are shown
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
@@ -108,9 +112,9 @@ pub(crate) async fn run(global: &Global, command: FlagCommand) -> Result<()> {
 
 /// The last part of the path, what the flag is afterwards, and what it was if nothing changed.
 type Judgement = (&'static str, &'static str, &'static str);
-const CONFIRM: Judgement = ("confirm", "confirmed", "was confirmed before");
+const CONFIRM: Judgement = ("confirm", "confirmed", "was already confirmed");
 const WITHDRAW: Judgement = ("confirm/withdraw", "no longer confirmed", "was not confirmed");
-const CLEAR: Judgement = ("clear", "cleared", "was cleared before");
+const CLEAR: Judgement = ("clear", "cleared", "was already cleared");
 
 async fn judge(
     global: &Global,
@@ -130,13 +134,13 @@ async fn judge(
     })
 }
 
-/// A closed flag gives nothing back by itself: what was taken because of it, and how it ends.
+/// Closing a flag does not lift its restrictions. Describes the restriction that remains, and how to lift it.
 async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
     let detail: FlagDetail = api.get(&format!("/v1/flags/{flag}")).await.ok()?;
     let case = detail.case.filter(|case| case.step.is_some() && case.standing != CaseStanding::Ended)?;
     let way_back = case_text::way_back(&case)?;
     let (number, until) = (case.case, until_when(case.until, super::now()));
-    Some(format!("\nwhat was taken in case {number} stays so {until}: {way_back}"))
+    Some(format!("\nthe step taken in case {number} stays in force {until}: {way_back}"))
 }
 
 impl ListArguments {
@@ -171,7 +175,7 @@ fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
         return "no flags".to_owned();
     }
     let flags = all.iter().filter_map(|flag| flag.known.as_ref());
-    let mut table = Table::with_head(&["flag", "kind", "subject", "raised", "shown", "evidence", "finding"]);
+    let mut table = Table::with_head(&["flag", "kind", "subject", "raised", "count", "evidence", "description"]);
     for flag in flags.clone() {
         table.row([
             flag.id.to_string(),
@@ -208,36 +212,36 @@ fn human_detail(detail: &FlagDetail) -> String {
     let state = if flag.cleared.is_none() { "open" } else { "closed" };
     let mut text = format!("flag {}  {state}\n", flag.id);
     let mut line = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
-    line("about", flag.subject.to_string());
+    line("subject", flag.subject.to_string());
     line(
-        "found",
+        "detected",
         format!("{}{}", flag.kind, says.as_ref().map_or_else(String::new, |says| format!(": {says}"))),
     );
-    line("since", format!("{}, shown {} so far", flag.raised_at, counted(flag.count, "time")));
+    line("since", format!("{}, seen {} so far", flag.raised_at, counted(flag.count, "time")));
     if flag.last_seen > flag.raised_at {
         line("last seen", flag.last_seen.to_string());
     }
     line("evidence", format!("log index {}", joined(&flag.evidence, ", ")));
     match &flag.found {
-        None => line("by", "the protocol, which proves it".to_owned()),
+        None => line("by", "the protocol (proven)".to_owned()),
         Some(found) => {
             let reports = if found.reports_only { " (experimental: no policy acts on it)" } else { "" };
             line("by", format!("scenario {} version {}{reports}", found.scenario, found.version));
             if !found.tell_customer.is_empty() {
                 line("for customers", found.tell_customer.clone());
             }
-            found.honest.iter().for_each(|honest| line("or else", honest.clone()));
+            found.honest.iter().for_each(|honest| line("benign cause", honest.clone()));
         }
     }
     for member in members.iter().take(MEMBERS_SHOWN) {
-        line("took part", format!("{}, log index {}", member.who, member.index));
+        line("involved", format!("{}, log index {}", member.who, member.index));
     }
     if members.len() > MEMBERS_SHOWN {
         line("", format!("… and {} more; --json lists all", members.len() - MEMBERS_SHOWN));
     }
     let paying = devices.iter().filter(|device| device.license.is_some()).count();
     if !devices.is_empty() {
-        line("devices", format!("{} took part, of which {paying} have a license", devices.len()));
+        line("devices", format!("{} involved, of which {paying} have a license", devices.len()));
     }
     for device in devices.iter().take(DEVICES_SHOWN) {
         line("", human_device(device));
@@ -258,13 +262,13 @@ fn human_detail(detail: &FlagDetail) -> String {
         line("case", format!("{}, {}", case.case, case.standing.as_str()));
     }
     if let Some(right) = right {
-        line("counts as", if *right { "right" } else { "wrong" }.to_owned());
+        line("counts as", if *right { "true positive" } else { "false positive" }.to_owned());
     } else if flag.cleared.is_none() {
         let id = flag.id;
         line(
             "next",
             format!(
-                "`muster flag confirm {id} --reason …` if it is right, `muster flag clear {id} --reason …` if not"
+                "`muster flag confirm {id} --reason …` if it is correct, `muster flag clear {id} --reason …` if not"
             ),
         );
     }
@@ -276,7 +280,7 @@ fn human_device(device: &DeviceSummary) -> String {
     let license = if device.license.is_some() { "has a license" } else { "no license" };
     let source = device.source.as_ref().map_or_else(String::new, |source| format!(", at {source}"));
     format!(
-        "{}  {}, {license}{source}, last heard {}",
+        "{}  {}, {license}{source}, last seen {}",
         device.device,
         device.legitimacy,
         when(device.last_heard)

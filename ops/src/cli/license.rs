@@ -1,4 +1,4 @@
-//! `muster license`: licenses after they were redeemed.
+//! `muster license`: manages the licenses that redeemed codes create.
 
 pub(super) mod change_list;
 mod renew;
@@ -34,27 +34,29 @@ use zeroize::Zeroizing;
 
 #[derive(Subcommand)]
 pub(crate) enum LicenseCommand {
-    /// List licenses, in the order in which they were created
+    /// List licenses in order of creation
     List(ListArguments),
-    /// Show one license and its changes
+    /// Show a license and its change history
     Show {
-        /// The license's id (lic_…)
+        /// License ID (lic_…)
         #[arg(required_unless_present = "device")]
         license: Option<LicenseId>,
-        /// The device that has the license
+        /// Show the license of this device
         #[arg(long, value_name = "DEVICE", conflicts_with = "license")]
         device: Option<DeviceId>,
     },
     Transfer(TransferArguments),
-    /// Set a later end date; an expired license becomes active again, and a cancellation is undone
+    /// Extend a license
+    ///
+    /// An expired license becomes active again, and any cancellation is undone.
     Renew(renew::RenewArguments),
     ChangePlan(subscription::PlanArguments),
     TopUp(subscription::TopUpArguments),
     Pause(subscription::PauseArguments),
     Cancel(CancelArguments),
-    /// Issue no license tokens until the license is resumed
+    /// Suspend a license, so that no license tokens are issued until it is resumed
     Suspend(SwitchArguments),
-    /// End a suspension, or end a pause early
+    /// Resume a suspended or paused license
     Resume(SwitchArguments),
     Undo(subscription::UndoArguments),
     Reissue(ReissueArguments),
@@ -70,61 +72,62 @@ pub(crate) struct ListArguments {
     /// Only licenses that this reseller sold
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
-    /// Only licenses of codes of this issue (cba_…)
+    /// Only licenses from this code batch (cba_…)
     #[arg(long, value_name = "BATCH")]
     batch: Option<CodeBatchId>,
-    /// Only licenses with this reference of a customer or an order
+    /// Only licenses with this customer or order reference
     #[arg(long, value_name = "REFERENCE")]
     reference: Option<String>,
-    /// Only licenses that end within this time, such as 30d; a plain number is days
+    /// Only licenses that end within this duration, such as 30d; a plain number means days
     #[arg(long, value_name = "TIME", value_parser = super::span(Unit::Days))]
     ends_within: Option<u64>,
-    /// Only licenses that were cancelled, ended or not
+    /// Only canceled licenses, whether or not they have ended
     #[arg(long)]
     cancelled: bool,
-    /// Order by this [default: created]
+    /// Sort by this field [default: created]
     #[arg(long, value_name = "FIELD", value_parser = ["created", "changed", "expires"])]
     order: Option<String>,
     #[command(flatten)]
     changed: Changed,
-    /// Show at most this many
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
 
-/// Move a license to another device, after an exchange of hardware
+/// Transfer a license to another device, for example after a hardware replacement
 ///
-/// The new device plays by itself. The old one loses the license, keeps its identity, and does not count as an
-/// attacker if it uses the code again. Its license token stays valid offline until the lease ends.
+/// The new device gets service automatically. The old device loses the license but keeps its identity, and it is not
+/// treated as an attacker if it uses the code again. Its license token remains valid offline until the lease expires.
 #[derive(Args)]
 pub(crate) struct TransferArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
     /// The new device
     #[arg(long, value_name = "DEVICE")]
     to: DeviceId,
-    /// The device that has it [default: the one that has it now]; the command fails if another one has it
+    /// Fail unless this device has the license [default: the device that has it now]
     #[arg(long, value_name = "DEVICE")]
     from: Option<DeviceId>,
     #[command(flatten)]
     signature: Signature,
 }
 
-/// End a license on a date, or now
+/// Cancel a license, immediately or on a date
 ///
-/// The terminal stops then, and can redeem another code afterwards. `muster license undo` takes it back.
+/// The terminal loses service when the license ends, and can then redeem another code. `muster license undo` reverts
+/// the cancellation.
 #[derive(Args)]
 pub(crate) struct CancelArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
-    /// Its last day, or a time, such as 2027-12-31 or 2027-12-31T12:00:00Z
+    /// Last day of the license, or an exact time, such as 2027-12-31 or 2027-12-31T12:00:00Z
     #[arg(long, value_name = "TIME", required_unless_present = "now")]
     on: Option<String>,
-    /// End it at once
+    /// End the license immediately
     #[arg(long, conflicts_with = "on")]
     now: bool,
-    /// With --now: turn the remaining paid time into a new code, and write it to this file (CSV, mode 0600). If the file exists,
-    /// its code is sent again
+    /// With --now, convert the remaining paid time into a new code and write it to this file (CSV, mode 0600). If the
+    /// file exists, its code is sent again
     #[arg(long, value_name = "FILE", conflicts_with = "on")]
     keep_code: Option<PathBuf>,
     #[command(flatten)]
@@ -133,22 +136,22 @@ pub(crate) struct CancelArguments {
 
 #[derive(Args)]
 pub(crate) struct SwitchArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
     #[command(flatten)]
     signature: Signature,
 }
 
-/// Create another code for a license, if its owner lost the card
+/// Issue a new code for a license whose owner has lost the original
 ///
-/// The device that has the license activates with it, and the earlier code becomes invalid. The code is only in the file,
-/// because the cluster stores a keyed digest. If the file exists, its code is sent again, so that an interrupted reissue
-/// can be repeated.
+/// The device that has the license can activate with the new code, and the old code becomes invalid. The cluster
+/// stores only a keyed digest, so the output file is the only copy of the code. If the file exists, its code is sent
+/// again, so you can safely repeat an interrupted command.
 #[derive(Args)]
 pub(crate) struct ReissueArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
-    /// File for the code (CSV, mode 0600)
+    /// Output file for the code (CSV, mode 0600)
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]
@@ -163,7 +166,7 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
             let id = match (license, device) {
                 (Some(id), _) => id,
                 (None, Some(device)) => license_of(&api, device).await?,
-                (None, None) => return Err(usage("give a license or --device")),
+                (None, None) => return Err(usage("specify a license or --device")),
             };
             global.show(&api.get(&format!("/v1/licenses/{id}")).await?, human_license)
         }
@@ -225,13 +228,14 @@ async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> R
     let from = match from {
         Some(from) => from,
         None => owner_before(&show(api, license).await?, to)
-            .ok_or_else(|| coded(REFUSED, format!("{to} has {license} already")))?,
+            .ok_or_else(|| coded(REFUSED, format!("{to} already has {license}")))?,
     };
     let Signature { reason, by } = signature;
     let request = TransferLicense { from, to, by: Some(by), reason };
     let done = change(api, license, "transfer", &request).await?;
-    let how = "if that is switched on, it plays within a heartbeat; an agent before 0.2.0 needs a restart, or the same code";
-    report(global, &done, &format!("{license} goes from {from} to {to}; {how}"))
+    let how = "if the new device is online, it gets service within one heartbeat; an agent older than 0.2.0 \
+        needs a restart, or the same code entered again";
+    report(global, &done, &format!("{license} is transferred from {from} to {to}; {how}"))
 }
 
 /// The device that gives the license to `to`: the present owner or, if that is `to` already, the one before. None if `to`
@@ -269,7 +273,7 @@ async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Resul
         paid => format!("; it was paid for until {paid}"),
     });
     let way_back =
-        format!(", which `muster license cancel {license} --now --keep-code FILE` keeps as a new code");
+        format!("; `muster license cancel {license} --now --keep-code FILE` converts the remaining time into a new code");
     let paid = paid.map(|paid| paid + &way_back).unwrap_or_default();
     report(global, &done, &format!("{license} {verb} {}{paid}", when(done.license.expires)))
 }
@@ -325,7 +329,7 @@ async fn with_new_code(
             };
         }
         error.context(format!(
-            "the code in {} may not be valid yet; give the same file to try again",
+            "the code in {} may not be valid yet; run the command again with the same file",
             out.display()
         ))
     })?;
@@ -341,7 +345,7 @@ pub(super) fn code_in(file: &Path, sold: SaleTerms) -> Result<ActivationCode> {
         issued.write_csv(file)?;
         issued.codes
     };
-    codes.into_iter().next().ok_or_else(|| usage(format!("{} holds no code", file.display())))
+    codes.into_iter().next().ok_or_else(|| usage(format!("{} contains no code", file.display())))
 }
 
 fn parse_state(text: &str) -> Result<LicenseState, String> {
@@ -365,7 +369,7 @@ fn report(global: &Global, done: &LicenseDone, what: &str) -> Result<()> {
 
 fn human_done(done: &LicenseDone, what: &str) -> String {
     let said = match done.duplicate {
-        true => format!("{what}; this was already so, and nothing changed"),
+        true => format!("{what}; this was already the case, so nothing changed"),
         false => format!("{what}; done at log index {}", done.index),
     };
     match done.token {
@@ -374,7 +378,8 @@ fn human_done(done: &LicenseDone, what: &str) -> String {
             "{said}\n{device} deletes its license token with its next heartbeat; if it is offline, the token stays valid until {until}"
         ),
         Some(TokenLeft { device, recalled: false, until }) => format!(
-            "{said}\n{device} keeps its license token until {until}: a node with an older version runs, which cannot delete it"
+            "{said}\n{device} keeps its license token until {until}: the token cannot be recalled while a node \
+             runs an older version"
         ),
     }
 }
@@ -394,7 +399,7 @@ fn human_license(license: &LicenseView) -> String {
          plan          {}, sold by {} in {}\n\
          entitlements  {}\n\
          device        {}\n\
-         created       {} at log index {}; {} given\n\
+         created       {} at log index {}; {} issued\n\
          ends          {}\n",
         license.license,
         license_status(license),

@@ -13,23 +13,23 @@ use std::path::PathBuf;
 /// The log to read, and how.
 #[derive(Args)]
 pub(crate) struct Files {
-    /// A node's data directory; the directories of several nodes of one cluster are read as one history, and complete
-    /// each other
+    /// Data directory of a node. Directories of several nodes of one cluster are read as one log and fill each other's
+    /// gaps
     #[arg(long, value_name = "DIR", global = true, num_args = 1..)]
     data: Vec<PathBuf>,
-    /// The cluster's keyring [default: the one that the context names]
+    /// Cluster keyring [default: the keyring in the context file]
     #[arg(long, value_name = "FILE", global = true)]
     keyring: Option<PathBuf>,
-    /// Skip and count events of kinds that this version does not know; the state then differs from the cluster's
+    /// Skip and count event types that this version does not recognize. The resulting state differs from the cluster's
     #[arg(long, global = true)]
     pub(super) skip_unknown: bool,
-    /// Use no starting point: fold every entry from the first one on
+    /// Ignore replay snapshots and replay from the first entry
     #[arg(long, global = true)]
     from_first_entry: bool,
-    /// Cores to use; with two or more, a separate thread reads each log ahead [default: all]
+    /// Number of cores to use. With two or more, a separate thread reads ahead in each log [default: all]
     #[arg(long, value_name = "N", global = true)]
     threads: Option<NonZero<usize>>,
-    /// Show the progress, also with --json and without a terminal
+    /// Show progress even with --json or when the output is not a TTY
     #[arg(long, global = true)]
     progress: bool,
 }
@@ -40,7 +40,7 @@ impl Files {
         Files { data, keyring, skip_unknown: false, from_first_entry: false, threads: None, progress: false }
     }
 
-    /// Begins to fold the given logs, as late as `span` allows.
+    /// Starts to replay the logs, from the latest replay snapshot that `span` allows.
     pub(super) fn open(&self, global: &Global, span: Span) -> Result<(Fold, Progress)> {
         self.open_these(global, self.data()?, span)
     }
@@ -64,7 +64,7 @@ impl Files {
 
     pub(super) fn data(&self) -> Result<&[PathBuf]> {
         match self.data.is_empty() {
-            true => Err(coded(USAGE, "give --data DIR, a node's data directory")),
+            true => Err(coded(USAGE, "specify a node's data directory with --data DIR")),
             false => Ok(&self.data),
         }
     }
@@ -79,9 +79,9 @@ impl Files {
     }
 }
 
-/// Warns on stderr about damaged folders that others compensated: the answer is right, but the folder is not.
+/// Warns about corrupt directories whose entries were read from other directories. The result is still correct.
 pub(super) fn warn_of_damage(damaged: &[String]) {
     for why in damaged {
-        say(&format!("muster: warning: {why}. Used the other folders instead."));
+        say(&format!("muster: warning: {why}. Used the other directories instead."));
     }
 }

@@ -73,7 +73,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Decides which terminals pass muster: factory, activation, heartbeats, detection and reaction over one log.
+/// Protect a paid service from pirated, compromised and simulated terminals
 #[derive(Parser)]
 #[command(
     name = "muster",
@@ -83,16 +83,16 @@ use std::time::Duration;
     after_help = "EXIT CODES\n  \
         0  success\n  \
         1  failure\n  \
-        2  wrong flags or a wrong file\n  \
-        3  no node could be reached, or none can decide now\n  \
-        4  the cluster understood and refused\n  \
+        2  invalid arguments or an invalid input file\n  \
+        3  no node is reachable, or the cluster cannot process requests now\n  \
+        4  the cluster rejected the request\n  \
         5  a check ran and failed\n  \
-        6  a node's disk failed, or has damage that a restart cannot repair: look at it before you start the node again\n  \
-        7  a node found its log damaged: start it again, it repairs it from its peers\n  \
-        130  ended by Ctrl-C or SIGTERM before it was done\n\n\
+        6  disk failure, or corruption that a restart cannot repair; inspect the disk before restarting\n  \
+        7  the node's log is corrupt; restart the node to repair the log from its peers\n  \
+        130  interrupted by Ctrl-C or SIGTERM\n\n\
         START\n  \
-        muster dev                  a whole cluster with terminals on this machine\n  \
-        muster cluster init --help  a cluster of your own"
+        muster dev                  run a local cluster with simulated terminals\n  \
+        muster cluster init --help  set up your own cluster"
 )]
 struct Cli {
     #[command(flatten)]
@@ -104,24 +104,24 @@ struct Cli {
     command: Command,
 }
 
-/// Flags of every command.
+/// Options that every command accepts.
 #[derive(Args, Clone)]
 pub(crate) struct Global {
-    /// Answer with one JSON document instead of text for people
+    /// Print one JSON document instead of human-readable text
     #[arg(long, global = true)]
     json: bool,
-    /// The context file of the cluster, which `cluster init` or `dev` wrote [default: .dev/context.json]
+    /// Context file of the cluster, as written by `cluster init` or `dev` [default: .dev/context.json]
     #[arg(long, global = true, value_name = "FILE", env = "MUSTER_CONTEXT")]
     context: Option<PathBuf>,
 }
 
-/// Who does it, and why.
+/// The author of a change and the reason for it.
 #[derive(Args, Clone)]
 pub(crate) struct Signature {
-    /// Why; the log keeps it
+    /// Reason for the change, recorded in the log
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    /// Who does it; the log keeps it
+    /// Name of the operator who makes the change, recorded in the log
     #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
     by: String,
 }
@@ -141,7 +141,7 @@ impl Global {
         Api::of(&context)
     }
 
-    /// A command for the same cluster, as a person can paste it into a shell.
+    /// Formats a command for the same cluster, quoted so that it can be pasted into a shell.
     fn command(&self, words: &[&str]) -> String {
         let context = self.context.as_ref().map(|file| file.to_string_lossy());
         let context = context.iter().flat_map(|file| ["--context", file.as_ref()]);
@@ -160,7 +160,7 @@ impl Global {
 
 /// The file with the factory's public key: the given one, or that of the context's factory.
 fn factory_public(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    let missing = "the context has no factory; give --factory-key with its `factory.pub`";
+    let missing = "the context has no factory; pass the factory's `factory.pub` with --factory-key";
     let of_context =
         || Ok(global.context()?.factory.ok_or_else(|| usage(missing))?.join(FACTORY_PUBLIC_FILE));
     named.map_or_else(of_context, Ok)
@@ -168,17 +168,17 @@ fn factory_public(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
 
 /// The factory's directory: the given one, or the one in the context.
 fn factory_dir(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    let missing = "the context has no factory; give --factory DIR (`muster keys create` makes one)";
+    let missing = "the context has no factory; pass --factory DIR (`muster keys create` creates one)";
     named.map_or_else(|| global.context()?.factory.ok_or_else(|| usage(missing)), Ok)
 }
 
 /// The cluster's keyring: the given one, or the one in the context.
 fn keyring_path(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    let missing = "the context has no keyring; give --keyring FILE (the nodes have it)";
+    let missing = "the context has no keyring; pass --keyring FILE (each node has a copy)";
     named.map_or_else(|| global.context()?.keyring.ok_or_else(|| usage(missing)), Ok)
 }
 
-/// The end from `--until`.
+/// Parses the value of `--until`.
 fn until(text: &str, far_off: bool) -> Result<Timestamp> {
     times::end(text, now(), far_off).map_err(|why| usage(format!("--until: {why}")))
 }
@@ -206,68 +206,68 @@ fn fitted<T: TryFrom<u64>>(count: Result<u64, events::span::SpanError>) -> Resul
 enum Command {
     Node(node::NodeArguments),
     Authorizer(authorizer::AuthorizerArguments),
-    /// Create the files of a new cluster; show the state of a running one
+    /// Create, inspect and maintain a cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// The cluster's members: list, add, remove
+    /// List, add and remove cluster members
     #[command(subcommand)]
     Member(member::MemberCommand),
-    /// People and programs: who did what, and whose login is revoked
+    /// Read the audit log, and revoke or restore logins
     #[command(subcommand)]
     Access(access::AccessCommand),
-    /// The factory's keys
+    /// Create and manage cryptographic keys
     #[command(subcommand)]
     Keys(keys::KeysCommand),
-    /// Production batches of devices
+    /// Manage lots (production batches of devices)
     #[command(subcommand)]
     Lot(lot::LotCommand),
-    /// A provisioning station on a factory line; works offline
+    /// Run a provisioning station on a factory line; works offline
     #[command(subcommand)]
     Station(station::StationCommand),
-    /// Import the units that a station burned
+    /// Import the units that a station provisioned
     #[command(subcommand)]
     Manifest(manifest::ManifestCommand),
-    /// Activation codes
+    /// Issue, look up and void activation codes
     #[command(subcommand)]
     Code(code::CodeCommand),
-    /// Licenses: show, transfer, renew, suspend, reissue
+    /// Show, transfer, renew, suspend and reissue licenses
     #[command(subcommand)]
     License(license::LicenseCommand),
-    /// Devices: list, explain, restrict, reinstate, revoke
+    /// List, explain, restrict, reinstate and revoke devices
     #[command(subcommand)]
     Device(device::DeviceCommand),
     Find(find::FindArguments),
-    /// Findings of attacks, with their evidence
+    /// Review flags (detected attacks) and their evidence
     #[command(subcommand)]
     Flag(flag::FlagCommand),
-    /// Policies, which decide how muster reacts to findings: show, check, adopt
+    /// Show, check and adopt policies (automated responses to flags)
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
-    /// Cases of restricted devices: find by the number on the screen, and decide
+    /// Look up a restriction by the case number on the terminal's screen, and decide the case
     #[command(subcommand)]
     Case(case::CaseCommand),
-    /// Orders of policies and people, and their results; `muster device` gives orders
+    /// Track commands sent to terminals, approve steps, and control the circuit breaker
     #[command(subcommand)]
     Operation(operation::OperationCommand),
-    /// Changes that hit many terminals: list, confirm as the second person, undo
+    /// List, approve and undo bulk changes that affect many terminals
     #[command(subcommand)]
     LargeChange(large_change::LargeChangeCommand),
-    /// Detection rules: show, test on history, adopt
+    /// Show, back-test and adopt detection rules (scenarios)
     #[command(subcommand)]
     Scenario(scenario::ScenarioCommand),
-    /// NATS sources: who may connect, and with which rights
+    /// Manage NATS users (sources), their permissions and bans
     #[command(subcommand)]
     Source(source::SourceCommand),
-    /// Software update: signed offers and their rollouts
+    /// Sign software updates and manage their rollouts
     #[command(subcommand)]
     Update(update::UpdateCommand),
-    /// Webhooks: create signing secrets, test receivers
+    /// Create webhook signing secrets and test receivers
     #[command(subcommand)]
     Webhook(webhook::WebhookCommand),
     Top(top::TopArguments),
     Console(console::ConsoleArguments),
     Fleet(fleet::FleetArguments),
-    /// The log on a node's disk, read-only
+    /// Inspect and verify the log on a node's disk
     #[command(subcommand)]
     Log(log::LogCommand),
     Replay(replay::ReplayArguments),
@@ -282,7 +282,7 @@ enum Command {
 
 pub use node::HEALTH_WITHIN;
 
-/// The longest time that the end of the program waits for unfinished tasks, such as a node that still reads its log.
+/// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
 
 /// All commands with their flags.

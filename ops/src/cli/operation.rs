@@ -1,4 +1,4 @@
-//! `muster operation`: orders and their results.
+//! `muster operation`: commands sent to terminals, approvals, and the circuit breaker.
 
 mod held;
 
@@ -18,50 +18,54 @@ use projector::view::OperationView;
 
 #[derive(Subcommand)]
 pub(crate) enum OperationCommand {
-    /// List operations, the latest first: the device, the reason, and whether the device obeyed
+    /// List commands sent to terminals, newest first, with their cause and outcome
     List(ListArguments),
-    /// Resume automation, after somebody checked what it restricted
+    /// Reset the circuit breaker and resume automation
     ///
-    /// If policies restrict more devices within an hour, a day or a week than allowed, the breaker stops them (`muster
-    /// cluster status` shows it). Check the flags first: is it an attack, one bad lot, or a wrong rule? This command
-    /// resets all counts of the breaker, and the policies go on, up to the same limits.
+    /// The circuit breaker stops all policies when they restrict more devices in an hour, a day or a week than its
+    /// limits allow. `muster cluster status` shows its state. Before you reset it, review the flags to determine
+    /// whether the cause is an attack, a bad lot or a faulty rule. A reset clears all counters, and the policies
+    /// continue under the same limits.
     ResetBreaker {
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
         signature: Signature,
     },
-    /// Stop automation until somebody resets the breaker
+    /// Trip the circuit breaker, which stops automation until it is reset
     ///
-    /// Use it if you doubt that the restrictions are right. Flags are still raised, and people's orders are still
-    /// carried out. `muster operation reset-breaker` resumes automation, with all pending steps.
+    /// Use this if you suspect that automated restrictions are wrong. Flags are still raised, and operators can still
+    /// send commands. `muster operation reset-breaker` resumes automation, including all pending steps.
     TripBreaker(Signature),
-    /// List the steps that the breaker holds: for whom, why, and who has a license
+    /// List the steps that the circuit breaker is holding
     Held(HeldArguments),
-    /// Let automation take steps that the breaker holds, without a reset
+    /// Run held steps without resetting the circuit breaker
     ///
-    /// They do not count for the breaker, which goes on to hold the others. A finding for which it holds nothing is refused.
+    /// Released steps do not count toward the limits, and the circuit breaker keeps holding the others. A flag that
+    /// has no held step is rejected.
     Release(AnswerHeldArguments),
-    /// Drop steps that the breaker holds: their findings are closed, and count as wrong unless somebody confirmed them
+    /// Discard held steps and close their flags
     ///
-    /// A finding for which the breaker holds nothing is refused, and stays as it is. `muster flag clear` closes any flag.
+    /// The flags count as false positives unless an operator has confirmed them. A flag that has no held step is
+    /// rejected and left unchanged. To close any flag, use `muster flag clear`.
     Drop(AnswerHeldArguments),
-    /// Allow the step that automation asks for in a case (`muster case list --asks`)
+    /// Approve the pending step of a case
     ///
-    /// A step with `approvals = 2` needs two people, each with a token or certificate of their own.
+    /// `muster case list --asks` lists the cases that await approval. A step with `approvals = 2` needs two approvers,
+    /// each with their own token or certificate.
     Approve {
         #[command(flatten)]
         answer: AnswerArguments,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Refuse the step that automation asks for in a case
+    /// Reject the pending step of a case
     Reject(AnswerArguments),
 }
 
 #[derive(Args)]
 pub(crate) struct AnswerArguments {
-    /// The case's number, such as 100-073
+    /// Case number, such as 100-073
     case: CaseNumber,
     #[command(flatten)]
     signature: Signature,
@@ -69,16 +73,16 @@ pub(crate) struct AnswerArguments {
 
 #[derive(Args)]
 pub(crate) struct ListArguments {
-    /// Only open operations
+    /// Only commands that are still open
     #[arg(long)]
     open: bool,
-    /// Only of this kind, such as restrict
+    /// Only commands of this kind, such as restrict
     #[arg(long, value_name = "KIND")]
     kind: Option<OperationKind>,
-    /// Only for this device (dev_…)
+    /// Only commands for this device (dev_…)
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    /// Show at most this many
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
@@ -87,7 +91,7 @@ pub(crate) async fn run(global: &Global, command: OperationCommand) -> Result<()
     match command {
         OperationCommand::List(arguments) => list(global, &arguments).await,
         OperationCommand::ResetBreaker { signature, .. } => {
-            set_breaker(global, "reset", signature, "automation goes on").await
+            set_breaker(global, "reset", signature, "automation resumed").await
         }
         OperationCommand::TripBreaker(signature) => {
             let tells = "automation is stopped until `muster operation reset-breaker`";
@@ -114,7 +118,7 @@ async fn answer_ask(global: &Global, how: &str, answer: AnswerArguments) -> Resu
     let CaseDetail { case: now, .. } = api.get(&format!("/v1/cases/{case}")).await?;
     global.print(&done, |done| {
         let when = match done.duplicate {
-            true => "you said this before".to_owned(),
+            true => "your decision was already recorded".to_owned(),
             false => format!("at log index {}", done.index),
         };
         format!("{when}: {}", super::case_text::human_ask(&now))
@@ -134,11 +138,11 @@ async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
 
 const COLUMNS: &[Column<OperationView>] = &[
     ("log index", |operation| operation.directive.id.index.to_string()),
-    ("ordered", |operation| operation.ordered_at.to_string()),
+    ("issued", |operation| operation.ordered_at.to_string()),
     ("operation", |operation| operation.directive.kind.to_string()),
     ("device", |operation| operation.device.to_string()),
-    ("settled", |operation| {
-        operation.settled.map_or_else(|| "not yet".to_owned(), |settled| settled.settlement.to_string())
+    ("outcome", |operation| {
+        operation.settled.map_or_else(|| "pending".to_owned(), |settled| settled.settlement.to_string())
     }),
     ("cause", |operation| match &operation.cause {
         Cause::Flag(flag) => format!("policy, for {flag}"),

@@ -1,4 +1,4 @@
-//! `muster policy`: the automatic reactions to findings.
+//! `muster policy`: automated responses to flags.
 
 mod adopt;
 
@@ -23,37 +23,41 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// List the policies in force, with what simulated ones would have done
+    /// List the active policies, and what simulated policies would have done
     List,
-    /// Show one policy, or the whole file that was adopted, to change it and adopt it again
+    /// Show one policy, or print the adopted policy file for editing
     Show {
-        /// A policy's name [default: the whole file]
+        /// Policy name [default: the entire file]
         #[arg(value_parser = super::value_parsers::lower_case)]
         name: Option<String>,
-        /// The shipped policies instead of those in force; needs no cluster
+        /// Show the default policies of this version instead of the active ones; needs no cluster
         #[arg(long)]
         shipped: bool,
     },
-    /// Check a file of policies, and show whom it would hit: on history, in the honest fleet, and at once
+    /// Validate a policy file and preview its effect
+    ///
+    /// The preview shows which devices the policies would have affected in the past, which they affect in a simulated
+    /// legitimate fleet, and which they would affect immediately.
     Check {
-        /// The file (TOML)
+        /// Policy file (TOML)
         file: PathBuf,
-        /// Only read the file, without a cluster
+        /// Only validate the file, without contacting a cluster
         #[arg(long, conflicts_with_all = ["data", "since"])]
         offline: bool,
-        /// Show what it would have done in this log: a node's data directory, and again for its archive (`muster replay
-        /// what-if` can do more)
+        /// Back-test against the log in this data directory; repeat the option for the node's archive. `muster replay
+        /// what-if` has more options
         #[arg(long, value_name = "DIR", conflicts_with_all = ["blind", "since"])]
         data: Vec<PathBuf>,
-        /// The cluster's keyring, for --data [default: the one that the context names]
+        /// Cluster keyring, used with --data [default: the keyring in the context file]
         #[arg(long, value_name = "FILE", requires = "data")]
         keyring: Option<PathBuf>,
         #[command(flatten)]
         test: TestArguments,
     },
-    /// Adopt a file of policies, which replaces the present ones
+    /// Replace the active policies with those in a file
     ///
-    /// First it shows which policies change, and whom they would hit: on history, in the honest fleet, and at once.
+    /// The command first shows which policies change and which devices they affect: in the past, in a simulated
+    /// legitimate fleet, and immediately.
     Adopt(AdoptArguments),
 }
 
@@ -75,7 +79,7 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
     } else {
         let policies: Policies = global.api()?.get("/v1/policies").await?;
         let nothing =
-            "no policies were adopted yet; `muster policy show --shipped` prints those that muster ships";
+            "no policies have been adopted yet; `muster policy show --shipped` prints the defaults";
         policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(CHECK_FAILED, nothing))?
     };
     let Some(name) = name else {
@@ -84,11 +88,11 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
     let policies = policy::read(&text).map_err(usage)?;
     let names = policies.iter().map(|policy| policy.name.as_str()).collect::<Vec<_>>().join(", ");
     let found = policies.iter().find(|policy| policy.name == name);
-    let found = found.ok_or_else(|| usage(format!("there is no policy `{name}`; there are {names}")))?;
+    let found = found.ok_or_else(|| usage(format!("there is no policy `{name}`; available policies: {names}")))?;
     global.print(found, human_policy)
 }
 
-/// Shows what the policies would have done in a log, with the findings in it.
+/// Shows how the policies would have responded to the flags in a log.
 fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
     let (text, policies) = read_policies(file)?;
     let instead = TrialRules { policies: Some(text.clone()), ..TrialRules::default() };
@@ -98,7 +102,7 @@ fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
     let text = format!("{}\n\n{}", human_policies(&policies), human_report(&back_test));
     global.answer(fields! { policies, back_test }, &text)?;
     match held {
-        true => Err(answered(CHECK_FAILED, "these policies would do more at once than the breaker allows")),
+        true => Err(answered(CHECK_FAILED, "these policies would affect more devices at once than the circuit breaker allows")),
         false => Ok(()),
     }
 }
@@ -106,8 +110,8 @@ fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
 fn human_list(policies: &Policies) -> String {
     let Policies { adopted, breaker, held, parts } = policies;
     let mut text = match adopted {
-        None => "no policies were adopted: a proven clone is restricted until a person reinstates it.\n\
-                 `muster policy show --shipped > policies.toml` writes a file to begin with.\n"
+        None => "no policies have been adopted: a proven clone is restricted until an operator reinstates it.\n\
+                 `muster policy show --shipped > policies.toml` writes a file to start from.\n"
             .to_owned(),
         Some(adopted) => {
             let mut text =
@@ -116,24 +120,24 @@ fn human_list(policies: &Policies) -> String {
                 text.push_str(&human_policy(policy));
                 text.push('\n');
                 for (kind, count) in adopted.simulated.get(&policy.name).into_iter().flatten() {
-                    text.push_str(&format!("    would have ordered `{kind}` {count} times\n"));
+                    text.push_str(&format!("    would have issued `{kind}` {count} times\n"));
                 }
             }
             text
         }
     };
     let state = match (breaker.open, breaker.tripped) {
-        (_, true) => "OPEN, a person stopped automation".to_owned(),
+        (_, true) => "OPEN, an operator stopped automation".to_owned(),
         (true, false) => format!("OPEN, automation is stopped at the limit for {}", breaker.period),
         (false, false) => "closed".to_owned(),
     };
-    text.push_str(&format!("breaker {state}: {}\n", breaker.counts()));
+    text.push_str(&format!("circuit breaker {state}: {}\n", breaker.counts()));
     for PartView { part, open, restricted, limit, period, .. } in parts {
         let state = if *open { ", STOPPED" } else { "" };
         text.push_str(&format!("  {part}: {restricted} of {limit} within {period}{state}\n"));
     }
     if *held > 0 {
-        text.push_str(&format!("{held} steps wait for the breaker: `muster operation held` shows them\n"));
+        text.push_str(&format!("the circuit breaker is holding {held} steps: `muster operation held` lists them\n"));
     }
     text.trim_end().to_owned()
 }
@@ -151,7 +155,7 @@ fn human_policy(policy: &Policy) -> String {
     text
 }
 
-/// Which findings a policy answers.
+/// Which flags a policy responds to.
 fn human_when(policy: &Policy) -> String {
     let mut text = match policy.flags.len() == FlagKind::ALL.len() {
         true => "anything".to_owned(),

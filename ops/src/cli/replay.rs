@@ -1,4 +1,4 @@
-//! `muster replay`: folds nodes' logs again, and shows the state at any moment.
+//! `muster replay`: replays node logs and shows the state at any point in time.
 
 mod at;
 mod diff;
@@ -24,14 +24,17 @@ use projector::view::Counts;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Fold a node's log from its first entry and print the state's digest. This only reads, and the node may run
-/// meanwhile. The digest at an index equals the one that the running nodes reported there.
+/// Replay a node's log and print the digest of the resulting state
 ///
-/// With a moment, and in the verbs, the fold begins at the last starting point before what is asked for (see `muster
-/// log index`).
+/// The command only reads, so the node can keep running. The digest at a log index equals the one that the running
+/// nodes reported at that index.
 ///
-/// A moment is a log index (4711), a time (2026-11-22T14:34:00Z, 2026-11-22 14:34, yesterday 14:34), a day, or a span
-/// before now (2h, 3d). A day means its beginning, or its end after --until. Times without an offset are UTC.
+/// Without arguments, the replay starts at the first entry. With a MOMENT or a subcommand, it starts at the last
+/// replay snapshot before the requested range (see `muster log index`).
+///
+/// A MOMENT is a log index (4711), a time (2026-11-22T14:34:00Z, 2026-11-22 14:34, yesterday 14:34), a day, or a
+/// duration before now (2h, 3d). A day means the start of that day, except that --until includes the whole day. Times
+/// without an offset are UTC.
 #[derive(Args)]
 #[command(subcommand_precedence_over_arg = true)]
 pub(crate) struct ReplayArguments {
@@ -45,15 +48,16 @@ pub(crate) struct ReplayArguments {
 
 #[derive(Subcommand)]
 enum ReplayCommand {
-    /// Show the state at a moment, of the fleet or of one device
+    /// Show the state of the fleet or of one device at a point in time
     At(at::AtArguments),
-    /// Show the differences between two moments, two nodes' folders, or two settings: by device, and with the entry
-    /// that caused each
+    /// Compare two points in time, two data directories, or two sets of projector settings
+    ///
+    /// Differences are listed by device, each with the log entry that caused it.
     Diff(diff::DiffArguments),
-    /// Write events, heartbeats, devices, flags, operations or licenses as JSON Lines, CSV or Parquet
+    /// Export events, heartbeats, devices, flags, operations or licenses as JSON Lines, CSV or Parquet
     Export(export::ExportArguments),
     WhatIf(what_if::WhatIfArguments),
-    /// Print the settings of running nodes as TOML, to change them and compare with `diff`
+    /// Print the default projector settings as TOML, to edit and compare with `diff`
     Settings,
 }
 
@@ -77,7 +81,7 @@ struct ReplayReport {
     applied: LogIndex,
     stamp: Timestamp,
     digest: String,
-    /// The entry of the starting point. `entries`, `events` and `bytes` count what was read after it.
+    /// The index of the replay snapshot. `entries`, `events` and `bytes` count what was read after it.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_after: Option<LogIndex>,
     entries: u64,
@@ -88,7 +92,7 @@ struct ReplayReport {
     /// Entries after these whose commit is unknown; none if the log was not read to its end.
     #[serde(skip_serializing_if = "Option::is_none")]
     uncommitted: Option<u64>,
-    /// The time for the fold, without the digest.
+    /// Replay time, excluding the digest.
     seconds: f64,
     events_per_second: f64,
     /// The cores that it could use.
@@ -104,7 +108,7 @@ struct ReplayReport {
     /// Skipped events of unknown kinds, by kind.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     skipped: BTreeMap<u16, u64>,
-    /// Errors in folders that other folders compensated.
+    /// Errors in directories whose entries were read from other directories instead.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     damaged: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,7 +130,7 @@ pub(crate) fn run(global: &Global, arguments: ReplayArguments) -> Result<()> {
     let Some(command) = command else { return fold(global, &files, &window) };
     if window.until.is_some() || window.since.is_some() || window.device.is_some() {
         let what =
-            "--until, --since and --device must not be before a verb; give them after it, if it accepts them";
+            "--until, --since and --device must come after the subcommand, if it accepts them";
         return Err(coded(USAGE, what));
     }
     match command {
@@ -146,7 +150,7 @@ fn settings(global: &Global) -> Result<()> {
 
 fn fold(global: &Global, files: &Files, window: &Window) -> Result<()> {
     let until = window.until.unwrap_or(Moment::END);
-    // Without a moment the whole log is asked for, and so it is for a device's whole story.
+    // Replay the entire log if no moment is given, or if a device's complete history is requested.
     let is_whole = window.device.is_some() || window.until.is_none();
     let from = window.since.unwrap_or(if is_whole { Moment::BEGINNING } else { Moment::END });
     let (mut fold, mut progress) = files.open(global, Span { since: from, until })?;
@@ -264,7 +268,7 @@ fn human(report: &ReplayReport) -> String {
         report.events_per_second_one_core,
     );
     if let Some(index) = report.started_after {
-        text.push_str(&format!("; from the starting point at {index}"));
+        text.push_str(&format!("; from the replay snapshot at {index}"));
     }
     if let Some(uncommitted) = report.uncommitted.filter(|uncommitted| *uncommitted > 0) {
         text.push_str(&format!("; whether {uncommitted} more entries are committed is unknown"));

@@ -23,64 +23,69 @@ use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(crate) enum ScenarioCommand {
-    /// List the scenarios in force, and what the protocol proves: how much each finds, on how many paying devices, and how
-    /// often people found it right
+    /// List the active scenarios and built-in protocol checks, with statistics
+    ///
+    /// For each one, the list shows how many flags it raised, how many licensed devices it affects, and how often
+    /// operators confirmed its flags.
     List,
-    /// Print the scenarios in force as TOML, or those of a file, a folder or this version
+    /// Print scenarios as TOML: the active ones, those in a file or directory, or the defaults
     Show {
-        /// Only this one
+        /// Print only this scenario
         #[arg(value_parser = super::value_parsers::lower_case)]
         name: Option<String>,
         #[command(flatten)]
         from: ScenarioSource,
     },
-    /// Check a file or a folder of scenarios for errors
+    /// Validate a file or directory of scenarios
     Check {
-        /// A .toml file, or a folder of them
+        /// A .toml file, or a directory of .toml files
         path: PathBuf,
     },
-    /// Run the test cases beside scenarios (NAME.cases.toml): what they must find, and what they must not find
+    /// Run the test cases of scenarios
+    ///
+    /// Test cases are in NAME.cases.toml, next to the scenario. They specify what it must and must not detect.
     Test {
-        /// A .toml file, or a folder of them [default: the scenarios of this version]
+        /// A .toml file, or a directory of .toml files [default: the scenarios shipped with this version]
         path: Option<PathBuf>,
     },
-    /// Write the scenarios of this version into a folder, with their cases, as a start for your own
+    /// Copy the default scenarios and their test cases to a directory, for editing
     Copy {
-        /// The folder; existing files stay unchanged
+        /// Target directory; existing files are not overwritten
         dir: PathBuf,
     },
-    /// Adopt a folder of scenarios on all nodes, which replace the present ones
+    /// Replace the active scenarios on all nodes
     ///
-    /// First it shows what would change, and a node tests new scenarios on its whole log: which flags would they have
-    /// raised? A node does not do this for a large fleet. Then give --data, or --blind to adopt them without a test.
-    /// Experimental scenarios can be adopted without one.
+    /// The command first shows what would change, and a node back-tests new scenarios against its entire log to show
+    /// which flags they would have raised. A node declines this test for a large fleet. In that case, pass --data to
+    /// test against log files, or --blind to skip the test. Experimental scenarios can be adopted without a test.
     Adopt(AdoptArguments),
-    /// Add scenarios to those in force; one of the same name is replaced
+    /// Add scenarios to the active set, replacing any with the same name
     ///
-    /// A new scenario is tested first, as by `adopt`. One that is demoted to experimental, or counts less, needs no test.
+    /// A new scenario is back-tested first, as with `adopt`. No test is needed for a scenario that becomes
+    /// experimental or less sensitive.
     Add(AddArguments),
-    /// Take scenarios out of force, and keep the others; this needs no test
+    /// Remove scenarios from the active set; needs no back-test
     Remove(RemoveArguments),
-    /// Exempt a subject from all scenarios until a time
+    /// Temporarily exempt a subject from all scenarios
     Allow(AllowArguments),
 }
 
 #[derive(Args)]
 pub(crate) struct ScenarioSource {
-    /// A .toml file, or a folder of them
+    /// A .toml file, or a directory of .toml files
     #[arg(long, value_name = "PATH", conflicts_with = "shipped")]
     from: Option<PathBuf>,
-    /// The scenarios of this version
+    /// Use the scenarios shipped with this version
     #[arg(long)]
     shipped: bool,
 }
 
 #[derive(Args)]
 pub(crate) struct AdoptArguments {
-    /// A .toml file, or a folder of them
+    /// A .toml file, or a directory of .toml files
     #[arg(required_unless_present = "shipped", conflicts_with = "shipped")]
     path: Option<PathBuf>,
-    /// The scenarios of this version
+    /// Use the scenarios shipped with this version
     #[arg(long)]
     shipped: bool,
     #[command(flatten)]
@@ -89,7 +94,7 @@ pub(crate) struct AdoptArguments {
 
 #[derive(Args)]
 pub(crate) struct AddArguments {
-    /// A .toml file, or a folder of them
+    /// A .toml file, or a directory of .toml files
     path: PathBuf,
     #[command(flatten)]
     how: AdoptionArguments,
@@ -97,7 +102,7 @@ pub(crate) struct AddArguments {
 
 #[derive(Args)]
 pub(crate) struct RemoveArguments {
-    /// The scenarios' names
+    /// Scenario names
     #[arg(required = true, value_name = "NAME", value_parser = super::value_parsers::lower_case)]
     names: Vec<String>,
     #[command(flatten)]
@@ -106,9 +111,9 @@ pub(crate) struct RemoveArguments {
 
 #[derive(Args)]
 pub(crate) struct AllowArguments {
-    /// The subject as in a flag: `source eu.shop-7`, `address adr_…`, `reseller corner-shop`
+    /// Subject, as shown in a flag: `source eu.shop-7`, `address adr_…`, `reseller corner-shop`
     subject: FlagSubject,
-    /// For this time, such as 8h or 30d
+    /// Duration of the exemption, such as 8h or 30d
     #[arg(long = "for", value_name = "TIME", value_parser = times::lasting, required_unless_present = "end")]
     lasts: Option<Duration>,
     /// End the exemption now
@@ -140,7 +145,7 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
             // Read again, since the limits are those of the whole set.
             let add = |set: ScenarioSet| {
                 ScenarioSet::read_adopted(&set.with(&more).text())
-                    .map_err(|error| usage(format!("together with those in force: {}", error.what)))
+                    .map_err(|error| usage(format!("combined with the active scenarios: {}", error.what)))
             };
             adopt::adopt(global, &how, add).await
         }
@@ -161,7 +166,7 @@ async fn in_force(global: &Global) -> Result<ScenariosInForce> {
 
 fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
     let known: Vec<_> = known.iter().map(|scenario| scenario.name.as_str()).collect();
-    usage(format!("there is no scenario `{name}`; there are {}", known.join(", ")))
+    usage(format!("there is no scenario `{name}`; available scenarios: {}", known.join(", ")))
 }
 
 async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Result<()> {
@@ -176,7 +181,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
     }
     global.print(&wanted, |wanted| {
         if wanted.is_empty() {
-            return "no scenarios are adopted; `muster scenario adopt --shipped` adopts those of this version".into();
+            return "no scenarios are adopted; `muster scenario adopt --shipped` adopts the defaults".into();
         }
         wanted.iter().map(|scenario| scenario.text()).collect::<Vec<_>>().join("\n")
     })
@@ -220,13 +225,13 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
         let line = |case: &Case| {
             let CaseResult { name, passed, why, .. } = &case.tried;
             let (mark, why) =
-                if *passed { ("ok    ", String::new()) } else { ("WRONG ", format!(": {why}")) };
+                if *passed { ("ok    ", String::new()) } else { ("FAIL  ", format!(": {why}")) };
             format!("{mark} {}: {name}{why}\n", case.file.display())
         };
         let lines: String = tested.cases.iter().map(line).collect();
         let not_shown = match tested.not_shown.is_empty() {
             true => String::new(),
-            false => format!("; none shows {} (cases are in NAME.cases.toml)", tested.not_shown.join(", ")),
+            false => format!("; no case triggers {} (cases are in NAME.cases.toml)", tested.not_shown.join(", ")),
         };
         let cases = if tested.cases.len() == 1 { "case" } else { "cases" };
         format!("{lines}{} {cases}{not_shown}", tested.cases.len())
@@ -266,7 +271,7 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
             format!("{subject} is exempt from all scenarios until {until} (log index {})", done.index)
         }
         None if done.duplicate => {
-            format!("{subject} was not exempt; nothing changed. `muster scenario list` shows who is")
+            format!("{subject} was not exempt; nothing changed. `muster scenario list` shows the exemptions")
         }
         None => format!("{subject} is no longer exempt (log index {})", done.index),
     })
@@ -275,10 +280,10 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
 fn human_list(said: &ScenariosInForce) -> String {
     let mut text = match &said.adopted {
         None => "no scenarios are adopted: replays and refused codes are counted by the built-in rules. `muster scenario adopt \
-                 --shipped` puts those of this version in force.\n"
+                 --shipped` adopts the defaults.\n"
             .to_owned(),
         Some(adopted) => format!(
-            "{} scenarios in force since log index {} ({}), {}: {}\n",
+            "{} scenarios active as of log index {} ({}), {}: {}\n",
             said.scenarios.len(),
             adopted.index,
             adopted.at,
@@ -292,12 +297,12 @@ fn human_list(said: &ScenariosInForce) -> String {
         "status",
         "raises",
         "flags",
-        "a day",
+        "per day",
         "last",
         "open",
         "devices",
-        "right",
-        "wrong",
+        "confirmed",
+        "false positives",
         "precision",
         "policy",
     ]);
@@ -311,12 +316,13 @@ fn human_list(said: &ScenariosInForce) -> String {
     text.push_str(&table.to_string());
     if said.scenarios.iter().chain(&said.proven).any(|standing| standing.open > 0) {
         text.push_str(
-            "`muster flag list --scenario NAME` or `--kind KIND` shows what was found, `muster flag confirm` and `clear` judge it\n",
+            "`muster flag list --scenario NAME` or `--kind KIND` lists the flags; review them with `muster flag \
+             confirm` or `clear`\n",
         );
     }
     for allowed in &said.allowed {
         let line = format!(
-            "left alone: {} until {}, {}: {}\n",
+            "exempt: {} until {}, {}: {}\n",
             allowed.subject, allowed.until, allowed.by, allowed.reason
         );
         text.push_str(&line);
@@ -328,7 +334,7 @@ fn human_list(said: &ScenariosInForce) -> String {
 fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> [String; 13] {
     let devices = match (standing.devices, standing.licensed) {
         (0, _) => "-".to_owned(),
-        (devices, licensed) => format!("{devices}, {licensed} pay"),
+        (devices, licensed) => format!("{devices}, {licensed} licensed"),
     };
     [
         name.to_owned(),
@@ -382,6 +388,6 @@ mod tests {
         let line = text.lines().find(|line| line.starts_with("(protocol)")).unwrap();
         let cells: Vec<_> = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
         assert_eq!(cells[2..4], ["proven", "clone"], "{text}");
-        assert_eq!(cells[8..], ["2, 1 pay", "7", "3", "70 %", "clone"], "{text}");
+        assert_eq!(cells[8..], ["2, 1 licensed", "7", "3", "70 %", "clone"], "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! `muster simulate`: an honest fleet with many faults, to test that no terminal in it is harmed.
+//! `muster simulate`: injects faults into a simulated legitimate fleet to test for false positives.
 
 use super::Global;
 use super::progress::Progress;
@@ -14,31 +14,33 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Instant;
 
-/// Stories that are shown to people; `--json` has all of them.
+/// How many device histories the text output shows; `--json` has all of them.
 const STORIES_SHOWN: usize = 3;
 
-/// Simulate an honest fleet in trouble: reboots, power cuts, bad networks, fail-overs, hotels, ferries, repairs. Whoever is
-/// restricted, flagged or left without service shows a defect of muster, or a rule that is too strict
+/// Test for false positives by injecting faults into a simulated legitimate fleet
+///
+/// Faults include reboots, power cuts, bad networks, failovers, hotels, ferries and repairs. Any terminal that is
+/// restricted, flagged or left without service indicates a bug in muster or a rule that is too strict.
 #[derive(Args)]
 #[command(
-    after_help = "A world has tens of thousands of faults; there are as many worlds as it takes, of the seeds S, S + 1 and \
-    so on, on all cores.\n`--faults 1 --seed S` plays the world of seed S again.\n\n\
-    Exit code 5: somebody was harmed."
+    after_help = "Each run (world) injects tens of thousands of faults. The command uses all cores and runs \
+        seeds S, S + 1 and so on until it reaches --faults.\n`--faults 1 --seed S` repeats the run with seed S.\n\n\
+    Exits with status 5 if a legitimate terminal was affected."
 )]
 pub(super) struct SimulateArguments {
-    /// At least so many faults
+    /// Minimum number of faults to inject
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     faults: u64,
-    /// Where chance begins
+    /// Random seed of the first run
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
-    /// Terminals of each world; half of them share one address
+    /// Terminals per run; half of them share one address
     #[arg(long, value_name = "N", default_value_t = simulation::TERMINALS as u32, value_parser = clap::value_parser!(u32).range(20..=100_000))]
     terminals: u32,
-    /// Judge by these scenarios: a file or a folder [default: the shipped ones]
+    /// Scenarios to use: a file or a directory [default: the shipped scenarios]
     #[arg(long, value_name = "PATH")]
     scenarios: Option<PathBuf>,
-    /// React by these policies [default: the shipped ones]
+    /// Policies to use [default: the shipped policies]
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
 }
@@ -71,8 +73,8 @@ pub(super) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
         return Ok(());
     }
     let harmed = report.stories.len();
-    let cause = if is_shipped { "a defect of muster" } else { "these rules are too strict" };
-    Err(exit::answered(exit::CHECK_FAILED, format!("{harmed} times an honest fleet was harmed: {cause}")))
+    let cause = if is_shipped { "this is a bug in muster" } else { "these rules are too strict" };
+    Err(exit::answered(exit::CHECK_FAILED, format!("legitimate terminals were affected {harmed} times: {cause}")))
 }
 
 fn in_words(report: &Report, seconds: f64) -> String {

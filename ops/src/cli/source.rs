@@ -1,4 +1,4 @@
-//! `muster source`: who may connect to NATS, and with which rights.
+//! `muster source`: manages NATS users (sources) and their permissions.
 
 mod bans;
 mod gate;
@@ -26,7 +26,7 @@ pub(crate) enum SourceCommand {
     Add(AddArguments),
     /// Remove a source
     Remove {
-        /// The source
+        /// Name of the source
         source: SourceName,
         #[command(flatten)]
         place: FolderArgument,
@@ -41,15 +41,16 @@ pub(crate) enum SourceCommand {
 
 #[derive(Args)]
 pub(crate) struct FolderArgument {
-    /// Folder of sources.json, nats.conf and the password files
+    /// Directory that contains sources.json, nats.conf and the password files
     #[arg(long, value_name = "DIR", default_value = "nats", env = "MUSTER_SOURCES")]
     dir: PathBuf,
 }
 
-/// Create a region's list of sources, with the nodes' user and a nats.conf for the server
+/// Create the NATS configuration of a region
 ///
-/// Start the server with `nats-server --config DIR/nats.conf`; the nodes log in as `nodes` with the password in
-/// DIR/nodes.password (`muster cluster init --nats-user nodes --nats-password-file …`).
+/// The command writes the list of sources, a NATS user for the nodes, and a nats.conf. Start the server with
+/// `nats-server --config DIR/nats.conf`. The nodes log in as `nodes` with the password in DIR/nodes.password (`muster
+/// cluster init --nats-user nodes --nats-password-file …`).
 #[derive(Args)]
 pub(crate) struct InitArguments {
     #[command(flatten)]
@@ -57,7 +58,7 @@ pub(crate) struct InitArguments {
     /// Region that the server serves
     #[arg(long, value_name = "NAME", default_value = "home")]
     region: RegionName,
-    /// Where the server listens
+    /// Address that the server listens on
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:4222")]
     listen: String,
     #[command(flatten)]
@@ -67,19 +68,20 @@ pub(crate) struct InitArguments {
 /// Without a certificate the server gets all passwords unencrypted, and a source is only known by its password.
 #[derive(Args)]
 struct Tls {
-    /// The server's certificate (PEM), with the names under which nodes and terminals reach it; the server then
-    /// accepts only encrypted connections. A file of this machine, or an absolute path on the server's
+    /// Server certificate (PEM), valid for the host names that nodes and terminals use. The server then accepts only
+    /// TLS connections. Specify a local file, or an absolute path on the server
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
-    /// The key of that certificate (PEM)
+    /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
 }
 
-/// Give the server its first or another certificate; from then on it accepts only encrypted connections
+/// Set or replace the TLS certificate of the NATS server
 ///
-/// The server uses another one after a reload, and its first after a restart. Before the first one, give nodes (`nats.ca_file`) and agents (`[nats] ca_file`) the
-/// authority that signed it.
+/// With a certificate, the server accepts only TLS connections. The first certificate requires a server restart, and a
+/// replacement requires a reload. Before you set the first certificate, configure its CA on the nodes (`nats.ca_file`)
+/// and the agents (`[nats] ca_file`).
 #[derive(Args)]
 pub(crate) struct CertifyArguments {
     #[command(flatten)]
@@ -88,24 +90,27 @@ pub(crate) struct CertifyArguments {
     tls: Tls,
 }
 
-/// Set how many logins each server of the region takes in a second
+/// Set the login rate limit of each NATS server in the region
 ///
-/// A server refuses further ones before their handshake, and they come again. It needs a restart for a new limit.
+/// A server rejects excess connections before the handshake, and the clients retry. A new limit requires a server
+/// restart.
 #[derive(Args)]
 pub(crate) struct LimitArguments {
     #[command(flatten)]
     place: FolderArgument,
-    /// 125 for each core of a server; a new list has 250
+    /// Logins per second. Allow 125 per server core; a new configuration has 250
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=100_000))]
     logins_per_second: u32,
 }
 
-/// Add a source
+/// Add a source (a NATS user)
 ///
-/// NATS confines its connection to the subjects of this source, so anybody with the password can send only as this source.
-/// With a gate (`muster source gate`) only shops and gateways for many terminals need a source, and the server needs no
-/// reload. Without a gate, give each terminal its own source; the server uses it after a reload (`nats-server --signal
-/// reload`, or SIGHUP).
+/// NATS restricts the connection to the subjects of this source, so a client with the password can publish only as
+/// this source.
+///
+/// With NATS auth callout (`muster source gate`), only shops and gateways that serve many terminals need a source, and
+/// the server needs no reload. Without it, add one source per terminal and then reload the server (`nats-server
+/// --signal reload`, or SIGHUP).
 #[derive(Args)]
 pub(crate) struct AddArguments {
     /// Name of the source
@@ -114,8 +119,8 @@ pub(crate) struct AddArguments {
     place: FolderArgument,
     #[command(flatten)]
     who: InboxArguments,
-    /// Add it to the server's configuration, so that it can log in while no node answers. This needs a reload, which
-    /// with a gate disconnects every terminal
+    /// Add the user to the server configuration, so that it can log in while no node is available. This requires a
+    /// reload, which disconnects every terminal if auth callout is enabled
     #[arg(long = "static")]
     is_static: bool,
 }
@@ -123,10 +128,10 @@ pub(crate) struct AddArguments {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct InboxArguments {
-    /// The one terminal of this source
+    /// The single terminal that uses this source
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    /// A terminal of this lot whose record does not open: it may report tampering
+    /// For a terminal of this lot that cannot decrypt its identity record; it can only report tampering
     #[arg(long, value_name = "LOT")]
     lot: Option<LotId>,
     /// For a source with many terminals, such as a gateway or `muster fleet --token`
@@ -177,7 +182,7 @@ fn init(global: &Global, arguments: InitArguments) -> Result<()> {
     global.print(&output, |output| {
         let clear = match output.encrypted {
             true => "",
-            false => "\nNothing is encrypted, so anybody on the network can read every password. Give --tls-cert and --tls-key",
+            false => "\nNothing is encrypted, so anybody on the network can read every password. Pass --tls-cert and --tls-key to enable TLS",
         };
         format!(
             "Start the server:\n  nats-server --config {}\nThe nodes are user `{NODES}`, with the password in {}{clear}",
@@ -215,7 +220,7 @@ fn for_server(flag: &str, path: &Path) -> Result<PathBuf> {
     match text {
         None => Err(usage(format!("{flag}: expected a path without quotes, `\\` and control characters"))),
         Some(_) if !absolute.is_absolute() => {
-            let why = "does not exist; expected a file of this machine, or an absolute path on the server";
+            let why = "does not exist; expected a local file, or an absolute path on the server";
             Err(usage(format!("{flag}: {} {why}", path.display())))
         }
         Some(_) => Ok(absolute),
@@ -252,7 +257,7 @@ fn check_plain(file: &Path) -> Result<()> {
 
 fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let tls = server_tls(&arguments.tls)?;
-    let tls = tls.ok_or_else(|| usage("give the certificate: --tls-cert and --tls-key"))?;
+    let tls = tls.ok_or_else(|| usage("specify the certificate with --tls-cert and --tls-key"))?;
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     let is_first = !registry.is_encrypted();
     registry.certify(tls)?;
@@ -260,7 +265,7 @@ fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     global.print(&output, |_| match is_first {
         // A reload cannot add the limit of logins.
         true => "Restart the server: from then on it accepts only encrypted connections".to_owned(),
-        false => "Reload the servers, one after the other".to_owned(),
+        false => "Reload the servers, one at a time".to_owned(),
     })
 }
 
@@ -271,7 +276,7 @@ fn limit(global: &Global, arguments: &LimitArguments) -> Result<()> {
     let output = serde_json::json!({ "config": registry.config_file(), "logins_per_second": limit });
     global.print(&output, |_| {
         format!(
-            "Restart the servers, one after the other: they refuse a reload until then.\n\
+            "Restart the servers, one at a time: they reject a reload until they are restarted.\n\
              On the region's nodes, set `logins_per_second` in `[limits]` to {limit} times the number of its servers"
         )
     })
@@ -282,7 +287,7 @@ fn add(global: &Global, arguments: AddArguments) -> Result<()> {
         InboxArguments { device: Some(device), .. } => Inbox::Device(device),
         InboxArguments { lot: Some(lot), .. } => Inbox::Lot(lot),
         InboxArguments { token: Some(token), .. } => Inbox::Token(checked(token)?),
-        _ => return Err(usage("give the terminals of the source: --device, --lot or --token")),
+        _ => return Err(usage("specify the terminals of the source with --device, --lot or --token")),
     };
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     let reload = arguments.is_static || !registry.has_gate();
@@ -294,14 +299,14 @@ fn add(global: &Global, arguments: AddArguments) -> Result<()> {
     let output = output(arguments.source.to_string(), password_file, &registry, reload);
     global.print(&output, |output| {
         let ca =
-            if output.encrypted { "\n  ca_file = \"…\"  # the authority of the server's certificate" } else { "" };
+            if output.encrypted { "\n  ca_file = \"…\"  # the CA of the server's certificate" } else { "" };
         let first = match (output.reload, is_terminal && registry.has_gate()) {
             (true, _) => "Reload the server, then the agent connects with",
             (false, true) => {
-                "A terminal needs no source here: without `source` and `user` its agent logs in by what the factory burned. \
-                 This one connects at once with"
+                "With auth callout, a terminal needs no source: without `source` and `user`, its agent logs in \
+                 with its provisioned key. This source can connect immediately with"
             }
-            (false, false) => "It connects at once with",
+            (false, false) => "The source can connect immediately with",
         };
         format!(
             "{first}\n  source = \"{source}\"\n  [nats]\n  user = \
@@ -331,7 +336,7 @@ fn remove(global: &Global, source: &SourceName, dir: &Path) -> Result<()> {
         if by_gate {
             let region = registry.region();
             format!(
-                "{source} is out of the list, and its password still counts: shut it out by\n  muster source ban \
+                "{source} was removed from the list, but its password is still valid. To block it, run\n  muster source ban \
                  {region}.{source} --reason …"
             )
         } else if removed {
@@ -349,7 +354,7 @@ fn list(global: &Global, dir: &Path) -> Result<()> {
         .map(|(source, entry)| SourceRow { source, hears: &entry.inbox, by_gate: entry.by_gate })
         .collect();
     global.print(&listed, |listed| {
-        let mut table = Table::with_head(&["source", "speaks for", "let in by"]);
+        let mut table = Table::with_head(&["source", "terminals", "authenticated by"]);
         for source in listed {
             let hears = match source.hears {
                 Inbox::Device(device) => device.to_string(),

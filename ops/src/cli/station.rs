@@ -27,78 +27,82 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use terminal::TerminalArguments;
 
-/// How long a command waits for another one in the same station's folder.
+/// How long a command waits for another command that is using the same station directory.
 const PATIENCE: Duration = Duration::from_secs(15);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 #[derive(Subcommand)]
 pub(crate) enum StationCommand {
-    /// At the station: make its key
+    /// Create the station's key (run at the station)
     Create {
-        /// The station's directory (mode 0700)
+        /// Station directory (mode 0700)
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// At the factory: certify a station for one lot, a number of units and an end date
+    /// Certify a station for one lot, with a quota and an end date (run at the factory)
     Certify(CertifyArguments),
-    /// At the station: install the lot and the cluster; from then on it works offline
+    /// Install the lot's firmware file and the cluster's public keys (run at the station)
+    ///
+    /// After this step, the station works offline.
     Equip {
-        /// The station's directory
+        /// Station directory
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// The lot's firmware file, with this station's certificate in it (secret)
+        /// The lot's firmware file, which contains this station's certificate (secret)
         #[arg(long, value_name = "FILE")]
         firmware: PathBuf,
         /// The cluster's public keys
         #[arg(long, value_name = "FILE")]
         cluster: PathBuf,
     },
-    /// Burn one terminal, once, and read it back; the journal has each step
-    Burn(BurnArguments),
-    /// Read a burned terminal back and open its record as its boot check will
-    Verify(TerminalArguments),
-    /// Make records for boards that are sold already, from a list of their serial numbers
+    /// Provision one terminal by writing its one-time programmable (OTP) memory
     ///
-    /// Such a record lies in the board's ordinary storage. Whoever has it, the lot's firmware and the serial number has the
-    /// board's key: send each board only its own.
+    /// The command reads the memory back to verify it, and records each step in the station's journal.
+    Burn(BurnArguments),
+    /// Read back a provisioned terminal and decrypt its identity record, as its boot check will
+    Verify(TerminalArguments),
+    /// Create identity records for boards that are already sold, from a list of serial numbers
+    ///
+    /// These records are kept in the board's regular storage. Anyone who has a record, the lot's firmware and the
+    /// serial number can derive the board's key, so send each board only its own record.
     Records(RecordsArguments),
-    /// Write a manifest of all burned units that are in none yet, or an earlier one again
+    /// Write a manifest of the units that have not been exported yet, or rewrite an earlier manifest
     Export {
-        /// The station's directory
+        /// Station directory
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// New file for the manifest; it is sealed and needs no further protection
+        /// New file for the manifest. The manifest is encrypted and needs no further protection
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// Write this manifest again, with the same units, if its file was lost or could not be written
+        /// Rewrite the manifest with this number, with the same units, if its file was lost or could not be written
         #[arg(long, value_name = "N")]
         manifest: Option<u32>,
     },
-    /// Void a unit that a power cut left unfinished, if its terminal is lost
+    /// Void a unit that a power failure left unfinished, if its terminal is lost
     GiveUp {
-        /// The station's directory
+        /// Station directory
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// List the stations that the cluster knows, with their units and end dates
+    /// List the registered stations, with their unit counts and end dates
     List,
-    /// Register a certified station in the cluster, before its first manifest
+    /// Register a certified station with the cluster before its first manifest is imported
     Register {
-        /// The certificate: `sta_….certificate` in the lot's folder at the factory
+        /// Station certificate: `sta_….certificate` in the lot directory at the factory
         #[arg(value_name = "FILE")]
         certificate: PathBuf,
-        /// The factory's public key, `factory.pub`, which you trust [default: that of the context's factory]
+        /// Trusted public key of the factory, `factory.pub` [default: the key of the factory in the context file]
         #[arg(long, value_name = "FILE")]
         factory_key: Option<PathBuf>,
     },
-    /// Revoke a station: from now on the cluster refuses its records
+    /// Revoke a station, so that the cluster rejects its records from now on
     ///
-    /// The cluster must know the station: from a manifest, from `muster station certify --register`, or from `muster
-    /// station register` with the certificate, which is in the lot's folder at the factory.
+    /// The station must be registered, through a manifest, `muster station certify --register`, or `muster station
+    /// register` with the certificate from the lot directory at the factory.
     Revoke {
-        /// The station's id (sta_…)
+        /// Station ID (sta_…)
         station: StationId,
-        /// Why; the log keeps it
+        /// Reason for the change, recorded in the log
         #[arg(long, value_name = "TEXT")]
         reason: String,
         #[command(flatten)]
@@ -108,25 +112,25 @@ pub(crate) enum StationCommand {
 
 #[derive(Args)]
 pub(crate) struct CertifyArguments {
-    /// The factory's directory [default: the one that the context names]
+    /// Factory directory [default: the directory in the context file]
     #[arg(long, value_name = "DIR")]
     factory: Option<PathBuf>,
-    /// The lot's folder at the factory
+    /// Lot directory at the factory
     #[arg(long, value_name = "DIR")]
     lot: PathBuf,
     /// The station's public key, `station.pub`
     #[arg(long, value_name = "FILE")]
     station: PathBuf,
-    /// Units that it may burn in all, with those under earlier certificates
+    /// Total number of units that the station may provision, including those under earlier certificates
     #[arg(long, value_name = "N")]
     quota: u32,
-    /// The last day or time at which it may burn, such as 2027-12-31 or 90d
+    /// Last day or time at which the station may provision units, such as 2027-12-31 or 90d
     #[arg(long, value_name = "TIME")]
     until: String,
-    /// Do not warn of an end that is 25 years away or more
+    /// Do not warn about an end date that is 25 or more years away
     #[arg(long)]
     far_off: bool,
-    /// Register it in the cluster at once
+    /// Also register the station with the cluster
     #[arg(long)]
     register: bool,
 }
@@ -135,11 +139,11 @@ pub(crate) struct CertifyArguments {
 pub(crate) struct BurnArguments {
     #[command(flatten)]
     terminal: TerminalArguments,
-    /// Confirm that a burn into real fuses can never be undone
+    /// Acknowledge that burning real fuses is irreversible
     #[arg(long)]
     burn_permanently: bool,
-    /// Bind the unit to the key of this helper command, such as 'muster-agent hardware-key --tpm /dev/tpmrm0'. With --board, it
-    /// runs on the board
+    /// Bind the unit to the hardware key of this helper command, such as 'muster-agent hardware-key --tpm
+    /// /dev/tpmrm0'. With --board, the helper runs on the board
     #[arg(long, value_name = "COMMAND")]
     hardware_key: Option<String>,
 }
@@ -187,7 +191,7 @@ async fn certify(global: &Global, arguments: CertifyArguments) -> Result<()> {
     let registered = match arguments.register {
         true => {
             let done = async { register(&global.api()?, &certified, &factory.public()).await };
-            let again = "the station is certified; give the same command again to tell the cluster";
+            let again = "the station is certified; run the same command again to register it";
             Some(interrupt.or_result_of(done).await.map_err(|error| error.context(again))?)
         }
         false => None,
@@ -195,11 +199,11 @@ async fn certify(global: &Global, arguments: CertifyArguments) -> Result<()> {
     let (station, lot, quota, until) =
         (certified.station(), certified.lot(), certified.quota(), certified.until());
     let known = match registered {
-        None => "the cluster learns about it from its first manifest".to_owned(),
-        Some(registered) => format!("the cluster knows it since log index {}", registered.index),
+        None => "it will be registered when its first manifest is imported".to_owned(),
+        Some(registered) => format!("registered at log index {}", registered.index),
     };
     let text = format!(
-        "{station} may burn {} of {lot} until {until}; {known}\n\
+        "{station} may provision {} of {lot} until {until}; {known}\n\
          Next, at the station: muster station equip --dir … --firmware {} --cluster cluster.public.json",
         counted(quota, "unit"),
         shell_word(arguments.lot.join(FIRMWARE_FILE))
@@ -218,7 +222,7 @@ async fn register_certificate(
         .map_err(|error| usage(format!("{}: {error}", certificate.display())))?;
     let registered = register(&global.api()?, &station, &factory).await?;
     global.print(&registered, |registered| {
-        format!("the cluster knows {} since log index {}", registered.station, registered.index)
+        format!("{} is registered as of log index {}", registered.station, registered.index)
     })
 }
 
@@ -239,7 +243,7 @@ fn equip(global: &Global, dir: &Path, firmware: &Path, cluster: &Path) -> Result
     let (firmware, cluster) = (load_firmware(firmware)?, load_cluster_public(cluster)?);
     setup::equip(dir, &firmware, &cluster)?;
     let (lot, cluster) = (firmware.lot, cluster.cluster);
-    global.answer(fields! { lot, cluster }, &format!("ready to burn {lot} for {cluster}"))
+    global.answer(fields! { lot, cluster }, &format!("ready to provision {lot} for {cluster}"))
 }
 
 fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
@@ -264,13 +268,13 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
     let hardware_key = hardware_key.filter(|_| !resumed);
     let bound = if hardware_key.is_some() { "; it is bound to its hardware key" } else { "" };
     let text =
-        format!("unit {unit} is {device}, burned at {at}{before}, read back and in the journal{bound}");
+        format!("unit {unit} is {device}, provisioned at {at}{before}, verified and recorded in the journal{bound}");
     global.answer(fields! { unit, device, record, at, resumed, hardware_key }, &text)
 }
 
 fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
     let VerifiedUnit { unit, device, record, station, passes, mismatched, .. } = arguments.verify()?;
-    let result = if passes { "its boot check will be full" } else { "its boot check will be RESTRICTED" };
+    let result = if passes { "its boot check will pass" } else { "its boot check will FAIL, and it will be restricted" };
     let (given, missing): (Vec<_>, Vec<_>) =
         mismatched.iter().copied().partition(|kind| arguments.names(*kind));
     let list = |kinds: &[ComponentKind], what: &str| match kinds {
@@ -280,7 +284,7 @@ fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
     let why = list(&given, "differ") + &list(&missing, "not given (--component)");
     let text = format!("unit {unit} of {station} is {device}: {result}{why}");
     global.answer(fields! { unit, device, record, station, passes, mismatched }, &text)?;
-    if passes { Ok(()) } else { Err(answered(CHECK_FAILED, "the terminal's boot check will be restricted")) }
+    if passes { Ok(()) } else { Err(answered(CHECK_FAILED, "the terminal will fail its boot check and be restricted")) }
 }
 
 fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result<()> {
@@ -288,10 +292,10 @@ fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result
     let exported = station.export_into(out, again, &mut EntropyRng(&OsEntropy), at)?;
     let (manifest, units, left) = (exported.number, exported.units.len(), exported.left);
     let (file, was_exported) = (out.display(), exported.at < at);
-    let more = if left > 0 { format!("; {left} did not fit, export once more") } else { String::new() };
+    let more = if left > 0 { format!("; {left} did not fit; run the export again") } else { String::new() };
     let is_last = again.is_none() && was_exported;
     let same =
-        if is_last { "no unit was burned since the last export, so this is the same again: " } else { "" };
+        if is_last { "no unit was provisioned since the last export, so this repeats it: " } else { "" };
     let next =
         format!("Next: muster manifest import {} --factory-key factory.pub", shell_word(file.to_string()));
     let text = format!("{same}manifest {manifest} with {} in {file}{more}\n{next}", counted(units, "unit"));

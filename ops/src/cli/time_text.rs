@@ -8,13 +8,13 @@ pub(super) fn when(stamp: Timestamp) -> String {
 }
 
 pub(super) fn end(until: Timestamp) -> String {
-    if until == Timestamp::ZERO { "without end".to_owned() } else { until.to_string() }
+    if until == Timestamp::ZERO { "no end".to_owned() } else { until.to_string() }
 }
 
 /// `until 2026-12-21T05:12:40.031Z, 2h 10m from now`
 pub(super) fn until_when(until: Timestamp, now: Timestamp) -> String {
     match (until, from_now(until, now)) {
-        (Timestamp::ZERO, _) => "without end".to_owned(),
+        (Timestamp::ZERO, _) => "indefinitely".to_owned(),
         (_, None) => format!("until {until}"),
         (_, Some(left)) => format!("until {until}, {left}"),
     }

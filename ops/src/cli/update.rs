@@ -37,17 +37,18 @@ const VALID_SECONDS_MAX: u64 = 3_650 * 86_400;
 pub(crate) enum UpdateCommand {
     Sign(SignArguments),
     Create(create::CreateArguments),
-    /// List rollouts, or show one with its phases and results
+    /// List rollouts, or show the phases and results of one
     Status {
-        /// The rollout's id (rol_…); without it all are listed, the newest first
+        /// Rollout ID (rol_…). If omitted, all rollouts are listed, newest first
         rollout: Option<RolloutId>,
     },
     Devices(steering::DevicesArguments),
-    /// Offer it again to terminals that failed, also after it was aborted; no new signature is needed
+    /// Offer the update again to terminals on which it failed
     ///
-    /// Agents of version 0.1.0 accept a rollout only once; for them, sign the artifact again.
+    /// This also works after an abort and needs no new signature. Agents of version 0.1.0 accept a rollout only once,
+    /// so sign the artifact again for them.
     Retry(SwitchArguments),
-    /// Begin the next phase now, whatever the results of the present one are
+    /// Start the next phase now, regardless of the results of the current phase
     Push {
         #[command(flatten)]
         arguments: SwitchArguments,
@@ -55,55 +56,57 @@ pub(crate) enum UpdateCommand {
         consent: super::lists::Consent,
     },
     Group(steering::GroupArguments),
-    /// Offer it to nobody until it is resumed
+    /// Pause a rollout
     ///
-    /// Terminals that are downloading it go on. Before they install it they ask again, and then wait until it is
-    /// offered again.
+    /// The update is not offered until the rollout is resumed. Terminals finish any download in progress, check with
+    /// the cluster before they install, and then wait until the update is offered again.
     Pause(SwitchArguments),
-    /// End a pause; the phase begins again
+    /// Resume a paused rollout and restart its current phase
     Resume(SwitchArguments),
-    /// Offer it to nobody until it is retried; installed versions stay
+    /// Abort a rollout
     ///
-    /// Terminals that are downloading it ask again before they install it, and then stop. This does not stop
-    /// terminals that get no answer (to three questions within 30 s), whose install hook already runs, or that got
-    /// the offer from a URL or by hand, nor old agents that do not ask.
+    /// The update is not offered until the rollout is retried, and installed versions are not rolled back. Terminals
+    /// that are downloading the update check with the cluster before they install, and then stop.
+    ///
+    /// An abort does not stop a terminal that gets no response (three attempts within 30 s), is already running its
+    /// install hook, received the offer from a URL or manually, or runs an old agent that does not check.
     Abort(SwitchArguments),
 }
 
-/// Sign an offer of one artifact
+/// Sign an update offer for one artifact
 ///
-/// Run it where the update key is, without a network; `muster update create` starts the rollout. The artifact must be
-/// identical to the file at the URLs.
+/// Run this command on the machine that has the update key; it needs no network. Then start the rollout with `muster
+/// update create`. The artifact must be identical to the file at the URLs.
 #[derive(Args)]
 #[command(
     after_help = "EXAMPLE\n  muster update sign --key safe/update.key --artifact box-8.raucb --firmware 8 \\\n    --sku box-4k --kind rauc --url https://updates.example/box-8.raucb --out box-8.offer"
 )]
 pub(crate) struct SignArguments {
-    /// The private update key, made by `muster keys update`
+    /// Private update key, created by `muster keys update`
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
     /// The file that the terminals install
     #[arg(long, value_name = "FILE")]
     artifact: PathBuf,
-    /// The version, as in the agent's configuration; it must be higher than the running one
+    /// Firmware version, as in the agent's configuration; must be higher than the running version
     #[arg(long, value_name = "N")]
     firmware: u32,
-    /// The lowest version that a terminal accepts after it booted this one [default: 0]
+    /// Rollback floor: the lowest version that a terminal accepts after it has booted this one
     #[arg(long, value_name = "N", default_value_t = 0)]
     floor: u32,
-    /// A lot of terminals that get it; may be given again
+    /// Lot that receives the update; can be repeated
     #[arg(long = "lot", value_name = "LOT", conflicts_with = "sku", required_unless_present = "sku")]
     lots: Vec<LotId>,
-    /// Instead of lots: all lots of this SKU
+    /// Target all lots of this SKU instead of listing lots
     #[arg(long, value_name = "TEXT")]
     sku: Option<String>,
-    /// The kind of artifact; the agent's `[update.install]` has a hook of this name
+    /// Artifact type, which selects the hook of the same name in the agent's `[update.install]`
     #[arg(long, value_name = "NAME")]
     kind: String,
-    /// URL of the artifact, http:// or https://; up to four, in the order of the attempts
+    /// URL of the artifact (http:// or https://). Specify up to four; they are tried in order
     #[arg(long = "url", value_name = "URL", required = true)]
     urls: Vec<String>,
-    /// The offer ends after this many days, at most 3650; this limits how long an attacker can replay an old offer
+    /// Days until the offer expires, at most 3650. This limits how long an attacker can replay an old offer
     #[arg(long, value_name = "DAYS", default_value = "90", value_parser = valid_for)]
     days: u64,
     /// Where to write the signed offer
@@ -113,7 +116,7 @@ pub(crate) struct SignArguments {
 
 #[derive(Args)]
 pub(crate) struct SwitchArguments {
-    /// The rollout's id (rol_…)
+    /// Rollout ID (rol_…)
     rollout: RolloutId,
     #[command(flatten)]
     signature: Signature,
@@ -204,7 +207,7 @@ async fn switch(global: &Global, arguments: SwitchArguments, verb: &str) -> Resu
     let done: UpdateDone = global.api()?.post(&format!("/v1/updates/{rollout}/{verb}"), &body).await?;
     global.print(&done, |done| {
         let standing = done.update.as_ref().map_or("unknown here", |update| standing(update.standing));
-        let before = if done.duplicate { " (it was so before)" } else { "" };
+        let before = if done.duplicate { " (unchanged)" } else { "" };
         format!("{rollout} is {standing}{before}, log index {}", done.index)
     })
 }
@@ -225,18 +228,18 @@ fn human_list(list: &UpdateList) -> String {
         ("rollout", |view| view.rollout.to_string()),
         ("firmware", |view| view.firmware.to_string()),
         ("for", |view| view.scope.to_string()),
-        ("standing", |view| progress(view).to_owned()),
+        ("status", |view| progress(view).to_owned()),
         ("phase", |view| {
             let stalled = if view.stalled.is_some() { " stalled" } else { "" };
             format!("{}/{}{stalled}", view.phase, view.rules.phases.len())
         }),
-        ("told", |view| view.offered.to_string()),
+        ("offered", |view| view.offered.to_string()),
         ("installed", |view| view.installed.to_string()),
         ("failed", |view| failures(view).to_string()),
     ];
     let table = table(&list.updates, columns);
     let left_out =
-        if list.left_out > 0 { format!("{} older ones left out\n", list.left_out) } else { String::new() };
+        if list.left_out > 0 { format!("{} older rollouts omitted\n", list.left_out) } else { String::new() };
     let faults = list.updates.iter().filter_map(|view| {
         let fault = view.cannot_download.first()?;
         Some(format!(
@@ -252,22 +255,22 @@ fn human_list(list: &UpdateList) -> String {
 fn human(view: &RolloutView) -> String {
     let mut lines = vec![
         format!("{}  firmware {} for {}", view.rollout, view.firmware, view.scope),
-        format!("standing   {}{}", progress(view), waiting(view)),
+        format!("status     {}{}", progress(view), waiting(view)),
         format!(
-            "offer      {} of {} bytes, floor {}, void after {}",
+            "offer      {} of {} bytes, floor {}, expires {}",
             view.kind,
             view.size,
             view.floor,
             when(view.not_after)
         ),
         format!("started    {}", when(view.created_at)),
-        // Of the last one who started, paused, resumed, retried or pushed it.
-        format!("last word  {}: {}", view.by, view.reason),
+        // The last operator who started, paused, resumed, retried or pushed the rollout.
+        format!("changed by {}: {}", view.by, view.reason),
     ];
     lines.extend(first_phase(view));
     lines.extend(phase_lines(&view.rules.phases, view.phase));
     lines.extend(planned(view));
-    lines.push(format!("told       {}", view.offered));
+    lines.push(format!("offered    {}", view.offered));
     lines.push(format!("installed  {}", view.installed));
     lines.push(format!("pending    {}", pending(view)));
     for fault in &view.cannot_download {
@@ -301,7 +304,7 @@ fn time_lines(not_before: Timestamp, windows: &[UpdateWindow], utc_offset: Optio
     }
     if let Some(minutes) = utc_offset {
         let (sign, offset) = (if minutes < 0 { '-' } else { '+' }, windows::clock(minutes.unsigned_abs()));
-        lines.push(format!("offset     UTC{sign}{offset} for agents that know no windows"));
+        lines.push(format!("offset     UTC{sign}{offset} for agents that do not support install windows"));
     }
     lines
 }
@@ -321,7 +324,7 @@ fn planned(view: &RolloutView) -> Vec<String> {
         lines.push(format!("attempt    {}", view.attempt));
     }
     if !view.without.is_empty() {
-        lines.push(format!("without    {}, which another rollout has", joined(&view.without, ", ")));
+        lines.push(format!("excludes   {}, which another rollout covers", joined(&view.without, ", ")));
     }
     lines
 }

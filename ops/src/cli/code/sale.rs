@@ -19,19 +19,19 @@ use provisioning::codes::SaleTerms;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// Create another code for one whose card was lost before it was redeemed
+/// Replace a code that was lost before it was redeemed
 ///
-/// The new code has the same plan and reference, and the lost one becomes void. If the file exists, its code is sent again, so
-/// that an interrupted command can be repeated. For a code that was redeemed, see `muster license reissue`.
+/// The new code has the same plan and reference, and the lost code is voided. If the output file exists, its code is
+/// sent again, so you can safely repeat an interrupted command. For a redeemed code, use `muster license reissue`.
 #[derive(Args)]
 pub(crate) struct ReplaceArguments {
-    /// The whole reference of the order or the customer
+    /// Exact order or customer reference
     #[arg(long, value_name = "TEXT")]
     reference: String,
-    /// Which code, if several are unused: its id (lic_…) in `muster code list --reference`
+    /// ID (lic_…) of the code to replace if several are unused, as shown by `muster code list --reference`
     #[arg(long, value_name = "LICENSE")]
     license: Option<LicenseId>,
-    /// File for the code (CSV, mode 0600)
+    /// Output file for the code (CSV, mode 0600)
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]
@@ -79,10 +79,10 @@ pub(super) async fn void(global: &Global, reference: String, reason: String, con
         let mut what =
             format!("{} void, {} ended", counted(done.codes, "code"), counted(done.licenses, "license"));
         if done.top_ups > 0 {
-            what += &format!(", {} taken off", counted(done.top_ups, "top-up"));
+            what += &format!(", {} reverted", counted(done.top_ups, "top-up"));
         }
         match done.duplicate {
-            true => format!("{what}; this was already so, and nothing changed"),
+            true => format!("{what}; this was already the case, so nothing changed"),
             false => format!("{what}; done at log index {}", done.index),
         }
     })
@@ -95,16 +95,16 @@ pub(super) async fn replace(global: &Global, arguments: ReplaceArguments) -> Res
     meant.retain(|code| license.map_or(code.fate == CodeFate::Unused, |license| code.license == license));
     let [SoldCode { license, plan, reseller, .. }] = <[_; 1]>::try_from(meant).map_err(|meant| {
         let how = "`muster code list --reference` shows all. Choose one with --license, or for a redeemed one use `muster license reissue`";
-        coded(REFUSED, format!("{} of {reference} could be meant; {how}", counted(meant.len(), "unused code")))
+        coded(REFUSED, format!("found {} for {reference}, expected exactly one; {how}", counted(meant.len(), "unused code")))
     })?;
     let code = PlainCode(Zeroizing::new(code_in(&file, SaleTerms { plan, reseller })?.to_string()));
     let request = ReplaceCode { license, code: Some(code), by: Some(by), reason };
     let done = api.post("/v1/codes/replace", &request).await;
     let CodeReplacement { index, duplicate, license, .. } = done.with_context(|| {
-        format!("the code in {} may not be valid yet; give the same --out to try again", file.display())
+        format!("the code in {} may not be valid yet; run the command again with the same --out", file.display())
     })?;
     let text = match duplicate {
-        true => format!("the code in {} was valid already, and nothing changed", file.display()),
+        true => format!("the code in {} was already valid, so nothing changed", file.display()),
         false => format!(
             "the code in {} is valid, and the lost one is void; done at log index {index}",
             file.display()

@@ -1,7 +1,8 @@
-//! A note beside a file of codes that the cluster may not know yet. It keeps what the file does not, so that `--resume` drops
-//! nothing, and it shows after a power cut that the codes are not valid.
+//! A marker file next to a file of codes that the cluster may not have registered yet. It stores the data that
+//! `--resume` needs and the code file lacks, and after a power failure it shows that the codes are not valid.
 //!
-//! The reference is not a column of the file: that file goes to printers and shops, and a reference can be erased.
+//! The reference is not a column of the code file, because that file goes to printers and shops, and a reference must
+//! remain erasable.
 
 use anyhow::Result;
 use control::exit::usage;

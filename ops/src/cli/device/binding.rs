@@ -10,15 +10,16 @@ use control::exit::usage;
 use events::identity::hardware_key::HardwareKey;
 use nodes::api::shapes::{BindDevice, ChangeBindings, Done};
 
-/// Bind a device to its hardware key, so that copies of it get no session
+/// Bind a device to its hardware key, so that copies cannot start a session
 ///
-/// The key is the one that signed the device's latest session request. The cluster cannot tell whether that key is really in a
-/// chip, or whether a copy sent it while the original was switched off.
+/// The command binds the key that signed the device's most recent session request. The cluster cannot verify that this
+/// key is stored in a chip, or rule out that a copy sent it while the original was switched off.
 #[derive(Args)]
 pub(crate) struct BindArguments {
     #[command(flatten)]
     devices: OrderArguments,
-    /// Bind only if the device has this key, as `muster-agent hardware-key public` prints it on the customer's terminal
+    /// Bind only if the device has this key, as printed by `muster-agent hardware-key public` on the customer's
+    /// terminal
     #[arg(long, value_name = "KEY", conflicts_with = "list")]
     key: Option<HardwareKey>,
 }
@@ -40,14 +41,14 @@ async fn change(
     let OrderArguments { device, list, consent, signature: Signature { reason, by } } = devices;
     let (verb, by) = (if bound { "bind" } else { "unbind" }, Some(by));
     if let Some(list) = list {
-        // Whoever adds that column expects it to be checked.
+        // A user who adds a key column expects the keys to be checked.
         let has_keys = |text: &str| {
             text.split(|sign: char| !sign.is_ascii_hexdigit())
                 .any(|cell| cell.len() >= 2 * HardwareKey::BYTES)
         };
         if bound && has_keys(&control::files::read_list(&list)?) {
             return Err(usage(format!(
-                "{} has public keys, which --list does not check; remove them, or bind each device with --key",
+                "{} contains public keys, which --list does not check; remove them, or bind each device with --key",
                 list.display()
             )));
         }
@@ -57,7 +58,7 @@ async fn change(
         };
         return for_list(global, (&list, consent, true), (verb, ""), send).await;
     }
-    let device = device.ok_or_else(|| usage("give a device, or --list"))?;
+    let device = device.ok_or_else(|| usage("specify a device or --list"))?;
     let done: Done =
         global.api()?.post(&format!("/v1/devices/{device}/{verb}"), &BindDevice { key, by, reason }).await?;
     let state = if bound { "bound to its hardware key" } else { "unbound, and needs no hardware key" };

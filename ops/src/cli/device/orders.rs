@@ -1,4 +1,4 @@
-//! Orders that people give to devices: to one, or to all of a list.
+//! Commands that an operator sends to one device or to a list of devices.
 
 use super::ask_story;
 use crate::cli::lists::{Consent, REQUESTS_AT_ONCE, ROWS_UNASKED_MAX, fail_if_refused};
@@ -20,19 +20,19 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Devices of one request. Heartbeats wait while the cluster carries it out.
+/// Devices per request. Heartbeats wait while the cluster applies a request.
 const DEVICES_AT_ONCE: usize = 250;
-/// Refused devices that are listed for people.
+/// How many rejected devices the text output lists.
 const REFUSED_SHOWN: usize = 20;
-/// Between attempts for a device of a list, in seconds.
+/// Delays between retries, in seconds.
 const PAUSES: [u64; 4] = [1, 2, 4, 8];
 
 #[derive(Args)]
 pub(crate) struct OrderArguments {
-    /// The device's id (dev_…)
+    /// Device ID (dev_…)
     #[arg(value_name = "DEVICE", required_unless_present = "list")]
     pub(super) device: Option<DeviceId>,
-    /// Instead of one device, all of a file: an id a line, or a CSV table with the column `device`
+    /// Apply to all devices in a file: one ID per line, or a CSV table with a `device` column
     #[arg(long, value_name = "FILE", conflicts_with = "device")]
     pub(super) list: Option<PathBuf>,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(crate) struct OrderArguments {
 pub(crate) struct TimedOrderArguments {
     #[command(flatten)]
     order: OrderArguments,
-    /// End of the order after this many seconds, or after a span such as 2h or 3d [default: no end]
+    /// Expire the command after this many seconds, or after a duration such as 2h or 3d [default: never]
     #[arg(long, visible_alias = "for", value_name = "SECONDS", value_parser = crate::cli::span(Unit::Seconds))]
     for_seconds: Option<u64>,
 }
@@ -54,11 +54,11 @@ pub(crate) struct TimedOrderArguments {
 pub(crate) struct ChallengeArguments {
     #[command(flatten)]
     order: OrderArguments,
-    /// What to prove: otp (the secret of its one-time memory), hardware (read again), signature (of its device key), code (the
-    /// activation code, typed by the customer)
+    /// Factors to prove: otp (the secret in one-time programmable memory), hardware (read the components again),
+    /// signature (by the device key), code (the activation code, typed by the customer)
     #[arg(long, value_name = "FACTORS", value_delimiter = ',', default_value = "otp,signature")]
     prove: Vec<Factor>,
-    /// How long the terminal has, in seconds or as a span such as 15m
+    /// Time limit for the response, in seconds or as a duration such as 15m
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = crate::cli::span(Unit::Seconds))]
     within: u64,
 }
@@ -70,7 +70,7 @@ pub(super) async fn timed(
 ) -> Result<()> {
     let TimedOrderArguments { order, for_seconds } = arguments;
     if for_seconds == Some(0) {
-        return Err(usage("--for: expected at least one second; without --for the order has no end"));
+        return Err(usage("--for: expected at least one second; omit --for if the command should not expire"));
     }
     give(global, kind, order, for_seconds, Vec::new()).await
 }
@@ -80,7 +80,7 @@ pub(super) async fn challenge(global: &Global, arguments: ChallengeArguments) ->
     give(global, OperationKind::Challenge, order, Some(within), prove).await
 }
 
-/// An order without an end.
+/// Sends a command that does not expire.
 pub(super) async fn lasting(global: &Global, kind: OperationKind, order: OrderArguments) -> Result<()> {
     give(global, kind, order, None, Vec::new()).await
 }
@@ -97,7 +97,7 @@ async fn give(
     match (device, list) {
         (Some(device), _) => to_one(global, device, &order).await,
         (None, Some(list)) => to_all(global, &list, consent, &order).await,
-        (None, None) => Err(usage("give a device, or --list")),
+        (None, None) => Err(usage("specify a device or --list")),
     }
 }
 
@@ -105,8 +105,8 @@ async fn post(api: &Api, device: DeviceId, order: &OrderOperation) -> Result<Ord
     api.post(&format!("/v1/devices/{device}/operations"), order).await
 }
 
-/// Goes on after an election, during which no node can decide. An order that was given all the same is not given twice.
-/// Returns whether an earlier answer may be lost, too.
+/// Retries while the cluster is unavailable, for example during an election. Commands are idempotent, so a retry is
+/// safe. Also returns whether it retried, in which case an earlier response may have been lost.
 async fn with_retries<T>(ask: impl AsyncFn() -> Result<T>) -> Result<(T, bool)> {
     let mut again = false;
     for seconds in PAUSES {
@@ -137,7 +137,8 @@ async fn to_one(global: &Global, device: DeviceId, order: &OrderOperation) -> Re
     global.print(&ordered, |ordered| in_one_line(device, order.kind, ordered, standing) + &lasts(order))
 }
 
-/// `dev_… is restricted since …`: what a refused order, or one that changed nothing, found.
+/// The device's current state (`dev_… is restricted since …`), to explain a command that was rejected or changed
+/// nothing.
 async fn standing(api: &Api, device: DeviceId) -> Option<String> {
     let explanation = ask_story::<Story>(api, device, false).await.ok()?.explanation?;
     Some(format!("{device} is {}", explanation.sentence))
@@ -147,7 +148,7 @@ async fn standing(api: &Api, device: DeviceId) -> Option<String> {
 fn lasts(order: &OrderOperation) -> String {
     order
         .for_seconds
-        .map(|seconds| format!("\nthe order is for {}", control::times::in_words(seconds)))
+        .map(|seconds| format!("\nthe command expires after {}", control::times::in_words(seconds)))
         .unwrap_or_default()
 }
 
@@ -161,21 +162,21 @@ fn in_one_line(
     match (ordered.duplicate, kind) {
         (true, _) => {
             let standing = standing.map_or_else(String::new, |standing| format!(": {standing}"));
-            format!("{kind} was ordered before, so nothing changed{standing}")
+            format!("{kind} was already issued, so nothing changed{standing}")
         }
         (false, OperationKind::Challenge) => {
-            format!("asked at log index {index}; `muster device explain {device}` shows the answer")
+            format!("challenge issued at log index {index}; `muster device explain {device}` shows the response")
         }
         (false, _) if ordered.directive.is_none() => format!("{kind} done at log index {index}"),
-        (false, _) => format!("{kind} ordered at log index {index}; the device obeys with its next verdict"),
+        (false, _) => format!("{kind} issued at log index {index}; the device applies it with its next verdict"),
     }
 }
 
-/// What became of a list.
+/// The results for a list of devices.
 #[derive(Default, Serialize)]
 pub(super) struct OrderTotals {
     ordered: usize,
-    /// These stood so before.
+    /// Devices that were already in the requested state.
     unchanged: usize,
     refused: Vec<RefusedLine>,
 }
@@ -216,7 +217,7 @@ pub(super) async fn for_list(
     let mut named = BTreeSet::new();
     let devices: Vec<ListedDevice> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
     let question = (is_harmful || devices.len() > ROWS_UNASKED_MAX).then(|| {
-        format!("{} lists {}. Order `{name}` for each?", file.display(), counted(devices.len(), "device"))
+        format!("{} lists {}. Apply `{name}` to all of them?", file.display(), counted(devices.len(), "device"))
     });
     let mut totals = OrderTotals::default();
     let send = async |some: &[ListedDevice]| send(&api, some, &mut totals).await;
@@ -264,8 +265,8 @@ async fn one_by_one(
 }
 
 impl OrderTotals {
-    /// Counts the answer for one device, or why it was refused. If it was asked `again`, this command may have given the order
-    /// itself the first time.
+    /// Records the response for one device, or why it was rejected. After a retry (`again`), a duplicate may be the
+    /// result of this command's own first attempt.
     fn note(&mut self, (line, device): ListedDevice, answer: Result<OrderAnswer, String>, again: bool) {
         match answer {
             Ok(ordered) if ordered.duplicate && !again => self.unchanged += 1,
@@ -279,12 +280,12 @@ fn in_lines(totals: &OrderTotals, kind: impl std::fmt::Display) -> String {
     let OrderTotals { ordered, unchanged, refused } = totals;
     let devices = |count: usize| counted(count, "device");
     let first = match (ordered, unchanged) {
-        (ordered, 0) => format!("{kind} ordered for {}", devices(*ordered)),
+        (ordered, 0) => format!("{kind} issued for {}", devices(*ordered)),
         (0, unchanged) => {
-            format!("{kind} was done before for {}, so nothing changed", devices(*unchanged))
+            format!("{kind} was already applied to {}, so nothing changed", devices(*unchanged))
         }
         (ordered, unchanged) => format!(
-            "{kind} ordered for {}; it was done before for {}",
+            "{kind} issued for {}; already applied to {}",
             devices(*ordered),
             thousands(*unchanged)
         ),
@@ -310,11 +311,11 @@ mod tests {
         totals.note((1, device), answer(true), false);
         assert_eq!(
             in_lines(&totals, OperationKind::Restrict),
-            "restrict was done before for 1 device, so nothing changed"
+            "restrict was already applied to 1 device, so nothing changed"
         );
         // The first answer was lost.
         totals.note((2, device), answer(true), true);
-        let first = "restrict ordered for 1 device; it was done before for 1";
+        let first = "restrict issued for 1 device; already applied to 1";
         assert_eq!(in_lines(&totals, OperationKind::Restrict), first);
         for line in 3..=REFUSED_SHOWN + 4 {
             totals.note((line, device), Err("it is revoked".to_owned()), false);

@@ -6,26 +6,27 @@ use clap::Args;
 use events::ids::DeviceId;
 use nodes::api::shapes::{Done, MarkStolen, StolenDone, SwitchLicense};
 
-/// Mark a device as stolen, and move its license
+/// Mark a device as stolen, and optionally transfer its license
 ///
-/// The device stops playing and accepts no code, until an operator runs `muster device mark-found`.
+/// The device loses service and accepts no activation code until an operator runs `muster device mark-found`.
 #[derive(Args)]
 pub(crate) struct StolenArguments {
     /// The stolen device (dev_…)
     device: DeviceId,
-    /// The customer's new device, which gets the license. It can also be moved later with `muster license transfer`
+    /// Replacement device that receives the license. You can also transfer it later with `muster license transfer`
     #[arg(long, value_name = "DEVICE")]
     to: Option<DeviceId>,
     #[command(flatten)]
     signature: Signature,
 }
 
-/// Lift the stolen mark
+/// Remove the stolen mark from a device
 ///
-/// The device is reinstated, unless it was revoked before. A license that was moved stays where it is.
+/// The device is reinstated, unless it was already revoked before it was marked. A transferred license stays with the
+/// new device.
 #[derive(Args)]
 pub(crate) struct FoundArguments {
-    /// The device's id (dev_…)
+    /// Device ID (dev_…)
     device: DeviceId,
     #[command(flatten)]
     signature: Signature,
@@ -39,7 +40,7 @@ pub(super) async fn mark_stolen(global: &Global, arguments: StolenArguments) -> 
         let moved = done
             .transfer
             .as_ref()
-            .map(|moved| format!(", and {} has {}", moved.license.device, moved.license.license));
+            .map(|moved| format!(", and {} now has {}", moved.license.device, moved.license.license));
         format!(
             "{device} is marked as stolen{}; {}",
             moved.unwrap_or_default(),
@@ -59,7 +60,7 @@ pub(super) async fn mark_found(global: &Global, arguments: FoundArguments) -> Re
 
 pub(super) fn result(is_duplicate: bool, index: u64) -> String {
     match is_duplicate {
-        true => "this was already so, and nothing changed".to_owned(),
+        true => "this was already the case, so nothing changed".to_owned(),
         false => format!("done at log index {index}"),
     }
 }

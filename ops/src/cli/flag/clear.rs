@@ -1,4 +1,4 @@
-//! `muster flag clear`: closes one finding, or many at once.
+//! `muster flag clear`: closes one or more flags.
 
 use super::{CLEAR, FilterArguments, ListArguments, flags, judge};
 use crate::cli::lists::{FlagResults, REQUESTS_AT_ONCE, send_in_parts};
@@ -13,23 +13,26 @@ use futures::stream::{StreamExt as _, iter};
 use nodes::api::shapes::{ClearFlag, Done, FlagPage, RefusedStep};
 use std::pin::pin;
 
-/// Flags between two looks at the progress, and for a signal.
+/// Flags to clear between progress updates and checks for an interrupt.
 const FLAGS_PER_PART: usize = 64;
 
-/// Close flags after somebody examined them; unless somebody confirms them, they count as wrong
+/// Close flags after reviewing them
 ///
-/// With conditions instead of ids, all open flags are meant that `muster flag list` shows with the same conditions. What was
-/// taken because of a flag stays so until its end; `muster case decide --reverse` gives it back, and closes the flag, too.
+/// A closed flag counts as a false positive unless an operator confirms it. With filters instead of IDs, the command
+/// selects all open flags that `muster flag list` shows for the same filters.
+///
+/// Closing a flag does not lift a restriction that it caused. `muster case decide --reverse` lifts the restriction and
+/// also closes the flag.
 #[derive(Args)]
 pub(crate) struct ClearArguments {
-    /// The flags' ids (fla_…); or --kind, --device, --source or --scenario
+    /// Flag IDs (fla_…). Alternatively, use --kind, --device, --source or --scenario
     #[arg(value_name = "FLAG", conflicts_with_all = ["kind", "device", "source", "scenario"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
     filter: FilterArguments,
     #[command(flatten)]
     signature: Signature,
-    /// Do not ask for a confirmation
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -43,7 +46,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
     let named = match (named.is_empty(), filter.query().is_empty()) {
         (false, _) => named,
         (true, true) => {
-            let why = "which flags? Give their ids (fla_…), or --kind, --device, --source or --scenario";
+            let why = "no flags selected; specify flag IDs (fla_…), or --kind, --device, --source or --scenario";
             return Err(usage(why));
         }
         (true, false) => {

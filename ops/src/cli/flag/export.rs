@@ -19,20 +19,20 @@ use std::collections::BTreeMap;
 /// Flags of one page.
 const FLAGS_AT_ONCE: usize = 1_000;
 
-/// Write flags for a SIEM, one JSON object a line, in the order of the log
+/// Export flags for a SIEM as JSON Lines, in log order
 ///
-/// There is one object for each thing that became of a flag: it was raised, a person confirmed it, it was closed. Without
-/// --all and --since only open flags are written.
+/// The command writes one object each time a flag is raised, confirmed or closed. Without --all or --since, it exports
+/// only open flags.
 ///
-/// `metadata.sequence` of the last line is a log index. The next run goes on behind it with --since and that index plus 1:
-/// nothing is missing then, and nothing comes twice.
+/// `metadata.sequence` in the last line is a log index. To continue without gaps or duplicates, pass that index plus 1
+/// as --since in the next run.
 #[derive(Args)]
 pub(crate) struct ExportArguments {
-    /// As OCSF Detection Findings
+    /// Write OCSF Detection Findings
     #[arg(long, required = true)]
     ocsf: bool,
-    /// Only what happened from this moment on, also to flags that are closed: a log index (4711), a time, a day, or a span
-    /// before now (2h)
+    /// Only changes from this point on, including changes to closed flags: a log index (4711), a time, a day, or a
+    /// duration before now (2h)
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ExportArguments) 
     told.iter().filter(is_wanted).try_for_each(|told| line(&told.finding.to_string()))
 }
 
-/// All that became of the flags, in the order of the log.
+/// Every change to the flags, in log order.
 async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result<Vec<FindingEvent>> {
     let (mut told, mut through, mut after) = (Vec::new(), LogIndex::MAX, None);
     loop {

@@ -15,16 +15,17 @@ use events::vocabulary::shared::OperationKind;
 use nodes::api::shapes::Month;
 use projector::view::MonthReport;
 
-/// Sum up what was found, what followed, and what people ordered
+/// Summarize detections, automated responses and operator commands
 ///
-/// For whoever takes over, or was not there: each kind of attack with its devices, what most of them have in common, what
-/// muster did, and what still waits for people. Older findings are included if something waits, or was done in the period.
+/// The report is meant for a shift handover. For each kind of attack, it shows the devices, what most of them have in
+/// common, what muster did, and what still needs an operator. Older flags are included if they have a pending step or
+/// were acted on during the period.
 ///
-/// With --month, the numbers of a month against the month before: confirmed and wrong findings, honest terminals that were
-/// hit, and the time to a decision, by rule, reseller, lot and region.
+/// With --month, the report compares a month with the previous one: confirmed flags, false positives, affected
+/// legitimate terminals and time to decision, by rule, reseller, lot and region.
 #[derive(Args)]
 pub(crate) struct ReportArguments {
-    /// From this moment on: a time, a day, a span before now (2h), or a log index (4711)
+    /// Start of the period: a time, a day, a duration before now (2h), or a log index (4711)
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true, default_value = "24h")]
     since: Moment,
     /// Report on this month, in UTC: 2026-11, november, last or this
@@ -86,30 +87,30 @@ fn in_words(report: &Report) -> String {
         if found.flagged > 0 {
             let devices = counted(found.flagged, "device");
             let licensed = thousands(found.licensed);
-            say("  customers", format!("{licensed} with a license, of {devices} with an open finding"));
+            say("  customers", format!("{licensed} with a license, of {devices} with an open flag"));
         }
         found.common.iter().for_each(|common| say("  in common", in_common(common)));
         found.taken.iter().for_each(|(step, taken)| say("  muster did", done(*step, taken)));
         if found.held > 0 {
             let steps = counted(found.held, "step");
-            say("  held", format!("{steps}, by the breaker: `muster operation held --kind {}`", found.kind));
+            say("  held", format!("{steps}, by the circuit breaker: `muster operation held --kind {}`", found.kind));
         }
         if found.asks > 0 {
             let cases = counted(found.asks, "case");
-            say("  asks", format!("people to allow a step in {cases}: `muster case list --asks`"));
+            say("  approval", format!("needed in {cases}: `muster case list --asks`"));
         }
     }
     for OrderSummary { operation, count, by, reason, first } in ordered {
         let noun = if *operation == OperationKind::BanSource { "source" } else { "device" };
         let whom = counted(*count, noun);
-        say("ordered", format!("{operation} for {whom}, {first}, by {by}: {reason}"));
+        say("command", format!("{operation} for {whom}, {first}, by {by}: {reason}"));
     }
     text
 }
 
 fn of_kind(found: &FindingSummary) -> String {
     let FindingSummary { kind, findings, open, first, last, devices, .. } = found;
-    let findings = counted(*findings, "finding");
+    let findings = counted(*findings, "flag");
     let on = if *devices == 0 { String::new() } else { format!(" on {}", counted(*devices, "device")) };
     let when = if first == last { format!("{first}") } else { format!("{first} to {last}") };
     format!("{kind}: {findings}{on}, {when}; {} open", thousands(*open))
@@ -125,5 +126,5 @@ fn in_common(SharedProperty { property, value, devices }: &SharedProperty) -> St
 
 fn done(step: OperationKind, taken: &StepCounts) -> String {
     let StepCounts { cases, in_force, reversed } = taken;
-    format!("{step} in {}: {in_force} in force, {reversed} reversed by people", counted(*cases, "case"))
+    format!("{step} in {}: {in_force} in force, {reversed} reversed by operators", counted(*cases, "case"))
 }

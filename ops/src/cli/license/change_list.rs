@@ -19,17 +19,19 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Change many licenses: those of a list, an order or a code batch
+/// Change all licenses of a list, order or code batch
 ///
-/// Each license is changed or refused by itself. The same command may be given again. A renewal never shortens a license, and for
-/// an order or a batch it leaves out cancelled ones. `muster large-change undo` takes a change of more than five back.
+/// Each license is changed or rejected independently, and the command is safe to repeat. A renewal never shortens a
+/// license, and renewing an order or batch skips canceled licenses. `muster large-change undo` reverts a change to
+/// more than five licenses.
 #[derive(Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["list", "reference", "batch"])))]
 pub(crate) struct ChangeArguments {
-    /// CSV file with the columns license,action,ends, and for change-plan also plan. They are as the flags below
+    /// CSV file with the columns license,action,ends, plus plan for change-plan. The values are the same as for the
+    /// options below
     #[arg(long, value_name = "FILE", conflicts_with_all = ["action", "ends", "plan"])]
     list: Option<PathBuf>,
-    /// All licenses with this whole reference of an order or a customer
+    /// All licenses with this exact order or customer reference
     #[arg(long, value_name = "TEXT", requires = "action")]
     reference: Option<String>,
     /// All licenses from the codes of this batch (cba_…)
@@ -38,10 +40,10 @@ pub(crate) struct ChangeArguments {
     /// renew, cancel, pause, suspend, resume or change-plan
     #[arg(long, value_name = "ACTION")]
     action: Option<String>,
-    /// For renew and cancel the last day, a time, `never` or `now`. For pause the day on which it plays again
+    /// For renew and cancel: the last day, a time, `never` or `now`. For pause: the day on which service resumes
     #[arg(long, value_name = "TIME")]
     ends: Option<String>,
-    /// For change-plan: a plan that codes were issued with
+    /// For change-plan: the name of a plan that codes have been issued with
     #[arg(long, value_name = "NAME")]
     plan: Option<String>,
     #[command(flatten)]
@@ -71,7 +73,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) 
             let change = read_change(LicenseId::from_bytes([0; LicenseId::BYTES]), &action, &ends, &plan);
             lines_of(api, &sale, &change.map_err(usage)?).await?
         }
-        (None, None) => return Err(usage("give --list, --reference or --batch")),
+        (None, None) => return Err(usage("specify --list, --reference or --batch")),
     };
     send(global, api, (&lines, "license"), consent, signature).await
 }
@@ -144,7 +146,7 @@ async fn send(
         let in_file = by_reason(refused().filter_map(|(it, why)| Some((it.line?, why))));
         let others =
             refused().filter(|(it, _)| it.line.is_none()).map(|(it, why)| format!("{}: {why}", it.license));
-        [vec![format!("{changed} {result}; {before} were so before")], in_file, others.collect()]
+        [vec![format!("{changed} {result}; {before} needed no change")], in_file, others.collect()]
             .concat()
             .join("\n")
     })?;

@@ -16,11 +16,11 @@ use projector::view::{LicenseMove, LicenseView};
 
 #[derive(Args)]
 pub(crate) struct RenewArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
     #[command(flatten)]
     end: End,
-    /// Do not warn of an end that is 25 years away or more
+    /// Do not warn about an end date that is 25 or more years away
     #[arg(long)]
     far_off: bool,
     #[command(flatten)]
@@ -30,14 +30,17 @@ pub(crate) struct RenewArguments {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct End {
-    /// Days to add to the paid end, even after a cancellation, or to now if that end has passed. Concurrent renewals add up. To
-    /// retry a failed command, use --until with the time in its error message
+    /// Number of days to add
+    ///
+    /// The days are added to the paid end date, even after a cancellation, or to the current time if that date has
+    /// passed. Concurrent renewals add up. To retry a failed command, use --until with the time from its error
+    /// message.
     #[arg(long, value_name = "DAYS", value_parser = span(Unit::Days))]
     days: Option<u64>,
-    /// The new end: a day or a time, such as 2027-12-31 or 2027-12-31T12:00:00Z
+    /// New end date or time, such as 2027-12-31 or 2027-12-31T12:00:00Z
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Without end
+    /// Make the license never expire
     #[arg(long)]
     endless: bool,
 }
@@ -50,7 +53,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: RenewArguments) -
             let now = now();
             let checked = |end: Timestamp| {
                 times::plausible(end, now, far_off).map_err(|why| {
-                    usage(format!("--days: {why}; a day such as 2027-12-31 goes with --until"))
+                    usage(format!("--days: {why}; for a date such as 2027-12-31, use --until"))
                 })
             };
             let millis = seconds.saturating_mul(1_000);
@@ -96,8 +99,8 @@ async fn extend(
             REFUSED => error,
             // A repeated command would count the days from the new end.
             _ => error.context(format!(
-                "the days may have been added, which `muster license show` tells; to repeat this, give `--until {}` instead \
-                 of --days",
+                "the days may have been added; check with `muster license show`. To retry safely, pass `--until \
+                 {}` instead of --days",
                 request.expires
             )),
         })?;

@@ -14,35 +14,36 @@ use events::ids::{LicenseId, LogIndex};
 use nodes::api::shapes::{ChangePlan, PauseLicense, UndoLicenseChange};
 use projector::view::LicenseState;
 
-/// Change the plan and the entitlements, now or on a date
+/// Change a license's plan and entitlements, immediately or on a date
 ///
-/// The end of the license stays. To drop a scheduled change, change to the present plan.
+/// The end date of the license does not change. To cancel a scheduled change, change to the current plan.
 #[derive(Args)]
 pub(crate) struct PlanArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
     /// The name of the new plan
     #[arg(long, value_name = "NAME")]
     plan: String,
-    /// An entitlement of the plan; may be given again. "" is none [default: those of the latest codes with this plan]
+    /// An entitlement of the plan; can be repeated. Pass "" for none [default: the entitlements of the newest codes
+    /// with this plan]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     entitlement: Option<Vec<String>>,
-    /// Its first day, or a time [default: now]
+    /// First day of the new plan, or an exact time [default: now]
     #[arg(long, value_name = "TIME")]
     on: Option<String>,
     #[command(flatten)]
     signature: Signature,
 }
 
-/// Add the term of an unused code to a license
+/// Extend a license by the term of an unused code
 ///
-/// Any unused code will do, and it is used up. The license keeps its plan. Type the code, or give it on standard input; on the
-/// command line it would stay in the shell's history.
+/// Any unused code works, and it is consumed. The license keeps its plan. Type the code at the prompt or pass it on
+/// standard input, which keeps it out of the shell history.
 #[derive(Args)]
 pub(crate) struct TopUpArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
-    /// The code's id (lic_…) instead of its text, as `muster code list` shows it
+    /// Select the code by its ID (lic_…), as shown by `muster code list`, instead of its text
     #[arg(long, value_name = "ID")]
     code_id: Option<LicenseId>,
     #[command(flatten)]
@@ -51,26 +52,26 @@ pub(crate) struct TopUpArguments {
 
 /// Pause a license until a date
 ///
-/// The terminal stops, and plays again by itself. The end of the license moves by the length of the pause. `muster license
-/// resume` ends the pause early.
+/// The terminal loses service and regains it automatically when the pause ends. The license is extended by the length
+/// of the pause. `muster license resume` ends the pause early.
 #[derive(Args)]
 pub(crate) struct PauseArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
-    /// The day on which it plays again, a time, or a span such as 60d
+    /// When service resumes: a day, a time, or a duration such as 60d
     #[arg(long, value_name = "TIME")]
     until: String,
     #[command(flatten)]
     signature: Signature,
 }
 
-/// Take back a renewal, top-up, cancellation, refund, pause, suspension or plan change
+/// Undo a renewal, top-up, cancellation, refund, pause, suspension or plan change
 #[derive(Args)]
 pub(crate) struct UndoArguments {
-    /// The license's id (lic_…)
+    /// License ID (lic_…)
     license: LicenseId,
-    /// The log index of the change, as `muster license show` lists it. Give it in scripts: without it, each run takes back one
-    /// more change [default: the latest]
+    /// Log index of the change, as shown by `muster license show`. Always pass it in scripts: without it, each run
+    /// undoes one more change [default: the latest change]
     #[arg(long, value_name = "INDEX")]
     change: Option<LogIndex>,
     #[command(flatten)]

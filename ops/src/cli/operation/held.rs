@@ -13,7 +13,7 @@ use nodes::api::shapes::{DropHeld, HeldPage, HeldStepsAnswer, ReleaseHeld};
 use projector::HeldStep;
 
 const PATH: &str = "/v1/operations/held";
-/// Findings of one request.
+/// Flags per request.
 const FLAGS_AT_ONCE: usize = 1_000;
 
 #[derive(Args)]
@@ -21,10 +21,10 @@ pub(super) struct FilterArguments {
     /// Only steps of this policy
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
-    /// Only because of findings of this kind, such as clone
+    /// Only steps caused by flags of this kind, such as clone
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
-    /// Only because of findings of this scenario
+    /// Only steps caused by flags of this scenario
     #[arg(long, value_name = "NAME")]
     scenario: Option<String>,
 }
@@ -33,19 +33,19 @@ pub(super) struct FilterArguments {
 pub(crate) struct HeldArguments {
     #[command(flatten)]
     filter: FilterArguments,
-    /// Show at most this many
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
 
 #[derive(Args)]
 pub(crate) struct AnswerHeldArguments {
-    /// The findings (fla_…) whose steps are meant; or --policy, --kind, --scenario or --all
+    /// Flags (fla_…) whose steps to select. Alternatively, use --policy, --kind, --scenario or --all
     #[arg(value_name = "FLAG", conflicts_with_all = ["policy", "kind", "scenario", "all"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
     filter: FilterArguments,
-    /// All steps that are held now
+    /// Select all steps that are currently held
     #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
     all: bool,
     #[command(flatten)]
@@ -86,7 +86,7 @@ pub(super) async fn answer(
 ) -> Result<()> {
     let mut flags = arguments.flags.clone();
     if flags.is_empty() && !arguments.all && arguments.filter.query().is_empty() {
-        let why = "which steps? Give their findings (fla_…), or --policy, --kind, --scenario or --all";
+        let why = "no steps selected; specify flag IDs (fla_…), or --policy, --kind, --scenario or --all";
         return Err(usage(why));
     }
     let api = global.api()?;
@@ -110,20 +110,20 @@ pub(super) async fn answer(
     };
     arguments
         .consent
-        .send_in_parts(global, None, (flags.len(), "finding"), flags.chunks(FLAGS_AT_ONCE), send)
+        .send_in_parts(global, None, (flags.len(), "flag"), flags.chunks(FLAGS_AT_ONCE), send)
         .await?;
     let done = if matches!(decision, Decision::Release) { "released" } else { "dropped" };
-    let summary = format!("{done} the steps for {}", counted(results.done.len(), "finding"));
-    results.finish(global, "finding", summary, "the breaker holds no such step")
+    let summary = format!("{done} the steps for {}", counted(results.done.len(), "flag"));
+    results.finish(global, "flag", summary, "the circuit breaker holds no such step")
 }
 
 const COLUMNS: &[Column<HeldStep>] = &[
-    ("finding", |held| held.flag.to_string()),
-    ("found", |held| held.found_at.to_string()),
-    ("why", |held| held.kind.to_string()),
+    ("flag", |held| held.flag.to_string()),
+    ("raised", |held| held.found_at.to_string()),
+    ("kind", |held| held.kind.to_string()),
     ("scenario", |held| held.scenario.clone().unwrap_or_else(|| "(proven)".to_owned())),
-    ("about", |held| held.subject.to_string()),
+    ("subject", |held| held.subject.to_string()),
     ("step", |held| held.step.to_string()),
     ("policy", |held| held.policy.clone()),
-    ("license", |held| if held.licensed { "pays" } else { "-" }.to_owned()),
+    ("license", |held| if held.licensed { "yes" } else { "-" }.to_owned()),
 ];

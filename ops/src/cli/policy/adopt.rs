@@ -1,5 +1,4 @@
-//! `muster policy check` and `adopt`: shows what other policies would change, and whom they would hit: on history, in the
-//! honest fleet, and at once.
+//! `muster policy check` and `adopt`: previews what new policies would change and which devices they would affect.
 
 use super::{human_policies, human_policy, human_when};
 use crate::cli::adoption::{
@@ -34,25 +33,26 @@ const HISTORY_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 pub(crate) struct TestArguments {
-    /// Do not test them on history and on the honest fleet
+    /// Skip the tests against history and the simulated legitimate fleet
     #[arg(long)]
     blind: bool,
-    /// Test them on history from this time on (7d, 2026-11-22), however long that takes [default: 30d, if a node can do it
-    /// within 10 seconds]
+    /// Back-test from this time (7d, 2026-11-22), with no time limit [default: 30d, if a node can finish within 10
+    /// seconds]
     #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true, conflicts_with = "blind")]
     since: Option<Timestamp>,
 }
 
 #[derive(Args)]
 pub(crate) struct AdoptArguments {
-    /// The file (TOML); `muster policy show` prints one
+    /// Policy file (TOML), in the format that `muster policy show` prints
     file: PathBuf,
     #[command(flatten)]
     signature: Signature,
-    /// Adopt it even if it would do more at once than the breaker allows; the breaker then stops the rest
+    /// Adopt the policies even if they would immediately exceed the circuit breaker's limit. The circuit breaker then
+    /// holds the remaining steps
     #[arg(long)]
     beyond_breaker: bool,
-    /// Do not ask for a confirmation
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -66,7 +66,7 @@ struct PolicyPlan {
     changes: Vec<RuleChange>,
     /// Kinds of findings that have a policy now, and would have none.
     unanswered: Vec<FlagKind>,
-    /// Policies that answer nothing yet, since each scenario that they name is on trial.
+    /// Policies that have no effect yet, because every scenario that they name is experimental.
     on_trial: Vec<String>,
     preview: AdoptionPreview,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,7 +86,7 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
         let planned = PolicyPlan { policies, ..PolicyPlan::default() };
         return global.print(&planned, |planned| human_policies(&planned.policies));
     }
-    let api = global.api().context("without a cluster, --offline checks the file alone")?;
+    let api = global.api().context("to check the file without a cluster, use --offline")?;
     let in_force = RulesInForce::read(&api).await?;
     let mut planned = plan(&api, &in_force, file, text.clone()).await?;
     planned.test(&api, &in_force, text, test).await?;
@@ -101,7 +101,7 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
         known + &human_plan(planned)
     })?;
     match too_much {
-        true => Err(answered(CHECK_FAILED, "these policies would do more at once than the breaker allows")),
+        true => Err(answered(CHECK_FAILED, "these policies would affect more devices at once than the circuit breaker allows")),
         false => Ok(()),
     }
 }
@@ -139,7 +139,7 @@ impl PolicyPlan {
     }
 }
 
-/// Today's scenarios judge all of it, since a policy is often written for one that was adopted a moment ago.
+/// Applies the current scenarios to the whole range, because a policy is often written for a newly adopted scenario.
 async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result<BackTestReport> {
     let lately = Timestamp::from_millis(control::times::now().as_millis().saturating_sub(HISTORY_MILLIS));
     let text = (!rules.scenarios.is_empty()).then(|| rules.scenarios.text());
@@ -150,7 +150,7 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
         Some(_) => tested.await?,
         None => tokio::time::timeout(HISTORY_WITHIN, tested).await.map_err(|_| {
             anyhow!(
-                "the node needs more than {} s for 30 days; with --since the command waits for it",
+                "the node needs more than {} s to test 30 days; pass --since to wait for the result",
                 HISTORY_WITHIN.as_secs()
             )
         })??,
@@ -215,15 +215,15 @@ fn human_plan(planned: &PolicyPlan) -> String {
     let is_changed = |policy: &&Policy| changes.iter().any(|change| change.name == policy.name);
     let same = policies.len() - policies.iter().filter(is_changed).count();
     if same > 0 {
-        text.push_str(&format!("{same} policies stay as they are\n"));
+        text.push_str(&format!("{same} policies are unchanged\n"));
     }
     if !unanswered.is_empty() {
-        text.push_str(&format!("nothing follows any more when muster finds {}\n", joined(unanswered, ", ")));
+        text.push_str(&format!("no policy would respond any longer to these flags: {}\n", joined(unanswered, ", ")));
     }
     for name in on_trial {
         text.push_str(&format!(
-            "policy {name} does nothing yet: its scenario is experimental. Make that one stable, or write simulate = true here to \
-             count what the policy would do\n"
+            "policy {name} does nothing yet: its scenario is experimental. Mark the scenario as stable, or set \
+             simulate = true in the policy to count what it would do\n"
         ));
     }
     if let Some(tested @ BackTestReport { from, signals, .. }) = &planned.back_test {
@@ -238,7 +238,7 @@ fn human_plan(planned: &PolicyPlan) -> String {
     if let Some(fleet) = &planned.honest_fleet {
         text.push_str(&format!("\n{}", fleet.in_words(|_| false)));
     }
-    format!("{text}\n{}", human_preview(preview, "at once")).trim_end().to_owned()
+    format!("{text}\n{}", human_preview(preview, "immediately")).trim_end().to_owned()
 }
 
 pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<()> {
@@ -249,14 +249,14 @@ pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<
     let planned = loop {
         let in_force = RulesInForce::read(&api).await?;
         let mut planned = plan(&api, &in_force, &file, request.text.clone()).await?;
-        // Who only removes policies may be in a hurry.
+        // Removing policies may be urgent, so it skips the tests.
         if planned.changes.iter().any(|change| change.change != "removed") {
             planned.test(&api, &in_force, request.text.clone(), &test).await?;
         }
         if !is_json {
             line(&format!("{}\n", human_plan(&planned)))?;
         }
-        // What the breaker does not allow is refused, so nobody needs to think about it.
+        // The cluster rejects an adoption that exceeds the circuit breaker's limit, so there is no need to prompt.
         let is_refused = planned.preview.devices > planned.preview.allowed && !beyond_breaker;
         if !(yes || is_json || is_refused || planned.changes.is_empty() || confirmed()?) {
             break planned;
@@ -268,9 +268,9 @@ pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<
     };
     global.print(&planned, |planned| match planned.adopted {
         None => "nothing was adopted".to_owned(),
-        Some(Done { duplicate: true, .. }) => "these policies are in force already".to_owned(),
+        Some(Done { duplicate: true, .. }) => "these policies are already active".to_owned(),
         Some(Done { index, .. }) => {
-            format!("{} policies are in force since log index {index}", planned.policies.len())
+            format!("{} policies are active as of log index {index}", planned.policies.len())
         }
     })
 }
@@ -292,8 +292,8 @@ mod tests {
         for says in [
             "changed  clone\n         step 1 restrict for 1day → restrict for 2days\n",
             "removed  noise\n",
-            "nothing follows any more when muster finds replay, flood\n",
-            "at once, nobody loses anything",
+            "no policy would respond any longer to these flags: replay, flood\n",
+            "immediately, no device would be affected",
         ] {
             assert!(text.contains(says), "{says}\n{text}");
         }
@@ -311,7 +311,7 @@ mod tests {
             );
             human_plan(&planned(&before, policy::read(&text).unwrap(), &rules, AdoptionPreview::default()))
         };
-        assert!(own("armed", false).contains("nothing follows any more when muster finds clone\n"));
+        assert!(own("armed", false).contains("no policy would respond any longer to these flags: clone\n"));
         for (scenario, simulate, waits) in
             [("tried", false, true), ("tried", true, false), ("armed", false, false)]
         {

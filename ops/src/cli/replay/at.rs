@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 #[derive(Args)]
 pub(super) struct AtArguments {
-    /// A log index (4711), a time (2026-11-22T14:34:00Z, yesterday 14:34) or a span before now (-2h)
+    /// A log index (4711), a time (2026-11-22T14:34:00Z, yesterday 14:34) or a duration before now (-2h)
     #[arg(value_parser = moment, allow_hyphen_values = true)]
     moment: Moment,
     #[command(subcommand)]
@@ -27,9 +27,9 @@ pub(super) struct AtArguments {
 
 #[derive(Subcommand)]
 enum AtSubject {
-    /// Show one device at this moment: session, license, flags, operations
+    /// Show a device's session, license, flags and commands at that time
     Device {
-        /// The device's id (dev_…)
+        /// Device ID (dev_…)
         device: DeviceId,
     },
 }

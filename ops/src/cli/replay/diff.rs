@@ -19,18 +19,18 @@ use std::path::{Path, PathBuf};
 
 #[derive(Args)]
 pub(super) struct DiffArguments {
-    /// A moment of the log, a node's data directory, or projector settings: `default`, or a TOML file as
-    /// `muster replay settings` prints it
+    /// A point in the log, a node's data directory, or projector settings (`default`, or a TOML file in the format of
+    /// `muster replay settings`)
     #[arg(allow_hyphen_values = true)]
     from: String,
-    /// Another moment of the same log, another node's data directory, or other settings
+    /// What to compare it with: another point in the same log, another data directory, or other settings
     #[arg(allow_hyphen_values = true)]
     to: String,
-    /// For two settings: use them only from this moment on, so that earlier entries are not needed [default: the
+    /// When comparing settings, apply them only from this point, so that earlier entries are not needed [default: the
     /// first entry]
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
-    /// For two directories or settings: compare at this moment [default: the end of the log]
+    /// When comparing directories or settings, compare at this point [default: the end of the log]
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
 }
@@ -48,7 +48,7 @@ const DEFAULT_SETTINGS: &str = "default";
 pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> Result<()> {
     let (comparison, until) = (comparison(arguments)?, arguments.until.unwrap_or(Moment::END));
     if arguments.since.is_some() && !matches!(comparison, Comparison::Settings(..)) {
-        return Err(coded(USAGE, "--since needs two settings"));
+        return Err(coded(USAGE, "--since applies only when comparing settings"));
     }
     let span = Span { since: arguments.since.unwrap_or(Moment::BEGINNING), until };
     let (differences, folders) = match comparison {
@@ -116,19 +116,19 @@ fn comparison(arguments: &DiffArguments) -> Result<Comparison> {
             return Ok(Comparison::Settings(Box::new(settings(&from)?), Box::new(settings(&to)?)));
         }
         (true, false) | (false, true) => {
-            return Err(wrong("compare two settings, not settings with something else".into()));
+            return Err(wrong("settings can only be compared with other settings".into()));
         }
         (false, false) => {}
     }
     match (from.is_dir(), to.is_dir()) {
         (true, true) => Ok(Comparison::Folders(from, to)),
         (true, false) | (false, true) => Err(wrong(
-            "compare two moments of one log, or two nodes' directories, not one with the other".into(),
+            "cannot compare a moment with a directory; specify two moments or two data directories".into(),
         )),
         (false, false) => {
             if arguments.until.is_some() {
                 return Err(wrong(
-                    "--until needs two directories or settings; two moments already have their end".into(),
+                    "--until applies only when comparing directories or settings".into(),
                 ));
             }
             let (from, to) = (moment(&arguments.from).map_err(wrong)?, moment(&arguments.to).map_err(wrong)?);
@@ -182,7 +182,7 @@ fn human(report: &Differences) -> String {
     }
     let no_flag = only.iter().flatten().all(|(flags, _)| flags.is_empty());
     if report.devices.is_empty() && report.flags.is_empty() && no_flag {
-        text.push_str("No device and no flag differs.\n");
+        text.push_str("No differences in devices or flags.\n");
     }
     text
 }

@@ -22,28 +22,28 @@ use std::path::{Path, PathBuf};
 
 #[derive(Args)]
 pub(super) struct ExportArguments {
-    /// The table
+    /// Table to export
     #[arg(long, value_enum, default_value_t = Table::Events)]
     table: Table,
-    /// The format [default: by the file's extension, otherwise jsonl]
+    /// Output format [default: inferred from the file extension, otherwise jsonl]
     #[arg(long, value_enum)]
     format: Option<FileFormat>,
-    /// CSV for a spreadsheet: with a byte-order mark, and with lists cut to the 32,767 characters of a cell
+    /// Write CSV for spreadsheets: add a byte-order mark, and truncate lists to the cell limit of 32,767 characters
     #[arg(long)]
     spreadsheet: bool,
-    /// The file; it appears only when it is complete, and replaces an existing one [default: stdout]
+    /// Output file. It appears only when complete and replaces any existing file [default: stdout]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Leave out everything before this moment
+    /// Exclude everything before this point
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
-    /// Leave out everything after this moment, and export the state at this moment; a day is included whole
+    /// Exclude everything after this point, and export the state as of this point. A day is included in full
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
-    /// Only rows about this device; may be given again
+    /// Only rows for this device; can be repeated
     #[arg(long, value_name = "DEVICE")]
     device: Vec<DeviceId>,
-    /// Only events of this name (DeviceActivated), flags or operations of this kind (clone); may be given again
+    /// Only events with this name (DeviceActivated), or flags or operations of this kind (clone); can be repeated
     #[arg(long, value_name = "KIND")]
     kind: Vec<String>,
 }
@@ -70,7 +70,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     let (mut fold, mut progress) = files.open(global, arguments.table.needs(Span { since, until }))?;
     let interrupt = Interrupt::watch(match arguments.out {
         Some(_) => "nothing was written",
-        None => "the rows end early",
+        None => "the output is incomplete",
     })?;
     let mut go_on = |fold: &Fold| {
         progress.show(fold);
@@ -151,7 +151,7 @@ fn format_of(arguments: &ExportArguments) -> Result<FileFormat> {
         _ => FileFormat::Jsonl,
     });
     if arguments.spreadsheet && format != FileFormat::Csv {
-        return Err(coded(USAGE, "--spreadsheet is for CSV; give --format csv, or a file that ends in .csv"));
+        return Err(coded(USAGE, "--spreadsheet requires CSV; pass --format csv, or a file name that ends in .csv"));
     }
     match (format, &arguments.out) {
         (FileFormat::Parquet, None) => Err(coded(USAGE, "Parquet needs a file; give --out FILE")),
@@ -169,7 +169,7 @@ fn check_kinds(arguments: &ExportArguments) -> Result<()> {
     };
     match arguments.kind.iter().find(|kind| !known.iter().any(|known| known.eq_ignore_ascii_case(kind))) {
         Some(_) if !arguments.table.has_kinds() => {
-            Err(coded(USAGE, "--kind needs one of the tables events, flags and operations"))
+            Err(coded(USAGE, "--kind applies only to the events, flags and operations tables"))
         }
         Some(kind) => {
             Err(coded(USAGE, format!("`{kind}` is not a kind; expected one of {}", known.join(", "))))

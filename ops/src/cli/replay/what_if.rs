@@ -14,30 +14,30 @@ use projector::policy::PolicyTargets;
 use projector::scenario::{TrialRules, shipped};
 use std::path::PathBuf;
 
-/// Apply other rules to a log, and compare with what was found and done
+/// Back-test different rules against a log and compare the results with what happened
 ///
-/// The report counts new and missing flags, and devices that would have been challenged, restricted or revoked, with
-/// those that have a license. Exemptions and people's decisions apply as they did.
+/// The report counts new and missing flags, the devices that would have been challenged, restricted or revoked, and
+/// how many of those have a license. Recorded exemptions and operator decisions still apply.
 ///
-/// The first run reads the whole log and stores its signals in the folder `signals` of the data directory; further runs
-/// read only these and newer entries.
+/// The first run reads the entire log and caches its detection signals in the `signals` subdirectory of the data
+/// directory. Later runs read only the cache and newer entries.
 #[derive(Args)]
 pub(super) struct WhatIfArguments {
-    /// Scenarios: a file, a folder, or `shipped` for those of this version [default: with --policy those that the log
-    /// adopted, else shipped]
+    /// Scenarios to test: a file, a directory, or `shipped` for this version's defaults [default: with --policy, the
+    /// scenarios adopted in the log; otherwise shipped]
     #[arg(long, value_name = "PATH")]
     scenarios: Option<PathBuf>,
-    /// Try the scenarios beside those that the log adopted, instead of replacing them
+    /// Add the scenarios to those adopted in the log instead of replacing them
     #[arg(long, requires = "scenarios")]
     add: bool,
-    /// Policies: a file, or `shipped` [default: those that the log adopted]
+    /// Policies to test: a file, or `shipped` [default: the policies adopted in the log]
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
-    /// Adopt them at this moment; earlier results stay unchanged [default: the first entry]
+    /// Apply the rules from this point, leaving earlier results unchanged [default: the first entry]
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
-    /// Begin with the cluster's own state at --since, instead of judging all earlier signals again. No earlier entry is
-    /// needed then; the result can differ a little
+    /// Start from the cluster's actual state at --since instead of re-evaluating earlier signals. This needs no
+    /// earlier entries, but the result can differ slightly
     #[arg(long, requires = "since", conflicts_with_all = ["signals", "fresh"])]
     from_state: bool,
     /// Stop after this moment
@@ -59,7 +59,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
         since: from.map(since),
     };
     let policies = policy.as_ref().zip(instead.policies.clone());
-    // What can be refused at once is not tried on a year of entries first.
+    // Reject invalid policies now, before a long replay.
     if let (Some((file, text)), Some(set), false) = (&policies, &instead.scenarios, *add) {
         refuse_idle_among(PolicyTargets::scenarios_of(set), file, text)?;
     }

@@ -1,5 +1,4 @@
-//! `muster scenario adopt`, `add` and `remove`: shows what other scenarios would change, tests them on history and on the
-//! honest fleet where that tells something new, and adopts them.
+//! `muster scenario adopt`, `add` and `remove`: previews a change to the scenarios, tests it if needed, and adopts it.
 
 use crate::cli::adoption::{
     Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
@@ -37,24 +36,26 @@ const FOUND_SHOWN: usize = 3;
 #[derive(Args)]
 #[command(mut_arg("reason", |reason| reason.required(false).default_value("adopted")))]
 pub(crate) struct AdoptionArguments {
-    /// Do not test them on history and on the honest fleet first
+    /// Skip the tests against history and the simulated legitimate fleet
     #[arg(long)]
     blind: bool,
-    /// Test them, show what would change, and adopt nothing
+    /// Run the tests and show what would change, without adopting anything
     #[arg(long, conflicts_with = "blind")]
     dry_run: bool,
-    /// Test them on the log in a node's data directory, not on a running node: for a fleet that is too large for that. The
-    /// first test reads the whole log, and later ones take seconds. Give it again for the node's archive
+    /// Back-test against the log in this data directory instead of on a running node
+    ///
+    /// Use this if the fleet is too large to test on a node. The first test reads the entire log, and later tests take
+    /// seconds. Repeat the option for the node's archive.
     #[arg(long, value_name = "DIR", conflicts_with = "blind")]
     data: Vec<PathBuf>,
-    /// The cluster's keyring, for --data [default: the one that the context names]
+    /// Cluster keyring, used with --data [default: the keyring in the context file]
     #[arg(long, value_name = "FILE", requires = "data")]
     keyring: Option<PathBuf>,
-    /// Test them only on history from this time on (7d, 2026-11-22), beginning with the cluster's state then. Older
+    /// Back-test only from this time (7d, 2026-11-22), starting from the cluster's state at that time. Older log
     /// segments are not needed [default: all history]
     #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true, conflicts_with = "blind")]
     since: Option<Timestamp>,
-    /// Do not ask for a confirmation
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -76,7 +77,7 @@ struct ScenarioPlan {
     adopted: Option<Done>,
 }
 
-/// Puts the set in force that `change` makes of the present one. It begins again if somebody adopts other rules meanwhile.
+/// Adopts the result of applying `change` to the active set. Starts over if someone else adopts rules in the meantime.
 pub(super) async fn adopt(
     global: &Global,
     how: &AdoptionArguments,
@@ -90,10 +91,10 @@ pub(super) async fn adopt(
         return global.print(&said, |said| match said.adopted {
             None => "nothing was adopted".to_owned(),
             Some(Done { index, duplicate: true, .. }) => {
-                format!("these are in force already (log index {index})")
+                format!("these scenarios are already active (log index {index})")
             }
             Some(Done { index, .. }) => {
-                format!("{} scenarios are in force from log index {index} on", set.len())
+                format!("{} scenarios are active as of log index {index}", set.len())
             }
         });
     }
@@ -137,8 +138,9 @@ async fn show_and_adopt(
     Ok(adopted.map(|done| ScenarioPlan { adopted: Some(done), ..said }))
 }
 
-/// Whether a test on history tells something new, and if so, whether there must be one. What is removed, demoted or counts
-/// less needs none. What is or was on trial can be adopted without one: it leads to nothing yet, or its flags tell more.
+/// `None` if a back-test would show nothing new; otherwise, whether one is required. A scenario that is removed,
+/// demoted or less sensitive needs none. For a scenario that is or was experimental it is optional: either no policy
+/// acts on it yet, or its real flags are better evidence.
 fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &AdoptionArguments) -> Option<bool> {
     if how.blind {
         return None;
@@ -199,7 +201,7 @@ fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
     set.iter().map(|scenario| (scenario.name.clone(), fields(scenario))).collect()
 }
 
-/// All that decides whether to adopt the set.
+/// Everything that an operator needs to decide whether to adopt the set.
 fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) -> String {
     let ScenarioPlan { back_test, not_tested, honest_fleet, changes, report, .. } = said;
     let mut text = String::new();
@@ -208,16 +210,16 @@ fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) 
     }
     let same = set.len() - changes.iter().filter(|change| set.get(&change.name).is_some()).count();
     if same > 0 {
-        text.push_str(&format!("{same} scenarios stay as they are\n"));
+        text.push_str(&format!("{same} scenarios are unchanged\n"));
     }
     for policy in &report.idle_policies {
         text.push_str(&format!(
-            "policy {policy} names no scenario of this set: it will answer no new finding\n"
+            "policy {policy} names no scenario of this set, so it will not respond to new flags\n"
         ));
     }
     if let Some(tested @ BackTestReport { from, until, .. }) = back_test {
         let steps = steps_in_words(tested);
-        text.push_str(&format!("tested on history from {from} to {until}; --dry-run shows all\n{steps}\n"));
+        text.push_str(&format!("tested on history from {from} to {until}; --dry-run shows the full report\n{steps}\n"));
     }
     if let Some(why) = not_tested {
         text.push_str(&format!("not tested on history: {why}\n"));
@@ -243,8 +245,8 @@ fn human_change(
     if let Some(now) = now {
         let answered = said.report.answered_by.get(name).filter(|policies| !policies.is_empty());
         let follows = match answered {
-            Some(policies) => format!("answered by {}", policies.join(", ")),
-            None => "nothing follows".to_owned(),
+            Some(policies) => format!("handled by {}", policies.join(", ")),
+            None => "no policy responds".to_owned(),
         };
         text.push_str(&format!(": {}, raises {}, {follows}", now.status.as_str(), now.raises));
     }
@@ -255,13 +257,13 @@ fn human_change(
     let tested = said.back_test.iter().flat_map(|test| &test.scenarios).find(|hits| hits.scenario == *name);
     if let Some(hits) = tested.filter(|hits| hits.raised == 0) {
         more(match hits.counted.signals {
-            0 => "on history     nothing: no signal that it counts".to_owned(),
-            signals => format!("on history     nothing: {signals} signals; fullest bucket {}", fullest(hits)),
+            0 => "on history     no flags: no matching signals".to_owned(),
+            signals => format!("on history     no flags: {signals} signals; fullest bucket {}", fullest(hits)),
         });
     }
     if let Some(hits) = tested.filter(|hits| hits.raised > 0) {
         more(format!(
-            "on history     flags: {}, {:.1} a day; devices: {}, with a license: {}",
+            "on history     flags: {}, {:.1} per day; devices: {}, with a license: {}",
             hits.raised, hits.per_day, hits.devices, hits.licensed
         ));
         let is_new = |flag: &&FlagView| flag.found.as_ref().is_some_and(|found| found.scenario == *name);
@@ -276,12 +278,12 @@ fn human_change(
         raised, open, devices, licensed, confirmed, cleared, answered_by, ..
     }) = so_far
     {
-        more(format!("in 30 days     flags: {raised}, right: {confirmed}, wrong: {cleared}"));
+        more(format!("in 30 days     flags: {raised}, confirmed: {confirmed}, false positives: {cleared}"));
         more(format!("open now       flags: {open}; devices: {devices}, with a license: {licensed}"));
         let goes_on = *open > 0 && !answered_by.is_empty();
         if goes_on && now.is_none_or(|now| now.status == Status::Experimental) {
             more(format!(
-                "policies go on with what is open, until somebody closes it: `muster flag list --scenario {name}`"
+                "policies keep acting on open flags until they are closed: `muster flag list --scenario {name}`"
             ));
         }
     }
@@ -376,10 +378,10 @@ mod tests {
         };
         let text = human_plan(&said, &known, &now);
         for says in [
-            "changed  a: experimental, raises code_bruteforce, nothing follows\n",
+            "changed  a: experimental, raises code_bruteforce, no policy responds\n",
             "         status \"stable\" → \"experimental\"\n",
             "         unknown        the cluster knows no reseller conrer-shop\n",
-            "removed  b\n         in 30 days     flags: 40, right: 1, wrong: 9\n",
+            "removed  b\n         in 30 days     flags: 40, confirmed: 1, false positives: 9\n",
             "open now       flags: 30; devices: 25, with a license: 20\n",
             "`muster flag list --scenario a`",
             "policy own names no scenario of this set",

@@ -13,15 +13,16 @@ use events::ids::SourceId;
 use nodes::api::shapes::{BanPage, BanSource, Done, UnbanSource};
 use projector::view::BanView;
 
-/// Refuse a source everywhere, and cut its connections
+/// Ban a source on all nodes and close its connections
 ///
-/// From now on the messages of its terminals are refused; they keep trying, and can go on after the ban. To restrict a
-/// single terminal, use `muster device restrict`: a ban would also prevent it from learning that it may go on.
+/// The cluster rejects messages from the source's terminals. They keep retrying and resume when the ban ends. To
+/// restrict a single terminal, use `muster device restrict` instead, because a banned terminal cannot learn that it
+/// was reinstated.
 #[derive(Args)]
 pub(crate) struct BanArguments {
-    /// `<region>.<source>`, or the device id of a terminal that logs in at the gate
+    /// `<region>.<source>`, or the device ID of a terminal that logs in through NATS auth callout
     source: SourceId,
-    /// End the ban after this time, such as 30min, 12h or 7d [default: no end]
+    /// Lift the ban after this duration, such as 30min, 12h or 7d [default: never]
     #[arg(long = "for", value_name = "TIME", value_parser = times::lasting)]
     lasts: Option<std::time::Duration>,
     #[command(flatten)]
@@ -30,12 +31,12 @@ pub(crate) struct BanArguments {
     signature: Signature,
 }
 
-/// Let a banned source in again
+/// Lift the ban on a source
 ///
-/// The findings about it are closed, and automation leaves it alone for an hour.
+/// The source's flags are closed, and automation is suspended for it for one hour.
 #[derive(Args)]
 pub(crate) struct UnbanArguments {
-    /// `<region>.<source>`, or the device id of a terminal that logs in at the gate
+    /// `<region>.<source>`, or the device ID of a terminal that logs in through NATS auth callout
     source: SourceId,
     #[command(flatten)]
     signature: Signature,
@@ -51,11 +52,11 @@ pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> 
     pages::warn(done.warning.as_deref());
     let lasts = ban
         .for_seconds
-        .map_or_else(|| "without end".to_owned(), |seconds| format!("for {}", times::in_words(seconds)));
+        .map_or_else(|| "indefinitely".to_owned(), |seconds| format!("for {}", times::in_words(seconds)));
     global.print(&done, |done| match done.duplicate {
-        true => format!("{source} was banned already"),
+        true => format!("{source} is already banned"),
         false => format!(
-            "{source} is banned at log index {}, {lasts}. `muster source unban {source} --reason …` lets it in again",
+            "{source} is banned at log index {}, {lasts}. `muster source unban {source} --reason …` lifts the ban",
             done.index
         ),
     })
@@ -81,5 +82,5 @@ const COLUMNS: &[Column<BanView>] = &[
     ("source", |ban| ban.source.to_string()),
     ("since", |ban| ban.at.to_string()),
     ("until", |ban| end(ban.until)),
-    ("why", |ban| ban.cause.to_string()),
+    ("cause", |ban| ban.cause.to_string()),
 ];

@@ -1,4 +1,4 @@
-//! `muster source gate`: makes the NATS servers ask the nodes who may connect.
+//! `muster source gate`: enables NATS auth callout, so that the nodes authenticate connections.
 
 use super::FolderArgument;
 use crate::cli::{Global, keyring_path};
@@ -8,19 +8,18 @@ use control::nats::Registry;
 use control::offline::read_keyring;
 use std::path::PathBuf;
 
-/// Let terminals log in with the key that the factory burned, and add new sources without a reload of the server
+/// Enable NATS auth callout, so that terminals log in with their provisioned key
 ///
-/// The server asks the nodes about every login that is not in its configuration. Terminals then log in with the key that
-/// the factory burned, without a source and a password, and new sources need no reload of the server. Sources in the list
-/// stay static users and work as before.
+/// The NATS server asks the nodes to authenticate every login that is not in its configuration. Terminals then need no
+/// source or password, and new sources need no server reload. Existing sources remain static users and keep working.
 ///
-/// First set `gate = true` in `[nats]` of every node's configuration and restart the nodes one after the other; then
-/// restart the server, which does not open a gate by a reload.
+/// First set `gate = true` under `[nats]` in every node's configuration and restart the nodes one at a time. Then
+/// restart the NATS server, because a reload does not enable auth callout.
 #[derive(Args)]
 pub(crate) struct GateArguments {
     #[command(flatten)]
     place: FolderArgument,
-    /// The cluster's keyring, from which the gate's keys are derived [default: that of the context]
+    /// Cluster keyring, from which the auth callout keys are derived [default: the keyring in the context file]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
 }
@@ -31,8 +30,9 @@ pub(super) fn open(global: &Global, arguments: GateArguments) -> Result<()> {
     registry.open_gate(&keyring)?;
     let said = serde_json::json!({ "config": registry.config_file(), "gate": true });
     global.print(&said, |_| {
-        "Terminals need neither `source` nor `user` once every node has `gate = true` in [nats], as `muster cluster init --gate` \
-         writes it. On a cluster that runs already, restart the nodes one after the other, and then the server: a reload opens no gate"
+        "Terminals need neither `source` nor `user` once every node has `gate = true` in [nats], which `muster \
+         cluster init --gate` sets. On a running cluster, restart the nodes one at a time, and then restart the \
+         NATS server: a reload does not enable auth callout"
             .to_owned()
     })
 }

@@ -6,18 +6,18 @@ use anyhow::Result;
 use clap::Args;
 use control::nats::Registry;
 
-/// Let terminals connect by WebSocket too, for networks that allow only port 443
+/// Accept WebSocket connections, for networks that allow only port 443
 ///
-/// The port has the server's certificate, and the same logins and rights as its usual port. Restart the server: a reload
-/// opens no port. Terminals name it in `[nats] url` as `wss://HOST`.
+/// The WebSocket port uses the same certificate, logins and permissions as the regular port. Restart the server
+/// afterward, because a reload does not open ports. On terminals, set `[nats] url` to `wss://HOST`.
 #[derive(Args)]
 pub(crate) struct WebsocketArguments {
     #[command(flatten)]
     place: FolderArgument,
-    /// Where the server listens for WebSockets
+    /// Address that the server listens on for WebSocket connections
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:443")]
     listen: String,
-    /// Close the port again
+    /// Disable the WebSocket port
     #[arg(long, conflicts_with = "listen")]
     off: bool,
 }
@@ -29,9 +29,9 @@ pub(super) fn set(global: &Global, arguments: WebsocketArguments) -> Result<()> 
     let said = serde_json::json!({ "config": registry.config_file(), "websocket": listen });
     global.print(&said, |_| match listen.as_deref().and_then(|listen| listen.rsplit_once(':')) {
         Some((_, port)) => format!(
-            "Restart the server: a reload opens no port. Below 1024 it needs CAP_NET_BIND_SERVICE. Terminals connect with\n  \
+            "Restart the server: a reload does not open the port. A port below 1024 requires CAP_NET_BIND_SERVICE. Terminals connect with\n  \
              [nats]\n  url = \"wss://HOST:{port}\"  # a name in the server's certificate"
         ),
-        None => "Restart the server: a reload closes no port".to_owned(),
+        None => "Restart the server: a reload does not close the port".to_owned(),
     })
 }

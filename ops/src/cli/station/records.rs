@@ -24,19 +24,19 @@ const INDEX_COLUMNS: [&str; 3] = ["device", "label", "file"];
 
 #[derive(Args)]
 pub(crate) struct RecordsArguments {
-    /// The station's directory
+    /// Station directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// The boards: a table with a column for each component of the lot, or one serial number a line
+    /// List of boards: a table with one column per component of the lot, or one serial number per line
     #[arg(long, value_name = "FILE")]
     list: PathBuf,
-    /// Folder (mode 0700) for one secret file a board, and for devices.csv
+    /// Output directory (mode 0700) for one secret file per board, and for devices.csv
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// The column of a component, if it has another name; may be given again
+    /// Column to read a component from, if the column has a different name; can be repeated
     #[arg(long = "column", value_name = "KIND=NAME", value_parser = parse_kind_and::<String>)]
     columns: Vec<(ComponentKind, String)>,
-    /// Take each value as it is written, also one that a board would probably read differently
+    /// Use each value exactly as written, even if a board would probably report it differently
     #[arg(long)]
     raw_components: bool,
 }
@@ -53,7 +53,7 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     if made > left as usize {
         let wanted = counted(made, "new board");
         bail!(
-            "the list has {wanted}, and the station's quota leaves {left}: ask the factory for a larger one"
+            "the list has {wanted}, but only {left} remain in the station's quota; ask the factory for a larger quota"
         );
     }
     secret_folder(out)?;
@@ -82,14 +82,14 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     write_index(&index_file, index)?;
     if !elsewhere.is_empty() {
         say(&format!(
-            "muster: warning: {}: this station made the record before, and it is not in {}. It cannot be made again",
+            "muster: warning: {}: this station already created the record, but it is not in {}. It cannot be created again",
             lines_in_words(&elsewhere),
             out.display()
         ));
     }
     let before = boards.len() - made;
     let earlier =
-        if before > 0 { format!(", {} had one already", counted(before, "board")) } else { String::new() };
+        if before > 0 { format!(", {} already had one", counted(before, "board")) } else { String::new() };
     let column = |(kind, name): &(ComponentKind, String)| format!("; {kind} is the column `{name}`");
     let lines = |what: &str, lines: &[usize]| {
         (!lines.is_empty()).then(|| format!("; {what}: {}", lines_in_words(lines)))
@@ -97,11 +97,11 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     let notes = columns
         .iter()
         .map(column)
-        .chain(lines("skipped as titles", &skipped))
+        .chain(lines("skipped as headers", &skipped))
         .chain(lines("repeated", &repeated));
     let read = format!("read {}{}", counted(boards.len(), "board"), notes.collect::<String>());
     let text = format!(
-        "{} in {}{earlier}; {INDEX} names the devices. Send each board only its own record.\n{read}\n\
+        "{} in {}{earlier}; {INDEX} lists the devices. Send each board only its own record.\n{read}\n\
          Next: muster station export --dir {} --out …",
         counted(made, "new record"),
         out.display(),
@@ -121,7 +121,7 @@ fn earlier_rows(file: &Path) -> Result<Vec<[String; 3]>> {
     }
     let rows = table::read(&read_list(file)?, &INDEX_COLUMNS);
     let rows =
-        rows.map_err(|why| usage(format!("{}: {why}; move it away, or name another --out", file.display())))?;
+        rows.map_err(|why| usage(format!("{}: {why}; move it away, or choose another --out", file.display())))?;
     Ok(rows.iter().map(|row| [0, 1, 2].map(|column| row.cell(column).to_owned())).collect())
 }
 
@@ -136,7 +136,7 @@ fn write_index(file: &Path, rows: Vec<[String; 3]>) -> Result<()> {
     write_secret(file, &index.into_inner()?)
 }
 
-/// `4f3c2b1a.record`. Signs that a file's name should not have are written as in a URL.
+/// `4f3c2b1a.record`. Characters that are unsafe in file names are percent-encoded.
 fn file_name(board: &str) -> String {
     let sign = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_:".contains(&byte) {
         true => char::from(byte).to_string(),

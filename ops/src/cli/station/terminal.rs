@@ -16,33 +16,33 @@ use std::rc::Rc;
 
 #[derive(Args)]
 pub(crate) struct TerminalArguments {
-    /// The station's directory
+    /// Station directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// A command that opens a shell on the board, such as 'ssh root@192.168.7.2 sh'; --nvmem, --component and --record then name
-    /// files of the board
+    /// Command that opens a shell on the board, such as 'ssh root@192.168.7.2 sh'. --nvmem, --component and --record
+    /// then refer to files on the board
     #[arg(long, value_name = "COMMAND", conflicts_with = "otp")]
     board: Option<String>,
-    /// OTP memory in a file (development)
+    /// File that simulates OTP memory, for development
     #[arg(long, value_name = "FILE", required_unless_present = "nvmem", conflicts_with = "nvmem")]
     otp: Option<PathBuf>,
-    /// OTP memory in fuses: a folder below /sys/bus/nvmem/devices
+    /// OTP fuses: a directory under /sys/bus/nvmem/devices
     #[arg(long, value_name = "DIR")]
     nvmem: Option<PathBuf>,
-    /// First byte of the slot in --nvmem
+    /// Byte offset of the slot in --nvmem
     #[arg(long, value_name = "BYTES", default_value_t = 0)]
     offset: usize,
-    /// The value of an unburned byte of --nvmem
+    /// Value of an unwritten byte in --nvmem
     #[arg(long, value_name = "BYTE", default_value_t = 0)]
     blank: u8,
-    /// Profile `seed`: the slot gets only a 32-byte secret, and this file gets the sealed record
+    /// Use the `seed` profile: write only a 32-byte secret to the slot, and the encrypted record to this file
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
-    /// A hardware component and the file with its value; may be given again
+    /// A hardware component and the file that contains its value; can be repeated
     #[arg(long = "component", value_name = "KIND=FILE", required = true, value_parser = parse_kind_and::<PathBuf>)]
     components: Vec<(ComponentKind, PathBuf)>,
-    /// Burn component values that a terminal would probably read differently (labels, byte-order marks, other
-    /// notations of MAC addresses); the station accepts that spelling from then on
+    /// Accept component values that a terminal would probably read differently (labels, byte-order marks, other MAC
+    /// address notations). The station accepts that format from then on
     #[arg(long)]
     raw_components: bool,
 }
@@ -63,13 +63,14 @@ impl TerminalArguments {
         {
             let Some((why, doubt)) = value.doubt() else { continue };
             if !spellings.may_have(value.kind, why) {
-                let what_to_do = "The terminal compares with what it reads itself, and what is burned stays: put the bare value \
-                    there, as the running terminal shows it, or say --raw-components if it reads just this";
+                let what_to_do = "The terminal compares this value with the one it reads at boot, and \
+                    provisioning is permanent. Use the bare value as the running terminal reports it, or pass \
+                    --raw-components if it reads exactly this value";
                 return Err(usage(format!("{doubt}. {what_to_do}")));
             }
             say(&format!(
-                "muster: warning: {doubt}. An earlier version may have burned such values at this station, so it goes on with \
-                 this spelling: check that this terminal passes its boot check"
+                "muster: warning: {doubt}. An earlier version may have provisioned such values at this station, \
+                 so this format is accepted. Check that this terminal passes its boot check"
             ));
         }
         let burned = self.with_terminal(&mut station, board.clone(), &values, |station, terminal| {
@@ -81,7 +82,7 @@ impl TerminalArguments {
                 terminal.fingerprint,
                 &mut EntropyRng(&OsEntropy),
             );
-            work(station, terminal, Some(key.context("nothing was burned")?))
+            work(station, terminal, Some(key.context("nothing was written")?))
         })?;
         if let Err(error) = values.iter().try_for_each(|value| spellings.note(value.kind, &value.bytes)) {
             say(&format!("muster: warning: {error}"));
@@ -109,7 +110,7 @@ impl TerminalArguments {
         let Some(command) = &self.board else {
             return Ok((None, read_values(&self.components)?));
         };
-        let board = Board::connect(command).context("--board gives no shell that a station can use")?;
+        let board = Board::connect(command).context("the --board command did not open a usable shell")?;
         let values = read_values_on(&board, &self.components)?;
         Ok((Some(Rc::new(board)), values))
     }
@@ -144,7 +145,7 @@ impl TerminalArguments {
                 let least = if self.record.is_some() { FuseSecret::BYTES } else { RECORD_BYTES };
                 Ok(Box::new(NvmemOtp::open_up_to(host, folder, self.offset, least, size, self.blank)?))
             }
-            _ => Err(usage("give --otp FILE or --nvmem DIR")),
+            _ => Err(usage("specify --otp FILE or --nvmem DIR")),
         }
     }
 }

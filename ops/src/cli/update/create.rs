@@ -14,45 +14,46 @@ use nodes::api::shapes::CreateUpdate;
 use provisioning::ceremony::load_update_public;
 use std::path::PathBuf;
 
-/// Start a rollout of a signed offer
+/// Start the rollout of a signed offer
 ///
-/// It is offered in phases. The next phase begins when the time of the last one is over and enough of its terminals
-/// run the new version. Too many failures abort the rollout.
+/// The update is offered in phases. The next phase starts when the current phase's duration has elapsed and enough of
+/// its terminals run the new version. Too many failures abort the rollout.
 #[derive(Args)]
 #[command(
     after_help = "EXAMPLE\n  muster update create box-8.offer --public-key update.pub --reason 'CVE fix' \\\n    --phase 10:24h --phase 100:24h --phase 500:24h --phase 1000:0h"
 )]
 pub(crate) struct CreateArguments {
-    /// The file from `muster update sign`
+    /// Offer file written by `muster update sign`
     offer: PathBuf,
     /// The public update key that the terminals pin
     #[arg(long, value_name = "FILE")]
     public_key: PathBuf,
-    /// PERMILLE:DURATION, for example 10:24h (or 1%:24h) for one terminal in a hundred for a day; several, in increasing
-    /// order
+    /// A phase, as PERMILLE:DURATION. For example, 10:24h (or 1%:24h) offers the update to 1% of the terminals for one
+    /// day. Repeat in increasing order
     #[arg(long = "phase", value_name = "PHASE", value_parser = parse_phases,
         default_values = ["10:24h", "100:24h", "500:24h", "1000:0h"])]
     phases: Vec<Phases>,
     /// Further phases after the first one without their own flag, as in the printed default
     #[arg(hide = true, requires = "phases", value_parser = parse_phases)]
     more_phases: Vec<Phases>,
-    /// How many terminals, in permille of those with the offer or as 95%, must run the new version before the next phase
+    /// Share of the offered terminals that must run the new version before the next phase, in permille or as a
+    /// percentage (95%)
     #[arg(long, value_name = "PERMILLE", value_parser = parse_permille, default_value_t = SUCCESS_PERMILLE)]
     success: u16,
-    /// The rollout is aborted after more failures than this, in permille of all results or as 5%
+    /// Abort the rollout if the share of failures among all results exceeds this, in permille or as a percentage (5%)
     #[arg(long, value_name = "PERMILLE", value_parser = parse_permille, default_value_t = FAILURE_PERMILLE)]
     failure: u16,
-    /// ... when there are at least this many results
+    /// Minimum number of results before --failure applies
     #[arg(long, value_name = "N", default_value_t = SAMPLE_MIN)]
     sample: u32,
-    /// The most terminals that get the offer per minute
+    /// Maximum number of terminals that receive the offer per minute
     #[arg(long, value_name = "N", default_value_t = PER_MINUTE_MAX)]
     per_minute: u32,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
     plan: PlanArguments,
-    /// Do not warn if the artifact ran as another version before
+    /// Do not warn if the same artifact was already rolled out as another version
     #[arg(long)]
     same_artifact: bool,
     #[command(flatten)]
@@ -76,7 +77,7 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
     if let Some(count) =
         first_list.as_ref().map(|list| list.ids().count()).filter(|count| *count > ROWS_UNASKED_MAX)
     {
-        arguments.consent.ask(global, &format!("Offer it first to {count} devices at once?"))?;
+        arguments.consent.ask(global, &format!("Offer the update to {count} devices at once in the first phase?"))?;
     }
     let body = CreateUpdate {
         plan: arguments.plan.plan(first_list.as_ref()),
@@ -89,9 +90,9 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
         None => refused,
     })?;
     global.print(&done, |done| match done.duplicate {
-        true => format!("{rollout} was started before"),
+        true => format!("{rollout} was already started"),
         false => format!(
-            "{rollout} started at log index {}\n{}\nLook: muster update status {rollout}{}",
+            "{rollout} started at log index {}\n{}\nNext: muster update status {rollout}{}",
             done.index,
             understood(&body).join("\n"),
             done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"))

@@ -15,26 +15,26 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(super) struct PlanArguments {
-    /// A device that gets the offer before the fleet; may be given again
+    /// Canary device that receives the offer before the fleet; can be repeated
     #[arg(long = "first", value_name = "DEVICE", conflicts_with = "first_group")]
     first: Vec<DeviceId>,
-    /// A file with such devices, one per line
+    /// File of canary devices, one per line
     #[arg(long, value_name = "FILE", conflicts_with = "first_group")]
     first_file: Option<PathBuf>,
-    /// Instead: the devices of this group; see `muster update group --help`
+    /// Use the devices of this group as canaries; see `muster update group --help`
     #[arg(long, value_name = "GROUP")]
     first_group: Option<String>,
-    /// The earliest start of the other phases after this first one
+    /// Minimum duration of the canary phase before the other phases start
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = crate::cli::span(Unit::Hours))]
     first_for: u64,
-    /// Offer it to nobody before this time (UTC), for example `tomorrow 22:00`, 2027-03-01T22:00:00Z or `in 3h`
+    /// Do not offer the update before this time (UTC), such as `tomorrow 22:00`, 2027-03-01T22:00:00Z or `in 3h`
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     start: Option<Timestamp>,
-    /// When terminals may install it, in their local time: 02:00-05:00, or "mon-fri 22:00-06:00"; may be given again
+    /// Install window in the terminal's local time, such as 02:00-05:00 or "mon-fri 22:00-06:00"; can be repeated
     #[arg(long = "window", value_name = "WINDOW", value_parser = |text: &str| read_windows(text).map(Windows))]
     windows: Vec<Windows>,
-    /// Offset from UTC of terminals whose agent does not know time windows, for example +01:00; without it they do
-    /// not get a rollout with windows
+    /// UTC offset, such as +01:00, for terminals whose agent does not support install windows. Without it, these
+    /// terminals do not receive a rollout that has windows
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, value_parser = parse_offset)]
     utc_offset: Option<i16>,
 }

@@ -16,52 +16,52 @@ use nodes::api::shapes::{ChangeGroup, DeviceGroups, Done, UpdateDevices};
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStanding, RolloutView};
 use std::path::PathBuf;
 
-/// Show the result of a rollout on each device
+/// Show the status of a rollout on each device
 ///
-/// Which devices have the offer, which are pending, and which failed and why, with the last line of the install
-/// hook's output, or the reason why a device cannot download the artifact.
+/// The list shows which devices have the offer, which are pending, and which have failed. For a failure, it includes
+/// the last line of the install hook's output, or the reason why the download failed.
 #[derive(Args)]
 pub(crate) struct DevicesArguments {
-    /// The rollout's id (rol_…)
+    /// Rollout ID (rol_…)
     rollout: RolloutId,
     /// Only devices in this state
     #[arg(long, value_enum)]
     state: Option<DeviceState>,
-    /// The most devices to list
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum DeviceState {
-    /// It will be offered to them
+    /// Not offered yet
     Waiting,
-    /// They have the offer, and no result yet
+    /// Offered, with no result yet
     Pending,
-    /// The install hook answered "not now"
+    /// Deferred by the install hook
     #[value(alias = "not_now", alias = "not now")]
     NotNow,
     Installed,
     Failed,
 }
 
-/// List groups of devices, or add devices to a group or remove them
+/// List device groups, or add or remove their devices
 ///
-/// A rollout may begin with a group: `muster update create … --first-group lab`.
+/// A rollout can start with a group: `muster update create … --first-group lab`.
 #[derive(Args)]
 #[command(mut_arg("reason", |reason| reason.required(false).default_value("chosen for updates")))]
 pub(crate) struct GroupArguments {
-    /// Name of the group: a-z, 0-9 and `-`; without it all groups are listed
+    /// Group name (a-z, 0-9 and `-`). If omitted, all groups are listed
     group: Option<String>,
-    /// A device to add; may be given again
+    /// Device to add; can be repeated
     #[arg(long = "add", value_name = "DEVICE", requires = "group")]
     joined: Vec<DeviceId>,
-    /// A file with such devices: an id a line, or a CSV table with the column `device`
+    /// File of devices to add: one ID per line, or a CSV table with a `device` column
     #[arg(long, value_name = "FILE", requires = "group")]
     add_file: Option<PathBuf>,
     #[command(flatten)]
     consent: Consent,
-    /// A device to remove; may be given again
+    /// Device to remove; can be repeated
     #[arg(long = "remove", value_name = "DEVICE", requires = "group")]
     left: Vec<DeviceId>,
     #[command(flatten)]
@@ -97,7 +97,7 @@ pub(super) async fn devices(global: &Global, arguments: DevicesArguments) -> Res
     let more = found.next.is_some() || found.devices.len() > arguments.limit;
     found.devices.truncate(arguments.limit);
     global.print(&found, |found| {
-        let mut table = Table::with_head(&["device", "state", "runs", "last heard", "last words"]);
+        let mut table = Table::with_head(&["device", "state", "firmware", "last seen", "last output"]);
         for device in &found.devices {
             let is_heard = device.last_heard > Timestamp::ZERO;
             table.row([
@@ -108,7 +108,7 @@ pub(super) async fn devices(global: &Global, arguments: DevicesArguments) -> Res
                 last_words(device).unwrap_or_default().to_owned(),
             ]);
         }
-        format!("{table}{}", if more { "more follow: --limit\n" } else { "" })
+        format!("{table}{}", if more { "there are more devices; increase --limit\n" } else { "" })
     })
 }
 
@@ -135,7 +135,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
             None => refused,
         })?;
         return global.print(&done, |done| match done.duplicate {
-            true => format!("group {group} was already so"),
+            true => format!("group {group} is unchanged"),
             false => format!("group {group} changed, log index {}", done.index),
         });
     }
@@ -145,11 +145,11 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
     let query: Vec<_> = wanted.chain(are_counted.then(|| ("devices", false.to_string()))).collect();
     let groups = pages::all::<DeviceGroups>(&api, "/v1/groups", &query).await?;
     if let Some(name) = group.as_ref().filter(|_| groups.is_empty()) {
-        return Err(usage(format!("there is no group `{name}`; --add puts a device into it")));
+        return Err(usage(format!("there is no group `{name}`; create it by adding a device with --add")));
     }
     global.print(&DeviceGroups { groups, next: None, warning: None }, |groups| {
         match (&group, groups.groups.is_empty()) {
-            (_, true) => "no groups; muster update group lab --add dev_…".to_owned(),
+            (_, true) => "no groups; create one with `muster update group lab --add dev_…`".to_owned(),
             (Some(_), false) => {
                 let devices = groups.groups.iter().flat_map(|group| &group.devices);
                 devices.map(ToString::to_string).collect::<Vec<_>>().join("\n")
@@ -167,13 +167,13 @@ pub(super) fn advice(view: &RolloutView) -> Option<String> {
     let (id, failed) = (view.rollout, failures(view));
     if view.standing == RolloutStanding::Ended(RolloutEnding::Aborted) {
         let again = format!(
-            "go on      muster update retry {id} --reason … offers it again to those that failed; if the artifact is at fault, \
+            "next step  muster update retry {id} --reason … offers the update again to the devices that failed; if the artifact is at fault, \
                  sign a corrected one with a higher --firmware"
         );
         return Some(again);
     }
     let (since, pending) = (view.stalled?, pending(view));
-    // Whoever got no offer did not ask for it: switched off, or without a network.
+    // A device without an offer has not asked for one, because it is switched off or offline.
     let state = match (failed, pending) {
         (0, 0) => "waiting",
         (0, _) => "pending",
