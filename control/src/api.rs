@@ -1,4 +1,4 @@
-//! A client of the operators' API. Any node of the cluster may answer.
+//! A client for the operator API. Any node of the cluster can respond.
 //!
 //! It trusts only the cluster's own authority, and sends the operator's token and certificate only to the cluster.
 //!
@@ -7,8 +7,8 @@
 //!                            └─▶ next node, the same request ─────┴─▶ the first answer counts
 //! ```
 //!
-//! All copies of a write have one idempotency key, so that it is done once. A read sees every change that was confirmed before
-//! the command began: an answer from old state counts only if no node has a better one, and the person is told so.
+//! All copies of a write share one idempotency key, so the write is applied once. A read sees every change that was
+//! acknowledged before the command started. A stale response is used only as a last resort, with a warning.
 
 mod answer;
 mod avoided_nodes;
@@ -55,20 +55,20 @@ const DEFAULT_TIMEOUTS: Timeouts = Timeouts {
 /// For a person who waits for a page.
 const PAGE_TIMEOUTS: Timeouts =
     Timeouts { next_node: Duration::from_millis(1_500), read: Duration::from_secs(10), ..DEFAULT_TIMEOUTS };
-/// By default a node may take 150 s for a manifest, an issue of codes, a proof or a whole story
+/// By default a node may take 150 s for a manifest, a batch of codes, a proof or a full device history
 /// (`api.request_ms_max`).
 const LONG_TIMEOUTS: Timeouts = Timeouts {
     next_node: Duration::from_secs(20),
     read: Duration::from_secs(160),
     write: Duration::from_secs(160),
 };
-/// The time for nodes that did not answer a moment ago, once others have answered.
+/// The timeout for nodes that recently failed to respond, once other nodes have responded.
 const SILENT_WITHIN: Duration = Duration::from_millis(300);
 
 /// How long to wait.
 #[derive(Clone, Copy, Debug)]
 struct Timeouts {
-    /// Before the next node is asked, too.
+    /// The delay before the request is also sent to the next node.
     next_node: Duration,
     /// For the answer of one node.
     read: Duration,
@@ -81,12 +81,12 @@ pub struct Api {
     http: reqwest::Client,
     urls: Vec<String>,
     token: Option<Zeroizing<String>>,
-    /// For whom a console asks.
+    /// The user on whose behalf a console sends requests.
     person: Option<Person>,
     timeouts: Timeouts,
     silent: AvoidedNodes,
     freshness: Freshness,
-    /// A page shows by itself that its state is old; a command warns on standard error.
+    /// Console pages show their own staleness notice; commands warn on standard error.
     is_for_pages: bool,
 }
 
@@ -290,7 +290,7 @@ impl Api {
         answers.collect()
     }
 
-    /// The nodes in the order of the context, but those with old state later, and silent ones last.
+    /// The nodes in context order, except that stale nodes come later and unresponsive nodes last.
     fn best_first(&self) -> Vec<&str> {
         let mut urls: Vec<&str> = self.urls.iter().map(String::as_str).collect();
         urls.sort_by_cached_key(|url| (self.silent.has(url), self.freshness.behind.has(url)));
@@ -470,7 +470,7 @@ impl<'a> ApiRequest<'a> {
         Ok(ApiRequest { path, query: &[], body: Some(body.into()), kind })
     }
 
-    /// Whether two nodes may get it, without a second effect.
+    /// Whether the request is idempotent, so that it is safe to send to two nodes.
     fn is_repeatable(&self) -> bool {
         self.kind != RequestKind::WriteOnce
     }

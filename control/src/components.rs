@@ -17,13 +17,13 @@ pub const SLOT_BYTES: usize = 256;
 pub struct Value {
     pub kind: ComponentKind,
     file: PathBuf,
-    /// The terminal or its kernel gave it, so it is right in any spelling.
+    /// The value came directly from the terminal or its kernel, so any format is accepted.
     is_first_hand: bool,
     pub bytes: Zeroizing<Vec<u8>>,
 }
 
 impl Value {
-    /// Why somebody probably saved or copied it in another form than a terminal reads, also in words.
+    /// Why the value was probably saved or copied in a different form than the terminal reads, with a message.
     pub fn doubt(&self) -> Option<(UnlikelyValue, String)> {
         let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !self.is_first_hand)?;
         Some((why, format!("component {} in {}: {why}", self.kind, self.file.display())))

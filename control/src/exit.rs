@@ -19,11 +19,11 @@ use std::io::ErrorKind;
 pub const FAILED: i32 = 1;
 /// Wrong flags or a wrong file; clap uses the same.
 pub const USAGE: i32 = 2;
-/// No node of the cluster could be reached, or none can decide now.
+/// No node of the cluster could be reached, or the cluster has no quorum.
 pub const UNREACHABLE: i32 = 3;
 /// The cluster understood and refused.
 pub const REFUSED: i32 = 4;
-/// A check ran and failed: of a log, a record or the scene.
+/// A check ran and failed, for a log, a record or the demo run.
 pub const CHECK_FAILED: i32 = 5;
 /// A node's disk failed, or has damage that a restart cannot repair. A person must look at it first.
 pub const DISK_FAILED: i32 = 6;
@@ -166,7 +166,7 @@ fn is_wrong_file(cause: &(dyn Error + 'static)) -> bool {
     cause.is::<ArmorError>() || cause.is::<PolicyError>() || cause.is::<SealError>()
 }
 
-/// The error and its causes in one line. Many errors name their cause themselves; it is not said twice.
+/// The error and its causes on one line. A cause that an error message already includes is not repeated.
 #[must_use]
 pub fn in_words(error: &anyhow::Error) -> String {
     error.chain().map(ToString::to_string).fold(String::new(), |text, cause| match text.contains(&cause) {

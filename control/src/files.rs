@@ -32,8 +32,8 @@ pub fn create_dir(path: &Path) -> Result<()> {
     std::fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))
 }
 
-/// Copies a folder with all that is in it, except files for which `leaves_out` says so. Programs may write there meanwhile: a
-/// file that they renamed or removed after the folder was listed is passed over.
+/// Copies a directory with all that is in it, except files for which `leaves_out` says so. Programs may write there meanwhile: a
+/// file that they renamed or removed after the directory was listed is passed over.
 pub fn copy_dir(from: &Path, to: &Path, leaves_out: fn(&OsStr) -> bool) -> Result<()> {
     create_dir(to)?;
     for entry in std::fs::read_dir(from).with_context(|| format!("reading {}", from.display()))? {

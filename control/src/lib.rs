@@ -1,4 +1,5 @@
-//! What commands are made of. `ops` has the commands themselves, and `testbed` drives a cluster with the same parts.
+//! Building blocks for commands. The commands themselves are in `ops`, and `testbed` uses the same blocks to drive a
+//! cluster.
 //!
 //! ```text
 //!   context.rs ──▶ api.rs ──HTTPS, token──▶ a running node (the only way to one) ──▶ listing.rs, views/ ──▶ top.rs
@@ -28,8 +29,8 @@ pub mod unfinished;
 pub mod unknown_kinds;
 pub mod views;
 
-/// The allocator of `muster` and of the benchmarks, configured in `.cargo/config.toml`. It stands here because every
-/// allocation runs through its crate, and a release build does not optimise `ops`.
+/// The allocator of `muster` and of the benchmarks, configured in `.cargo/config.toml`. It is defined here because
+/// every allocation runs through the defining crate, and a release build does not optimize `ops`.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

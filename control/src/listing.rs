@@ -32,7 +32,7 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
         Listing { format, columns, widths: Vec::new(), printed: 0, begun: false, open: false }
     }
 
-    /// Prints a list of the operators' API, up to `limit` items. `noun` is the word for its items.
+    /// Prints a list of the operator API, up to `limit` items. `noun` is the word for its items.
     pub async fn print<P: Page<Item = T>>(
         mut self,
         api: &Api,

@@ -97,7 +97,7 @@ pub fn entries_end(history: &History) -> LogIndex {
     }
 }
 
-/// The folder of segments: the `log` in `data`, or `data` itself.
+/// The directory of segments: the `log` in `data`, or `data` itself.
 fn log_folder(data: &Path) -> Result<PathBuf> {
     if !data.is_dir() {
         let what = format!("{} is not a directory; expected a node's data directory", data.display());

@@ -1,4 +1,4 @@
-//! A command's output: one JSON document with `--json`, otherwise text for people.
+//! A command's output: one JSON document with `--json`, otherwise human-readable text.
 
 use anyhow::{Context, Result};
 use serde::Serialize;
@@ -95,7 +95,7 @@ pub fn part(text: &str) -> Result<()> {
     }
 }
 
-/// Prints one line to stderr, for people. If it cannot be written, for example on a full disk, the command goes on:
+/// Prints one line to stderr, for display. If it cannot be written, for example on a full disk, the command goes on:
 /// `eprintln!` would panic, and change the exit code.
 pub fn say(text: &str) {
     let _ = std::io::stderr().write_all(format!("{text}\n").as_bytes());

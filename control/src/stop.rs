@@ -1,4 +1,4 @@
-//! When a command that serves until Ctrl-C must end.
+//! Shutdown handling for commands that serve until Ctrl-C.
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;

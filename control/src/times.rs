@@ -50,7 +50,7 @@ pub enum TimeRole {
     Start,
 }
 
-/// How long it is from `now` until `end`, for people: `2h 10m from now`. None if it has passed.
+/// How long it is from `now` until `end`, for display: `2h 10m from now`. None if it has passed.
 #[must_use]
 pub fn from_now(end: Timestamp, now: Timestamp) -> Option<String> {
     let seconds = end.millis_since(now).div_ceil(1_000);
@@ -97,8 +97,8 @@ pub fn time(text: &str, now: Timestamp, role: TimeRole) -> Result<Timestamp, Tim
     })
 }
 
-/// The days that a date such as `11/12/2026` may mean, with the year first. A program that writes such dates would be
-/// understood on some days of a month only, so that none is accepted.
+/// The possible meanings of a date such as `11/12/2026`, written with the year first. All such dates are rejected,
+/// because a script that produces them would otherwise work only on some days of the month.
 fn year_last(text: &str) -> Option<String> {
     let date = text.split([' ', 'T']).next()?;
     let parts: Vec<_> = date.split(['/', '.', '-']).collect();

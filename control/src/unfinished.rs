@@ -1,4 +1,4 @@
-//! Files and folders that are written under a temporary name. Code that exits the process at once removes them first,
+//! Files and directories that are written under a temporary name. Code that exits the process at once removes them first,
 //! because no destructors run then.
 
 use parking_lot::Mutex;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 static UNFINISHED: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
-/// A file or folder under a temporary name. Drop this after it was renamed or removed.
+/// A file or directory under a temporary name. Drop this after it was renamed or removed.
 pub struct UnfinishedPath(PathBuf);
 
 impl UnfinishedPath {

@@ -1,7 +1,8 @@
-//! Reads answers of newer nodes, which may name kinds that this version does not know: of flags, operations, states.
+//! Parses responses from newer nodes, which may contain kinds of flags, operations or states that this version does not
+//! know.
 //!
-//! The smallest part that holds such a kind is taken out, an item of a list or an entry of a table, and is shown as the
-//! node sent it. No field is taken out, since an answer without `settled` or `cleared` means something else.
+//! The smallest enclosing list item or map entry is removed, and shown as the node sent it. Struct fields are never
+//! removed, because a response without `settled` or `cleared` has a different meaning.
 
 use crate::exit::{REFUSED, coded};
 use nodes::api::shapes::RefusalCode;
@@ -22,7 +23,7 @@ pub struct MaybeKnown<T> {
 
 struct UnknownPart {
     kind: String,
-    /// The part, for people.
+    /// The part, for display.
     text: String,
 }
 
@@ -79,7 +80,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for MaybeKnown<T> {
     }
 }
 
-/// serde tells this cause only by its words.
+/// serde reports this cause only in its error text.
 fn unknown_kind(error: &serde_json::Error) -> Option<String> {
     let text = error.to_string();
     Some(text.strip_prefix("unknown variant `")?.split_once("`, ")?.0.to_owned())
@@ -105,7 +106,7 @@ fn take_out<T: DeserializeOwned>(answer: &mut Value, path: &Path, kind: &str) ->
     if let Some(table) = answer.pointer_mut(&pointer(&steps)).and_then(Value::as_object_mut)
         && let Some(entry) = table.remove(kind)
     {
-        // Such a key may also name the variant of an enum, which cannot be without it.
+        // The key may also be an enum variant's tag, which cannot be removed on its own.
         if T::deserialize(&*answer).err().is_none_or(|error| unknown_kind(&error).is_some()) {
             return Some(format!("{place}: {}", in_words(&json!({ kind: entry }))));
         }
@@ -138,7 +139,7 @@ fn steps_to(value: &Value, kind: &str) -> Option<Vec<String>> {
     }
 }
 
-/// JSON for people: without quotes and empty fields, and each time once.
+/// JSON for display: without quotes and empty fields, and each time once.
 fn in_words(value: &Value) -> String {
     let inner = |value: &Value| match value {
         Value::Object(_) | Value::Array(_) => format!("({})", in_words(value)),

@@ -71,7 +71,7 @@ impl NewFile {
         Ok(self)
     }
 
-    /// Gives the file its name, in place of an older file. Its inode stays the same.
+    /// Renames the file to its final name, replacing any existing file. Its inode does not change.
     pub fn replace(mut self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.temporary, &self.path)?;
@@ -89,7 +89,7 @@ impl NewFile {
                 sync_folder_of(&path)
             }
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(error),
-            // Memory sticks have no hard links. There an empty file reserves the name first.
+            // USB drives may not support hard links. In that case, an empty file reserves the name first.
             Err(_) => File::create_new(&self.path).and_then(|_| self.replace()),
         }
     }
@@ -103,7 +103,7 @@ impl Drop for NewFile {
     }
 }
 
-/// The folder that contains `path`.
+/// The directory that contains `path`.
 pub fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
@@ -119,7 +119,7 @@ mod tests {
     use rustix::fs::Mode;
     use rustix::process::umask;
 
-    /// The text and mode of a file that is alone in its folder.
+    /// The text and mode of a file that is alone in its directory.
     fn only_file(path: &Path) -> (String, u32) {
         assert_eq!(fs::read_dir(folder_of(path)).unwrap().count(), 1, "nothing is left beside the file");
         (fs::read_to_string(path).unwrap(), fs::metadata(path).unwrap().mode() & 0o777)

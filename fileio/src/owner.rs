@@ -1,11 +1,11 @@
-//! Keeps files usable for a service's user when root runs a command on that service's folders.
+//! Keeps files usable for a service's user when root runs a command on that service's directories.
 
 use crate::atomic_file::folder_of;
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::Path;
 
-/// Gives a file that root has just created at `path` to the owner of its folder. Files of other users stay as they are.
+/// Gives a file that root has just created at `path` to the owner of its directory. Files of other users stay as they are.
 pub fn inherit(file: &File, path: &Path) {
     if let (Ok(own), Ok(folder)) = (file.metadata(), fs::metadata(folder_of(path)))
         && own.uid() == 0
@@ -16,7 +16,7 @@ pub fn inherit(file: &File, path: &Path) {
     }
 }
 
-/// As [`inherit`], but only if the file will replace one that the folder's owner has now.
+/// As [`inherit`], but only if the file will replace one that the directory's owner has now.
 pub(crate) fn preserve(file: &File, path: &Path) {
     if let (Ok(old), Ok(folder)) = (fs::symlink_metadata(path), fs::metadata(folder_of(path)))
         && old.uid() == folder.uid()

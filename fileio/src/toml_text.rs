@@ -40,7 +40,7 @@ impl TomlError {
         let line = before.matches('\n').count() + 1;
         let column = before.chars().rev().take_while(|letter| *letter != '\n').count() + 1;
         let (table, written) = lines_in_tables(text).nth(line - 1).unwrap_or_default();
-        // What is missing outside of all tables is reported at the start of the text, where another field stands.
+        // A missing top-level field is reported at the start of the text, where an unrelated field may be defined.
         let is_whole_text = before.is_empty() && error.message().starts_with("missing field");
         let field = key_of(written).map(|key| dotted(table, key));
         let field = field.or_else(|| table_of(written).map(str::to_owned)).filter(|_| !is_whole_text);

@@ -37,7 +37,7 @@ pub enum CeremonyError {
     ClusterPublic { path: PathBuf, why: JsonError },
 }
 
-/// Makes the factory key in a folder of mode 0700.
+/// Makes the factory key in a directory of mode 0700.
 pub fn create_factory_key(folder: &Path, rng: &mut impl CryptoRng) -> Result<FactoryKey, CeremonyError> {
     files::secret_folder(folder)?;
     let key = SigningKey::generate(rng);
@@ -64,7 +64,7 @@ pub fn load_factory_public(path: &Path) -> Result<PublicKey, CeremonyError> {
     Ok(armor::public_key(Kind::FactoryPublicKey, path, &files::read_public(path)?)?)
 }
 
-/// Makes the update key in a folder of mode 0700.
+/// Makes the update key in a directory of mode 0700.
 pub fn create_update_key(folder: &Path, rng: &mut impl CryptoRng) -> Result<UpdateKey, CeremonyError> {
     files::secret_folder(folder)?;
     let key = SigningKey::generate(rng);
@@ -85,7 +85,7 @@ pub fn load_update_public(path: &Path) -> Result<PublicKey, CeremonyError> {
     Ok(armor::public_key(Kind::UpdatePublicKey, path, &files::read_public(path)?)?)
 }
 
-/// Makes the keyring of a new cluster in a folder of mode 0700. The folder must not be in a data directory.
+/// Makes the keyring of a new cluster in a directory of mode 0700. The directory must not be in a data directory.
 pub fn create_keyring(
     folder: &Path,
     cluster: ClusterId,

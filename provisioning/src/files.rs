@@ -1,6 +1,6 @@
 //! Writes and reads the files of the factory and of sales.
 //!
-//! - A file of secrets has mode 0600 in a folder of mode 0700. It is refused if others could read it.
+//! - A file of secrets has mode 0600 in a directory of mode 0700. It is refused if others could read it.
 //! - A file is complete or absent.
 //! - An existing file is never overwritten, except by functions called `replace`. Even then the old or the new file
 //!   exists at every moment.
@@ -42,7 +42,7 @@ pub enum FileError {
     Io { doing: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// Makes a folder for secrets (mode 0700), or checks that an existing one is closed to others.
+/// Makes a directory for secrets (mode 0700), or checks that an existing one is closed to others.
 pub fn secret_folder(path: &Path) -> Result<(), FileError> {
     match fs::metadata(path) {
         Ok(found) => {
@@ -140,7 +140,7 @@ pub(crate) fn text_of(path: &Path, bytes: &[u8]) -> Result<Zeroizing<String>, Fi
     decode(bytes).map_err(|why| FileError::NoText { path: path.to_owned(), why })
 }
 
-/// Locks a folder against other processes until it is dropped. It waits for a process that has the lock.
+/// Locks a directory against other processes until it is dropped. It waits for a process that has the lock.
 pub fn lock_folder(folder: &Path) -> Result<File, FileError> {
     let opened = File::open(folder).map_err(open_error(folder))?;
     opened.lock().map_err(io_error("lock", folder))?;

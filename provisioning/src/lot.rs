@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 pub const FIRMWARE_FILE: &str = "lot.firmware.json";
 
-/// A lot in the factory's folder.
+/// A lot in the factory's directory.
 #[derive(Debug)]
 pub struct Lot {
     folder: PathBuf,
@@ -51,7 +51,7 @@ pub enum LotError {
 }
 
 impl Lot {
-    /// Creates a lot with a fresh id and secret in a folder of its own below `lots`.
+    /// Creates a lot with a fresh id and secret in a directory of its own below `lots`.
     pub fn create(
         lots: &Path,
         factory: &FactoryKey,
@@ -70,7 +70,7 @@ impl Lot {
         Ok(Lot { folder, firmware })
     }
 
-    /// Opens a lot by its folder, or by the firmware file in it.
+    /// Opens a lot by its directory, or by the firmware file in it.
     pub fn open(place: &Path) -> Result<Self, LotError> {
         let folder = if place.is_file() { folder_of(place) } else { place }.to_owned();
         let firmware = load_firmware(&folder.join(FIRMWARE_FILE))?;
@@ -132,7 +132,7 @@ impl Lot {
     }
 }
 
-/// Reads a `lot.firmware.json`, or the one in a lot's folder; checks everything in it against the factory key in it.
+/// Reads a `lot.firmware.json`, or the one in a lot's directory; checks everything in it against the factory key in it.
 pub fn load_firmware(place: &Path) -> Result<LotFirmware, LotError> {
     let path = if place.is_dir() { place.join(FIRMWARE_FILE) } else { place.to_owned() };
     files::load_secret(&path, |bytes| {

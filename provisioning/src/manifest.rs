@@ -1,4 +1,4 @@
-//! Manifest files bring burned units from a station to a cluster. They are signed, and each entry is sealed, so they
+//! Manifest files bring burned units from a station to a cluster. They are signed, and each entry is encrypted, so they
 //! need no further protection.
 
 use crate::armor::{self, ArmorError, Kind};

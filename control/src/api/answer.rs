@@ -35,7 +35,7 @@ impl Answer {
         match status {
             // The proxy passed the request on, and gave up waiting.
             StatusCode::GATEWAY_TIMEOUT => Answer::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
-            // Another node may know the route. The code stays, for callers that have an older way.
+            // Another node may support the route. Keep the error code, for callers that have a fallback.
             StatusCode::NOT_FOUND if why.contains("there is no such path") => Answer::Unavailable(
                 "UNAVAILABLE: this node runs an older version, which does not know this request; upgrade all members".to_owned(),
                 code,

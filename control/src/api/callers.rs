@@ -1,4 +1,4 @@
-//! Who asks: the owner of the context, or a person who logged in at the console.
+//! The caller's identity: the owner of the context, or a user who is logged in to the console.
 
 use super::Api;
 use super::freshness::Freshness;

@@ -1,5 +1,5 @@
-//! How the writes of a task deal with a node that wants a large change confirmed. It is set for a whole command or a whole form,
-//! so that no single call needs to know of it.
+//! How a task's writes respond when a node requires confirmation of a bulk change. The mode is set once for a whole
+//! command or form, so that individual calls do not need to handle it.
 
 use super::answer::Answer;
 use super::{Api, ApiRequest, ReadBody, RequestKind};
@@ -18,14 +18,14 @@ use std::io::Write as _;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Confirmation {
-    /// A program's token goes on; a person's is refused.
+    /// No confirmation is sent. A write with a service token proceeds; one with a personal token is refused.
     #[default]
     Unasked,
-    /// The person at the terminal types the number.
+    /// The user types the number of affected devices at a prompt.
     AtTerminal,
-    /// A write may hit this many, and a few in any case.
+    /// A write may affect up to this many devices. Small changes are always allowed.
     Covers(u32),
-    /// Nothing is written. Each write fails, and leaves its impact.
+    /// Nothing is written. Each write fails, and records its impact.
     DryRun,
 }
 
@@ -42,13 +42,13 @@ tokio::task_local! {
     static LIST: String;
 }
 
-/// Runs `work`, whose writes are the parts of one list. They become one large change.
+/// Runs `work`, whose writes are the parts of one list. They become one bulk change.
 pub async fn as_one_list<T>(work: impl Future<Output = T>) -> T {
     LIST.scope(random_text(&OsEntropy, 16).to_string(), work).await
 }
 
 impl Confirmation {
-    /// That of this task.
+    /// The confirmation mode of the current task.
     #[must_use]
     pub fn current() -> Self {
         SCOPE.try_with(|(confirmation, _)| *confirmation).unwrap_or_default()
@@ -90,7 +90,7 @@ impl Api {
                     }
                 }
             }
-            // In the body, where a node of an earlier version refuses it. In the query it would ignore it.
+            // Sent in the body, where an older node rejects it. An older node would silently ignore a query parameter.
             Confirmation::DryRun => {
                 let mut fields: Map<String, Value> = serde_json::from_slice(body)?;
                 fields.insert(DRY_RUN.to_owned(), true.into());
@@ -113,7 +113,8 @@ pub(super) fn add_header(request: RequestBuilder) -> RequestBuilder {
     }
 }
 
-/// Notes what an answer says about the impact of a write. That to a dry run is no answer of the route, so it counts as a refusal.
+/// Records the impact of a write from its response. A dry-run response does not have the route's normal type, so it is
+/// treated as a refusal.
 pub(super) fn read_answer(status: StatusCode, body: Bytes) -> Answer {
     if status == StatusCode::ACCEPTED
         && let Ok(impact) = serde_json::from_slice(&body)

@@ -1,4 +1,4 @@
-//! Remembers which node is known to have the current state, and which ones said that theirs is old.
+//! Tracks which node is known to have current state, and which nodes reported stale state.
 
 use super::avoided_nodes::AvoidedNodes;
 use parking_lot::Mutex;
@@ -30,7 +30,7 @@ pub(super) struct Freshness {
     pub(super) behind: AvoidedNodes,
     /// The node that proved that it is current. A proof costs a round trip among the nodes, so it is not asked for again.
     proven: Arc<Mutex<Option<String>>>,
-    /// Of the last read, if it had to take old state.
+    /// Set if the last read had to use stale state.
     pub(super) old: Arc<Mutex<Option<OldState>>>,
 }
 

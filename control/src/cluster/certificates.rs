@@ -1,7 +1,7 @@
 //! The cluster's own certificate authority, which signs the certificates of nodes and operators.
 //!
 //! A node's certificate names it `node-<n>.<cluster id>.muster`; peers refuse a certificate of another cluster before
-//! they read anything else. The operators' API uses the same certificate, so it also has the host under which
+//! they read anything else. The operator API uses the same certificate, so it also has the host under which
 //! operators reach the node.
 
 use anyhow::{Context, Result, ensure};

@@ -60,7 +60,7 @@ impl ClusterDescription {
         self.regions.nats_servers.extend(places.nats_servers.iter().cloned());
         for text in &places.round_trips {
             let trip = round_trip(text, &self.regions.order)?;
-            // The timers may follow a corrected value down.
+            // A corrected round-trip time may shorten the timeouts.
             if self.regions.round_trip(&trip.between.0, &trip.between.1).is_some() {
                 self.before_ms = 0;
             }
@@ -72,8 +72,8 @@ impl ClusterDescription {
         Ok(())
     }
 
-    /// The longest round trip between voters. A larger one of the model stays: it was written by hand, or is that of a
-    /// voter that was added later, which the model does not list.
+    /// The longest round-trip time between voters. A larger value in the template is kept, because it was either set
+    /// manually or belongs to a later voter that the template does not list.
     fn round_trip_ms(&self) -> u64 {
         self.regions.longest(&self.voters).0.max(self.before_ms)
     }
@@ -90,7 +90,7 @@ impl ClusterDescription {
         let (own, far) = self.regions.nats_urls(region);
         if !own.is_empty() {
             text["nats"]["urls"] = value(own.into_iter().collect::<Array>());
-            // An empty list that is added would ask for a restart of every node.
+            // Adding an empty list would change the files, and so prompt a restart of every node.
             if !far.is_empty() || text["nats"].get("far_urls").is_some() {
                 text["nats"]["far_urls"] = value(far.into_iter().collect::<Array>());
             }
@@ -114,7 +114,7 @@ impl ClusterDescription {
             let region = NodeConfig::parse(&config, &old).map_err(usage)?.region;
             let new = self.apply_to(&old, &region)?;
             if new != old {
-                // The file may hold a login, so exactly those may read it who could before.
+                // The file may contain credentials, so preserve its permissions exactly.
                 let permissions = std::fs::metadata(&config)?.permissions();
                 write_secret(&config, new.as_bytes())?;
                 std::fs::set_permissions(&config, permissions)?;
@@ -164,7 +164,7 @@ impl ClusterDescription {
     }
 }
 
-/// Why the description would give the nodes other servers than they have, and what to do.
+/// If the description would change the nodes' NATS servers, explains why and how to fix it.
 fn misfit(regions: &Regions, like: &NodeConfig) -> Option<String> {
     if let Some(host) = regions.nats_servers.iter().find(|host| !regions.order.contains(&host.region)) {
         return Some(format!(
@@ -187,7 +187,7 @@ fn misfit(regions: &Regions, like: &NodeConfig) -> Option<String> {
     ))
 }
 
-/// The place of the configuration of each node that has a folder in `dir/nodes`.
+/// The place of the configuration of each node that has a directory in `dir/nodes`.
 #[must_use]
 pub fn node_configs(dir: &Path) -> BTreeMap<NodeId, PathBuf> {
     let folders = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten();

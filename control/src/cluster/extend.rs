@@ -20,16 +20,16 @@ use std::path::{Component, Path, PathBuf};
 use toml::Value;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
 
-/// The generation in the birth files of added nodes. They get the cluster's log, which has the real generation.
+/// The generation in the bootstrap files of added nodes. They get the cluster's log, which has the real generation.
 const GENERATION: Generation = 1;
 
-/// The file with the highest node id that was ever given. The nodes' folders may have been moved away.
+/// The file with the highest node id that was ever given. The nodes' directories may have been moved away.
 pub(super) const LAST_ID_FILE: &str = "last-node-id";
 
 /// One more node.
 #[derive(Clone)]
 pub struct Extension<'a> {
-    /// The folder with `ca.key` and `context.json` of `muster cluster init`.
+    /// The directory with `ca.key` and `context.json` of `muster cluster init`.
     pub dir: &'a Path,
     /// The `node.toml` from which the new one is made.
     pub like: &'a Path,
@@ -87,7 +87,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
         .and_then(|text| description.apply_to(&text, &place.region))
         .with_context(|| format!("using {} as a template", wanted.like.display()))?;
 
-    // Writes to a temporary folder at the same depth, so that the final folder appears only when it is complete.
+    // Writes to a temporary directory at the same depth, so that the final directory appears only when it is complete.
     let server_keys = description.keys_of_new_region(wanted.dir, &like, this_year)?;
     create_dir(&nodes)?;
     let unfinished = tempfile::Builder::new().prefix(".unfinished-").tempdir_in(&nodes);
@@ -120,7 +120,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
 }
 
 /// The first free ports for peers and operators on the host: no member in the model's configuration, no node in this
-/// folder and no URL in the context uses them.
+/// directory and no URL in the context uses them.
 fn free_ports(wanted: &Extension<'_>, like: &NodeConfig, first: (u16, u16)) -> Result<(u16, u16)> {
     let mut taken = BTreeSet::new();
     let mut take = |address: &str| {
@@ -142,7 +142,7 @@ fn free_ports(wanted: &Extension<'_>, like: &NodeConfig, first: (u16, u16)) -> R
     })
 }
 
-/// Whether two names are of one host, as far as can be said without asking for addresses.
+/// Whether two names refer to the same host, as far as that is known without a DNS lookup.
 fn are_one_host(one: &str, other: &str) -> bool {
     let is_this_machine = |host: &str| {
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
@@ -189,7 +189,7 @@ fn write_birth_file(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn 
     Ok(())
 }
 
-/// The highest id in the folder or the model's configuration.
+/// The highest id in the directory or the model's configuration.
 pub(super) fn last_id(dir: &Path, like: &NodeConfig) -> NodeId {
     let noted = std::fs::read_to_string(dir.join(LAST_ID_FILE)).ok();
     let noted = noted.and_then(|text| text.trim().parse::<NodeId>().ok());
@@ -341,7 +341,7 @@ mod tests {
         let next = NodeConfig::load(&next.config).unwrap();
         assert_eq!((next.node, next.peers.listen.port(), next.api.listen.port()), (5, 7005, 8005));
 
-        // Its folder was moved to its machine.
+        // Its directory was moved to its machine.
         std::fs::remove_dir_all(config.parent().unwrap()).unwrap();
         let again = extend(&Extension { node: Some(4), region: None, ..wanted }, &OsEntropy, 2026);
         assert_eq!(code_of(&again.err().unwrap()), USAGE);

@@ -66,7 +66,7 @@ pub struct NatsAccess {
 }
 
 impl ClusterPlan {
-    /// Refuses what the nodes would refuse, before it writes keys and birth files, which are made only once.
+    /// Refuses what the nodes would refuse, before it writes keys and bootstrap files, which are made only once.
     fn check(&self) -> Result<()> {
         for url in self.nats.urls.iter().chain(&self.terminal_nats) {
             nats_server(url).map_err(|why| usage(format!("a NATS server's URL: {why}")))?;

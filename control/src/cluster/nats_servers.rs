@@ -32,11 +32,11 @@ pub(super) struct ServerKeys {
     pub authority: Authority,
     /// The password of the user `nodes`.
     pub nodes_password: Zeroizing<String>,
-    /// The source of the gate's keys, or nothing without the gate.
+    /// The source of the auth callout keys; none if auth callout is off.
     pub gate: Option<Keyring>,
 }
 
-/// Writes the folder of one region, and returns the paths of its servers' configurations.
+/// Writes the directory of one region, and returns the paths of its servers' configurations.
 pub(super) fn lay_out_region(
     dir: &Path,
     regions: &Regions,

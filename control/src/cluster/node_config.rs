@@ -7,7 +7,7 @@ use nodes::config::TokenDigest;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-/// The text of `node.toml`; paths are relative to its folder, `DIR/nodes/<n>`.
+/// The text of `node.toml`; paths are relative to its directory, `DIR/nodes/<n>`.
 pub(super) fn node_config_text(
     cluster: ClusterId,
     plan: &ClusterPlan,

@@ -1,4 +1,4 @@
-//! `muster cluster replace`: a copy of a cluster's folder in which new nodes have the place of all old ones.
+//! `muster cluster replace`: copies a cluster's directory, replacing all old nodes with new ones.
 
 use super::description::RegionAdditions;
 use super::extend::{Extension, LAST_ID_FILE, extend, last_id};
@@ -18,9 +18,9 @@ use toml_edit::{ArrayOfTables, DocumentMut, Item};
 const MODEL_FOLDER: &str = "nodes/model";
 
 pub struct Replacement<'a> {
-    /// The folder of `muster cluster init`. It is only read.
+    /// The directory of `muster cluster init`. It is only read.
     pub dir: &'a Path,
-    /// The folder to create.
+    /// The directory to create.
     pub out: &'a Path,
     /// The `node.toml` from which the new ones are made.
     pub like: &'a Path,
@@ -104,7 +104,7 @@ fn copy_shared_files(wanted: &Replacement<'_>, like: &NodeConfig, to: &Path) -> 
     Ok(model.join(wanted.like.file_name().unwrap_or_default()))
 }
 
-/// Copies the files of a folder with their permissions, but no folders and no logs.
+/// Copies the files of a directory with their permissions, but no directories and no logs.
 fn copy_files(from: &Path, to: &Path) -> Result<()> {
     create_dir(to)?;
     for entry in std::fs::read_dir(from).with_context(|| format!("reading {}", from.display()))? {

@@ -1,4 +1,4 @@
-//! Reads lists of the operators' API, which come in pages.
+//! Reads lists of the operator API, which come in pages.
 
 use crate::api::{Api, Query};
 use crate::output::say;

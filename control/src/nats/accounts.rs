@@ -1,5 +1,5 @@
-//! The accounts and users in the server's configuration, and the gate, through which the server asks the nodes about
-//! other logins.
+//! The accounts and users in the server's configuration, and the auth callout through which the server asks the nodes
+//! about all other logins.
 
 use super::config::{INBOXES, NOWHERE, Permissions, User};
 use super::config_string::ConfigString;

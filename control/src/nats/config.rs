@@ -33,7 +33,8 @@ const SUBSCRIPTIONS_MAX: u32 = 64;
 const CONTROL_LINE_BYTES_MAX: u32 = 1_024;
 /// Below this limit a node that is slow for a moment loses nothing.
 const PENDING_BYTES_MAX: u32 = 64 * 1024 * 1024;
-/// The limit of a list that a released version wrote. It stays, because a server refuses a reload that changes it.
+/// The login rate limit for a registry that a released version wrote. It must not change, because nats-server rejects a
+/// reload that changes it.
 const RELEASED_LOGINS_PER_SECOND: u32 = 1_000;
 
 /// A static user of the server.

@@ -1,4 +1,4 @@
-//! Who may connect to NATS, and with which rights. Without a gate, which decides at each connection, these are static
+//! Who may connect to NATS, and with which rights. Without auth callout, which decides at each connection, these are static
 //! users in the server's configuration.
 //!
 //! Each source is a user that may publish only below its own subjects and subscribe only to its own inboxes. NATS

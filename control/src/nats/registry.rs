@@ -1,4 +1,4 @@
-//! An operator's list of sources: a folder with `sources.json` (with passwords, mode 0600), the `nats.conf` that is
+//! An operator's list of sources: a directory with `sources.json` (with passwords, mode 0600), the `nats.conf` that is
 //! made from it, and a file with each user's password.
 
 use super::config::{Permissions, ServerTls, User, config_text, websocket_text};

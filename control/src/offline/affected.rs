@@ -10,7 +10,7 @@ use nodes::storage::log_reader::HistoryEntry;
 use projector::Projector;
 use projector::view::FlagSubject;
 
-/// The devices that an event concerns, with their slots in the fold.
+/// The devices that an event concerns, with their slots in the projector.
 pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> {
     let owner = |license: &LicenseId| projector.license(license).map(|license| license.device);
     match event {
@@ -145,7 +145,7 @@ pub fn items_about(entry: &HistoryEntry, device: DeviceId, projector: &Projector
     Ok(numbered.filter_map(|(number, is_about)| is_about.then_some(number)).collect())
 }
 
-/// Whether the event only says more about the one that follows it: whoever asks for a device's item means that one.
+/// Whether the event only annotates the next event. A request for a device's item refers to that next event.
 fn accompanies(event: &Event) -> bool {
     matches!(event, Event::ConnectionSeen(_) | Event::AbilitiesSeen(_))
 }

@@ -1,4 +1,4 @@
-//! Compares a history with signed heads: those in the log, and those that somebody stored elsewhere.
+//! Compares a history with signed checkpoints: those in the log, and those that somebody stored elsewhere.
 //!
 //! Somebody with a node's keys can write another history with valid checksums and seals. But that history does not
 //! have the roots that were signed before, and roots that are signed later differ from those of all other nodes.

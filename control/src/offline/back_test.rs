@@ -1,5 +1,5 @@
 //! Evaluates a log with other scenarios and policies. It uses the stored signals of the log as far as they go, and
-//! folds the other entries.
+//! replays the other entries.
 
 use super::fold::{Fold, check_reached};
 use super::moment::Moment;
@@ -72,7 +72,7 @@ impl LogBackTest {
         self.known.map_or(0, |known| known.index + 1)
     }
 
-    /// Folds the remaining entries and stores their signals. Returns the reason if they could not be stored.
+    /// Replays the remaining entries and stores their signals. Returns the reason if they could not be stored.
     pub fn fold(
         &mut self,
         fold: &mut Fold,

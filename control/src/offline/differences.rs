@@ -48,7 +48,7 @@ pub struct Differences {
     pub flags_only: Option<FlagsOnly>,
 }
 
-/// Flags that only one of two folds of a log raised.
+/// Flags that only one of two replays of a log raised.
 #[derive(Serialize)]
 pub struct FlagsOnly {
     pub from: Vec<FlagView>,
@@ -97,7 +97,7 @@ const FACTS: [&str; 11] = [
 
 type Facts = [String; FACTS.len()];
 
-/// Folds to `from`, then to `to`, and returns what changed between them.
+/// Replays to `from`, then to `to`, and returns what changed between them.
 pub fn between(
     fold: &mut Fold,
     from: Moment,
@@ -119,7 +119,7 @@ pub fn between(
     Ok(differences)
 }
 
-/// Folds two logs up to `until`, or to the end of the shorter one, and returns the differences between their states.
+/// Replays two logs up to `until`, or to the end of the shorter one, and returns the differences between their states.
 pub fn of_logs(
     left: &mut Fold,
     right: &mut Fold,
@@ -154,7 +154,7 @@ pub fn of_logs(
 }
 
 impl Differences {
-    /// Adds the events that each of two folds skipped.
+    /// Adds the events that each of two replays skipped.
     pub(super) fn say_skipped(&mut self, left: &Fold, right: &Fold) {
         (self.from.skipped, self.to.skipped) = (left.skipped().clone(), right.skipped().clone());
     }
@@ -194,7 +194,7 @@ pub(super) fn compare(
     Differences { from, to, first_other_entry, devices, flags, flags_only: None }
 }
 
-/// Finds the flags (by kind, subject and time) that only one of two folds of a log has.
+/// Finds the flags (by kind, subject and time) that only one of two replays of a log has.
 pub(super) fn flags_only(from: &Projector, to: &Projector) -> FlagsOnly {
     let lacks = |other: &Projector, flag: &Flag| {
         !other.flags_of(&flag.subject).any(|one| one.kind == flag.kind && one.raised == flag.raised)
@@ -248,7 +248,7 @@ fn facts(projector: &Projector, slot: Slot) -> Facts {
     ]
 }
 
-/// The causes of changes in each of two folds.
+/// The causes of changes in each of two replays.
 #[derive(Default)]
 pub(super) struct CausePair {
     pub(super) left: Causes,
@@ -256,7 +256,7 @@ pub(super) struct CausePair {
 }
 
 impl CausePair {
-    /// The later of the two causes, after which both folds differ.
+    /// The later of the two causes, after which both replays differ.
     pub(super) fn of(&self, slot: Slot, fact: &'static str) -> Option<(LogIndex, String)> {
         let both = [self.left.of(slot, fact), self.right.of(slot, fact)];
         both.into_iter().flatten().max_by_key(|(index, _)| *index)
@@ -284,7 +284,7 @@ impl Causes {
         }
     }
 
-    /// Applies the orders that policies request only in this fold, after the last entry.
+    /// Applies the orders that policies request only in this replay, after the last entry.
     pub(super) fn order(&mut self, fold: &mut Fold, want: WantOperation, ordinal: u16) {
         let (device, kind) = (want.device, want.kind);
         let Some(slot) = fold.state().slot_of(&device) else { return };
@@ -304,7 +304,7 @@ impl Causes {
     }
 
     pub(super) fn fold(&mut self, fold: &mut Fold, entry: &HistoryEntry) -> Result<FoldedEntry> {
-        // Which devices an entry changes is known only after folding it. The facts before it must be stored for all
+        // Which devices an entry changes is known only after replaying it. The facts before it must be stored for all
         // devices that it may change, so its events are read first.
         let about = about(fold.state(), entry)?;
         for device in about.keys() {
@@ -355,7 +355,7 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
         .with_context(|| format!("{} at offset {}", entry.file.display(), entry.offset))?;
     let batch =
         access(bytes).with_context(|| format!("{} at offset {}", entry.file.display(), entry.offset))?;
-    // The fold refuses or skips an event that cannot be read.
+    // The projector refuses or skips an event that cannot be read.
     for event in batch.decode_events().filter_map(Result::ok) {
         for device in devices_of(&event, state) {
             about

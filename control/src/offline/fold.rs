@@ -1,4 +1,4 @@
-//! Folds a log's history entry by entry.
+//! Replays a log's history entry by entry.
 
 use super::logs::Logs;
 use super::moment::{Moment, Span};
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The fold over one or several nodes' logs.
+/// Replays the logs of one or several nodes through the projector.
 pub struct Fold {
     pub logs: Logs,
     /// The last entry of the state with which it began.
@@ -29,7 +29,7 @@ pub struct Fold {
     projector: Projector,
     skip_unknown: bool,
     skipped: BTreeMap<u16, u64>,
-    /// Whether an entry was folded.
+    /// Whether an entry was replayed.
     has_entry: bool,
     /// Whether the logs were read to their end.
     ended: bool,
@@ -37,7 +37,7 @@ pub struct Fold {
     events: u64,
 }
 
-/// One entry that was folded.
+/// One entry that was replayed.
 pub struct FoldedEntry {
     pub index: LogIndex,
     pub term: u64,
@@ -45,7 +45,7 @@ pub struct FoldedEntry {
     pub batch: Option<(Bytes, Outcomes)>,
     pub changes: Vec<Change>,
     pub effects: Vec<Effect>,
-    /// The signals for detectors; empty unless the fold returns them.
+    /// The signals for detectors; empty unless the replay returns them.
     pub noted: Vec<Note>,
     pub file: Arc<Path>,
     /// The offset of its frame, in bytes.
@@ -102,12 +102,12 @@ impl Fold {
         self
     }
 
-    /// Folds the next entry; none at the end of the history, or if the next entry's index is above `until`.
+    /// Replays the next entry; none at the end of the history, or if the next entry's index is above `until`.
     pub fn next_within(&mut self, until: LogIndex) -> Result<Option<FoldedEntry>> {
         self.next_up_to(Moment::Index(until))
     }
 
-    /// Folds the next entry; none at the end of the history, or if the next entry is after `until`.
+    /// Replays the next entry; none at the end of the history, or if the next entry is after `until`.
     pub fn next_up_to(&mut self, until: Moment) -> Result<Option<FoldedEntry>> {
         match self.read_up_to(until)? {
             Some(entry) => self.apply(&entry).map(Some),
@@ -115,7 +115,7 @@ impl Fold {
         }
     }
 
-    /// Reads the next entry without folding it. Pass it to [`Fold::apply`].
+    /// Reads the next entry without replaying it. Pass it to [`Fold::apply`].
     pub fn read_up_to(&mut self, until: Moment) -> Result<Option<HistoryEntry>> {
         // Entries after the requested index are not read, because they may be damaged.
         if let Moment::Index(until) = until
@@ -141,7 +141,7 @@ impl Fold {
         Ok(Some(entry))
     }
 
-    /// Folds everything up to `until`. It is an error if the log ends before that index.
+    /// Replays everything up to `until`. It is an error if the log ends before that index.
     pub fn run_to(&mut self, until: Moment) -> Result<()> {
         self.run_showing(until, |_| {})
     }
@@ -154,7 +154,7 @@ impl Fold {
         self.check_reached(until)
     }
 
-    /// Folds the entries before a span.
+    /// Replays the entries before a span.
     pub fn run_before(&mut self, span: Span, mut on_entry: impl FnMut(&Fold)) -> Result<()> {
         while let Some(entry) = self.read_up_to(span.until)? {
             if !span.since.previous().includes(&entry, self.stamp()) {
@@ -201,13 +201,13 @@ impl Fold {
         &self.skipped
     }
 
-    /// Entries folded so far.
+    /// Entries replayed so far.
     #[must_use]
     pub fn entries(&self) -> u64 {
         self.entries
     }
 
-    /// Events folded so far, heartbeats included.
+    /// Events replayed so far, heartbeats included.
     #[must_use]
     pub fn events(&self) -> u64 {
         self.events
@@ -225,7 +225,7 @@ impl Fold {
         self.logs.compensated_damage()
     }
 
-    /// Folds the entry from [`Fold::read_up_to`].
+    /// Replays the entry from [`Fold::read_up_to`].
     pub fn apply(&mut self, entry: &HistoryEntry) -> Result<FoldedEntry> {
         let LogPosition { term, index } = entry.entry.at;
         let at = || format!("{} at offset {}", entry.file.display(), entry.offset);

@@ -24,7 +24,7 @@ pub struct Logs {
     next: Option<LogIndex>,
     /// Entries that were returned.
     entries: u64,
-    /// The folders of the segments and the end of what is needed, to name missing files.
+    /// The directories of the segments and the end of what is needed, to name missing files.
     folders: Vec<PathBuf>,
     until: Moment,
 }
@@ -125,7 +125,7 @@ impl Logs {
         }
     }
 
-    /// As [`Logs::next_entry`], for commands that show a log and do not fold it: it goes on after missing entries.
+    /// As [`Logs::next_entry`], for commands that show a log and do not replay it: it goes on after missing entries.
     pub fn next_history(&mut self) -> Result<Option<History>> {
         if let Some(entry) = self.take_next()? {
             return Ok(Some(History::Entry(entry)));
@@ -183,7 +183,7 @@ impl Logs {
             sum.segments += report.segments;
             sum.frames += report.frames;
             sum.bytes += report.bytes;
-            // A reader that began within its segment does not know where the log stands.
+            // A reader that started in the middle of a segment does not know its position in the log.
             let last = report.standing.last.map(|last| last.index);
             let last = last.max(source.last.map(|last| last + report.uncommitted));
             let above = last.map_or(0, |last| (last + 1).saturating_sub(self.next.unwrap_or(0)));

@@ -6,7 +6,7 @@ use events::text::trim;
 use events::time::Timestamp;
 use nodes::storage::log_reader::HistoryEntry;
 
-/// The end of a fold. The state at a time is the one after the last entry with that time or an earlier one.
+/// The end of a replay. The state at a time is the one after the last entry with that time or an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
     Index(LogIndex),
@@ -29,7 +29,7 @@ impl Span {
         Span { since: Moment::END, until }
     }
 
-    /// Whether a fold can begin with the state after this entry.
+    /// Whether a replay can begin with the state after this entry.
     #[must_use]
     pub fn can_begin_after(self, index: LogIndex, stamp: Timestamp) -> bool {
         self.since.is_after(index, stamp) && self.until.covers(index, stamp)
@@ -62,7 +62,7 @@ impl Moment {
         self.covers(entry.entry.at.index, entry.entry.stamp().unwrap_or(stamp).max(stamp))
     }
 
-    /// Whether a folded entry belongs to the log up to this moment.
+    /// Whether a replayed entry belongs to the log up to this moment.
     #[must_use]
     pub fn covers(self, index: LogIndex, stamp: Timestamp) -> bool {
         match self {
@@ -80,7 +80,7 @@ impl Moment {
         }
     }
 
-    /// Whether this moment is after a folded entry.
+    /// Whether this moment is after a replayed entry.
     #[must_use]
     pub fn is_after(self, index: LogIndex, stamp: Timestamp) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! Reads a log in a separate thread, so that reading and decrypting use one core and the fold another.
+//! Reads a log in a separate thread, so that reading and decrypting use one core and the replay another.
 
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
@@ -8,9 +8,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-/// Entries per part. Smaller parts would cost more for passing them, and larger ones would make the fold wait.
+/// Entries per part. Smaller parts would cost more for passing them, and larger ones would make the replay wait.
 const PART: usize = 64;
-/// Parts that may wait to be folded.
+/// Parts that may wait to be replayed.
 const PARTS_AHEAD: usize = 16;
 
 pub(super) struct ReadAhead {

@@ -1,4 +1,4 @@
-//! Replaces events in a batch before it is folded.
+//! Replaces events in a batch before it is replayed.
 
 use bytes::Bytes;
 use events::batch::{Batch, BatchError, EncodedEvent, access, split_stamp, stamped};

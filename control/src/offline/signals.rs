@@ -26,13 +26,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
-/// The folder in a node's data directory.
+/// The directory in a node's data directory.
 const FOLDER: &str = "signals";
-/// Release `8917827` kept a state of the fold here.
+/// Release 0.1.1 kept projector state here.
 const STATE_FOLDER: &str = "state";
 /// The most notes in one file, which are in memory until it is written.
 const NOTES_MAX: usize = 400_000;
-/// A smaller log can be folded quickly, so its signals are not stored.
+/// A smaller log can be replayed quickly, so its signals are not stored.
 const LOG_BYTES_MIN: u64 = 32 * 1024 * 1024;
 /// The bytes at a segment's beginning and end that identify it.
 const HEADER_BYTES: usize = 192;
@@ -52,7 +52,7 @@ pub struct SignalStore {
 pub struct Coverage {
     pub index: LogIndex,
     pub stamp: Timestamp,
-    /// No more entries need to be folded, because the log ends there or the caller has enough.
+    /// No more entries need to be replayed, because the log ends there or the caller has enough.
     pub is_all: bool,
 }
 
@@ -218,7 +218,7 @@ impl NeededSignals<'_> {
     }
 }
 
-/// Stores the signals of a fold, from one entry on.
+/// Stores the signals of a replay, from one entry on.
 pub struct SignalWriter<'a> {
     store: &'a SignalStore,
     from: LogIndex,
@@ -267,7 +267,7 @@ impl<'a> SignalWriter<'a> {
 
     fn close(&mut self, ends: bool) {
         let Some(PendingFile { origin, covered, notes, .. }) = self.open.take() else { return };
-        // A file that was removed or moved meanwhile is folded again next time.
+        // A file that was removed or moved meanwhile is replayed again next time.
         let Some(origin) = origin else {
             self.failed = Some("the log's files are not in one data directory".to_owned());
             return;
@@ -278,7 +278,7 @@ impl<'a> SignalWriter<'a> {
         }
     }
 
-    /// Finishes after the fold. `ended` is whether the log ended, too. Returns the reason if nothing was stored.
+    /// Finishes after the replay. `ended` is whether the log ended, too. Returns the reason if nothing was stored.
     pub fn end(mut self, ended: bool) -> Option<String> {
         if ended && self.failed.is_none() {
             self.close(true);

@@ -1,4 +1,4 @@
-//! Finds where to begin reading for a span of the log: at a starting point, or at the segment with a moment.
+//! Finds where to begin reading for a span of the log: at a replay snapshot, or at the segment with a moment.
 
 use super::fold::Fold;
 use super::logs::Logs;
@@ -16,14 +16,14 @@ use nodes::storage::starting_points::{OpenPoint, PointError, StartingPoints};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The starting points in these folders. New ones are written to the first.
+/// The replay snapshots in these directories. New ones are written to the first.
 pub fn starting_points(data: &[PathBuf], keyring: &Keyring, reserve_bytes: u64) -> Result<StartingPoints> {
     let (first, others) = data.split_first().ok_or_else(|| anyhow::anyhow!("no directory was specified"))?;
     let owner = (keyring.cluster, keyring.segment_keys()?);
     Ok(StartingPoints::new((Arc::new(OsDisk), Arc::new(OsEntropy)), (first, others), owner, reserve_bytes))
 }
 
-/// A fold that stands at the last starting point before `span`, or before the first entry.
+/// A projector positioned at the last replay snapshot before `span`, or before the first entry.
 pub fn open_fold(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Fold> {
     let load = |point: OpenPoint| point.load(|index, stamp| span.can_begin_after(index, stamp));
     Ok(match open_after_point(data, keyring, span, load)? {
@@ -32,7 +32,7 @@ pub fn open_fold(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Fold
     })
 }
 
-/// The entries after the last starting point before `span`, and what `read` takes from that point; or all entries.
+/// The entries after the last replay snapshot before `span`, and what `read` takes from that point; or all entries.
 pub fn open_after_point<T>(
     data: &[PathBuf],
     keyring: &Keyring,
@@ -59,8 +59,8 @@ pub fn open_after_point<T>(
     Ok((after_point.filter(|_| found.is_some()).unwrap_or(whole), found))
 }
 
-/// The entries from `from` on, and perhaps some before it. Nothing is folded, so no starting point is needed: one only
-/// tells where an entry lies within its segment.
+/// The entries from `from` on, and possibly some before it. Nothing is replayed, so no replay snapshot is required; if
+/// one exists, it is only used to locate an entry within its segment.
 pub fn open_near(data: &[PathBuf], keyring: &Keyring, from: Moment) -> Result<Logs> {
     let points = starting_points(data, keyring, 0)?;
     let mut files = points.list(LogIndex::MAX).into_iter().rev();

@@ -12,13 +12,13 @@ use serde::Serialize;
 /// The history of one device up to a moment.
 #[derive(Serialize)]
 pub struct DeviceStory {
-    /// The last folded entry.
+    /// The last replayed entry.
     pub applied: LogIndex,
     pub summary: DeviceSummary,
     pub lines: Vec<StoryLine>,
 }
 
-/// Folds the log up to `until`, and returns what happened to `device` from `since` on.
+/// Replays the log up to `until`, and returns what happened to `device` from `since` on.
 pub fn device_story(
     fold: &mut Fold,
     device: DeviceId,
@@ -27,7 +27,7 @@ pub fn device_story(
     mut on_entry: impl FnMut(&Fold),
 ) -> Result<DeviceStory> {
     let mut story = WholeStory::of(device);
-    // The lines that a starting point has already.
+    // The lines that a replay snapshot has already.
     story.follow(fold.state(), false);
     while let Some(folded) = fold.next_up_to(until)? {
         on_entry(fold);

@@ -1,9 +1,9 @@
-//! Folds the same log twice, with two projector settings, and compares the results.
+//! Replays the same log twice with different projector settings, and compares the results.
 //!
-//! The log has the orders under the cluster's own settings. With other settings flags have other ids. So an action on
-//! a flag is applied in the other fold to its open flag of the same kind and subject. Orders that only the other fold
-//! requests are given there at once, as a leader would do. The devices' behaviour does not change: a device that
-//! would have been restricted continues in the log as it really did.
+//! The log contains the commands that were issued under the cluster's own settings. With other settings, flags have
+//! different IDs, so the second replay applies an action on a flag to its own open flag of the same kind and subject.
+//! Commands that only the second replay requests are issued there immediately, as a leader would do. Device behavior
+//! does not change: a device that would have been restricted continues in the log as it really did.
 
 use super::differences::{CausePair, Differences, compare};
 use super::fold::Fold;
@@ -18,10 +18,10 @@ use events::vocabulary::{Event, OperationOrdered};
 use nodes::storage::log_reader::HistoryEntry;
 use projector::{Effect, Projector, WantOperation};
 
-/// Orders that are not in the log get numbers from here on, above those of any batch.
+/// Commands that are not in the log are numbered from here, above the numbers of any batch.
 const UNLOGGED_FROM: u16 = 60_000;
 
-/// Folds one log with both settings, and returns the differences. `left` reads the entries and passes them to
+/// Replays one log with both settings, and returns the differences. `left` reads the entries and passes them to
 /// `right`.
 pub fn of_settings(
     left: &mut Fold,
@@ -57,12 +57,12 @@ fn wants(effects: &[Effect]) -> impl Iterator<Item = &WantOperation> {
     })
 }
 
-/// Whether both request the same order, perhaps with different flag ids.
+/// Whether both request the same command, possibly with different flag IDs.
 fn same(one: &WantOperation, other: &WantOperation) -> bool {
     one.kind == other.kind && one.device == other.device
 }
 
-/// Translates an entry for a fold whose flags have other ids.
+/// Translates an entry for a replay whose flags have other ids.
 fn translated(entry: &HistoryEntry, known: &Projector, other: &Projector) -> Result<HistoryEntry> {
     let place = || format!("{} at offset {}", entry.file.display(), entry.offset);
     let EntryBody::Batch(payload) = &entry.entry.body else { return Ok(entry.clone()) };
@@ -70,7 +70,7 @@ fn translated(entry: &HistoryEntry, known: &Projector, other: &Projector) -> Res
     let mut events = access(bytes).with_context(place)?.decode_events().filter_map(Result::ok);
     let mut renumbered = entry.clone();
     if events.any(|mut event| named_flag(&mut event).is_some()) {
-        // The fold refuses or skips what cannot be read.
+        // The projector refuses or skips what cannot be read.
         let replaced = with_events_replaced(payload, |kind, bytes| {
             let mut event = Event::decode(kind, bytes).ok()?;
             let id = named_flag(&mut event)?;

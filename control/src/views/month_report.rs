@@ -1,4 +1,4 @@
-//! The report of a month in words, the same for the terminal and the console.
+//! The monthly report as text, shared by the command line and the console.
 
 use crate::output::thousands;
 use projector::view::{Delays, FindingCounts, MonthReport, ReportRow};
@@ -48,7 +48,7 @@ pub fn tables(report: &MonthReport) -> [(&'static str, &[ReportRow]); 4] {
     ]
 }
 
-/// The rows that people are shown: the first ones, and each with a wrong finding or an honest terminal that was hit.
+/// The rows to display: the first ones, and those with a false positive or an affected legitimate device.
 pub fn shown(rows: &[ReportRow]) -> impl Iterator<Item = &ReportRow> {
     let harmed = rows.iter().skip(ROWS_SHOWN).filter(|row| row.total.wrong + row.total.honest_hit > 0);
     rows.iter().take(ROWS_SHOWN).chain(harmed.take(ROWS_SHOWN))

@@ -40,7 +40,7 @@ pub struct Overview {
     /// Cases that need a person's decision, at most [`cases::COUNTED_MAX`].
     pub undecided: usize,
     pub breaker: BreakerView,
-    /// Lots and regions for which the breaker stopped automation.
+    /// Lots and regions for which the circuit breaker stopped automation.
     pub stopped_parts: Vec<PartView>,
     pub nodes: Vec<NodeState>,
     pub charts: Charts,

@@ -1,4 +1,4 @@
-//! What happened since a moment, for people who were not there: what was found, what followed, and what people decided.
+//! A summary of activity since a given time: detections, the resulting actions, and operator decisions.
 
 use super::shared_properties::{SharedProperty, flagged, shared};
 use crate::api::Api;
@@ -27,7 +27,7 @@ const LATEST: usize = 3;
 pub struct Report {
     /// The kinds of findings, those on most devices first.
     pub found: Vec<FindingSummary>,
-    /// What people ordered, in the order of the first one. Bans that ended are left out.
+    /// Commands that operators issued, sorted by first occurrence. Expired bans are omitted.
     pub ordered: Vec<OrderSummary>,
 }
 
@@ -54,7 +54,7 @@ pub struct FindingSummary {
     pub taken: BTreeMap<OperationKind, StepCounts>,
     /// Cases in which people are asked to allow a step.
     pub asks: usize,
-    /// Steps that the breaker holds.
+    /// Steps that the circuit breaker holds.
     pub held: usize,
 }
 
@@ -71,11 +71,11 @@ pub struct LatestFinding {
 pub struct StepCounts {
     pub cases: usize,
     pub in_force: usize,
-    /// People gave back what was taken.
+    /// An operator reversed the restriction.
     pub reversed: usize,
 }
 
-/// One order of a person, for one or many devices, or for sources if it is a ban.
+/// One operator command for one or many devices, or for sources if it is a ban.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct OrderSummary {
     pub operation: OperationKind,
@@ -98,7 +98,7 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
         }),
         pages::all::<BanPage>(api, "/v1/bans", &[])
     )?;
-    // A finding from before the period counts if something waits for people, or was done in the period.
+    // A flag from before the period counts if it is waiting for an operator, or led to an action during the period.
     cases.extend(waiting.into_iter().filter(|case| since.is_after(case.opened, case.opened_at)));
     let mut older: BTreeSet<_> =
         cases.iter().map(|case| case.flag).chain(held.iter().map(|step| step.flag)).collect();
@@ -130,7 +130,7 @@ async fn flags(api: &Api, since: Moment) -> Result<Vec<FlagView>> {
         Moment::Index(index) => ("since_index", index.to_string()),
         Moment::Time(time) => ("since", time.as_millis().to_string()),
     };
-    // The condition also holds for what was found earlier and closed since.
+    // The filter also matches flags that were raised earlier and have been closed since.
     let mut flags = pages::all::<FlagPage>(api, "/v1/flags", &[condition]).await?;
     flags.retain(|flag| !since.is_after(flag.raised, flag.raised_at));
     Ok(flags)
@@ -198,7 +198,8 @@ fn found(
     Some((found, devices))
 }
 
-/// The orders that people gave: what, who and why, for whom, and when. The same order for many is one.
+/// The commands that operators issued: kind, author, reason, target and time. Identical commands for many targets are
+/// merged.
 fn by_people<'a>(
     orders: impl Iterator<Item = (OperationKind, &'a Cause, String, Timestamp)>,
 ) -> Vec<OrderSummary> {

@@ -56,7 +56,7 @@ pub fn is_included(action: LicenseAction, code: &SoldCode) -> bool {
     }
 }
 
-/// What [`is_included`] leaves out, for people.
+/// What [`is_included`] leaves out, for display.
 #[must_use]
 pub const fn left_out(action: LicenseAction) -> &'static str {
     match action {

@@ -8,7 +8,7 @@ use events::ids::LogIndex;
 use nodes::api::shapes::ScenariosInForce;
 use projector::scenario::{BackTestReport, Reactions};
 
-/// None are adopted at a node of an earlier version.
+/// Older nodes have no adopted scenarios.
 pub async fn in_force(api: &Api) -> Result<ScenariosInForce> {
     let none =
         ScenariosInForce { adopted: None, scenarios: Vec::new(), proven: Vec::new(), allowed: Vec::new() };
@@ -21,7 +21,7 @@ pub fn adopted_at(known: &ScenariosInForce) -> LogIndex {
     known.adopted.as_ref().map_or(0, |adopted| adopted.index)
 }
 
-/// Whom tested rules would have hit that was not hit in reality, in one sentence.
+/// One sentence on the additional devices that the backtested rules would have affected.
 #[must_use]
 pub fn steps_in_words(tested: &BackTestReport) -> String {
     let Reactions { steps, paying, banned, held_most, .. } = &tested.reactions;

@@ -1,4 +1,4 @@
-//! The search for everything that a customer can read out.
+//! Search by any identifier that a customer can read out to support.
 
 use crate::api::Api;
 use anyhow::Result;
@@ -6,7 +6,7 @@ use events::ids::DeviceId;
 use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
 use projector::view::Service;
 
-/// No words find nothing.
+/// An empty query returns no results.
 pub async fn search(api: &Api, words: &str) -> Result<SearchAnswer> {
     if words.is_empty() {
         return Ok(SearchAnswer::default());

@@ -34,7 +34,7 @@ pub struct Series {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     pub name: String,
-    /// The number of its colour, from 0. A region has the same one in all charts.
+    /// The number of its color, from 0. A region has the same one in all charts.
     pub color: usize,
     pub values: Vec<u64>,
 }
@@ -66,7 +66,7 @@ pub fn of(charts: &Charts) -> Vec<Series> {
     ]
 }
 
-/// Gives each part the colour of the part with the same name in another chart.
+/// Gives each part the color of the part with the same name in another chart.
 fn colored_as(other: &Series, mut series: Series) -> Series {
     let color_of = |name: &str| other.parts.iter().find(|part| part.name == name).map(|part| part.color);
     for part in &mut series.parts {

@@ -1,5 +1,5 @@
-//! The troubles of a whole cluster: those that its nodes report, and those that only somebody who asks them all can see.
-//! `nodes::troubles` has the list.
+//! The health issues of a whole cluster: those that its nodes report, and those that are visible only by comparing all
+//! nodes. `nodes::troubles` has the list.
 
 use super::leader::{agreed_leader, voters};
 use super::regions::{RegionStatus, by_region};
@@ -14,12 +14,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A trouble, with the nodes that have it.
+/// A health issue, with the nodes that have it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ClusterTrouble {
     #[serde(flatten)]
     pub trouble: TroubleView,
-    /// Their names; none for a trouble of the whole cluster.
+    /// Their names; none for a health issue of the whole cluster.
     pub nodes: Vec<String>,
 }
 
@@ -47,7 +47,7 @@ impl fmt::Display for ClusterTrouble {
     }
 }
 
-/// The exit code of `muster cluster status` with a trouble of this severity.
+/// The exit code of `muster cluster status` with a health issue of this severity.
 #[must_use]
 pub const fn exit_code(severity: Severity) -> i32 {
     match severity {
@@ -91,13 +91,13 @@ impl Survey {
         by_region(&self.answered(), self.leader())
     }
 
-    /// The worst first, and of equally bad ones causes before their effects.
+    /// Sorted by severity, worst first. At equal severity, causes come before their effects.
     #[must_use]
     pub fn troubles(&self) -> Vec<ClusterTrouble> {
         let mut found: Vec<ClusterTrouble> = self.seen_from_outside().into_iter().map(Into::into).collect();
         let (newest, limit) = (self.newest().map(|status| status.node), self.limit_of_unready());
         if newest.is_some() {
-            // The nodes that answer tell what the silence of another means.
+            // If any node responds, its status determines how serious another node's absence is.
             found.iter_mut().for_each(|one| one.trouble.severity = Severity::Warning);
         }
         found.extend(self.between_nodes().into_iter().map(Into::into));
@@ -130,7 +130,7 @@ impl Survey {
         found
     }
 
-    /// How bad it is that nodes are not ready: as bad as the node that is best off.
+    /// The upper limit on the severity of readiness issues: the severity of the healthiest node.
     fn limit_of_unready(&self) -> Severity {
         let answered = self.answered();
         let worst = |status: &&Status| {
@@ -217,7 +217,7 @@ fn reported_by(status: &Status) -> Vec<TroubleView> {
     })
 }
 
-/// The client has only the words of the TLS library's errors.
+/// The TLS library's errors are available only as text.
 fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     let why = in_words(error);
     let says = |words: &[&str]| words.iter().any(|words| why.contains(words));

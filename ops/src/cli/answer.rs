@@ -1,4 +1,4 @@
-//! How a command prints its answer: as JSON with `--json`, otherwise as text for people.
+//! How a command prints its answer: as JSON with `--json`, otherwise as human-readable text.
 
 use super::Global;
 use anyhow::{Context as _, Result};
@@ -25,7 +25,7 @@ impl Global {
         self.format().print(value, human)
     }
 
-    /// The same for an answer of a node, which may be newer than this program.
+    /// As `print`, for a response from a node that may be newer than this binary.
     pub(super) fn show<T: Serialize>(
         &self,
         answer: &MaybeKnown<T>,

@@ -1,7 +1,7 @@
-//! `muster node birth`: brings a new node's birth file to a volume that only a container can reach.
+//! `muster node birth`: installs a new node's bootstrap file on a volume that only a container can reach.
 //!
-//! The file goes from the operator's hand into the volume, and is stored nowhere else. So nothing that starts containers can
-//! let a node begin a second time on an empty volume.
+//! The operator pipes the file directly into the volume, and it is stored nowhere else. The orchestrator therefore
+//! cannot bootstrap a node a second time on an empty volume.
 
 use super::Global;
 use super::answer::fields;
@@ -63,7 +63,7 @@ async fn wait(config: &NodeConfig) -> Result<()> {
     while !can_start(data) {
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    // The end of a container kills its other processes, so this waits for the end of the one that wrote.
+    // When a container exits, its other processes are killed, so wait until the writing process has exited.
     lock_folder(data)?;
     Ok(())
 }
@@ -98,7 +98,7 @@ fn give(config: &NodeConfig) -> Result<()> {
     Ok(birth.write_to(&OsDisk, data)?)
 }
 
-/// A restore writes its mark before the first segment, so the mark is looked at last.
+/// A restore writes its marker before the first segment, so check the marker last.
 fn can_start(data: &Path) -> bool {
     (data.join(BIRTH_FILE).exists() || has_log(data)) && !data.join(RESTORING_FILE).exists()
 }

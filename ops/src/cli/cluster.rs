@@ -233,7 +233,7 @@ fn assumed(plan: &ClusterPlan) -> Option<String> {
     })
 }
 
-/// The warning about a node that makes a cluster no safer.
+/// The warning about an even number of nodes, where the last node adds no fault tolerance.
 fn even(nodes: usize) -> Option<String> {
     let lost = match nodes.saturating_sub(1) / 2 {
         0 => "none".to_owned(),

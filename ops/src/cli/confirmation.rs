@@ -1,4 +1,5 @@
-//! Large changes on the command line: who is asked for the number, and the one question for a whole list.
+//! Confirmation of bulk changes on the command line: when to prompt for the device count, and how to prompt only once
+//! for a whole list.
 
 use super::Global;
 use super::lists::{Consent, send_in_parts};
@@ -13,7 +14,8 @@ use projector::view::Impact;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, stderr, stdin, stdout};
 
-/// What `--yes` and `--dry-run` say, whichever command has them. So a command only needs to list [`Consent`] among its flags.
+/// The values of `--yes` and `--dry-run` for any command that has them, so that a command only needs to include
+/// [`Consent`] in its flags.
 pub(super) struct ConfirmationFlags(Confirmation);
 
 impl FromArgMatches for ConfirmationFlags {
@@ -62,8 +64,8 @@ impl ConfirmationFlags {
 }
 
 impl Consent {
-    /// As [`send_in_parts`], for a list that takes something away. A person types the number of the whole list, or answers
-    /// `question` if it hits only a few. Parts that must wait for a second person do not stop the others.
+    /// As [`send_in_parts`], for a destructive change. The operator types the device count of the whole list, or
+    /// answers `question` if it affects only a few devices. Parts that need a second approver do not block the others.
     pub(super) async fn send_in_parts<'a, T: 'a>(
         self,
         global: &Global,

@@ -57,7 +57,7 @@ pub(super) fn run(global: &Global, arguments: &EnrolArguments) -> Result<()> {
     global.answer(fields! { name, role, until, context }, &text)
 }
 
-/// Tells the owner of a certificate in its last month. A file that cannot be read is reported where it is used.
+/// Warns the user during the last month of a certificate's validity. An unreadable file is reported where it is used.
 pub(super) fn warn_before_end(client: &ClientCertificate) {
     let (chain, now) = (nodes::tls::certificates(&client.certificate).unwrap_or_default(), super::now());
     let own = chain.first().and_then(|certificate| Validity::of(certificate));

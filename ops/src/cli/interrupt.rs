@@ -20,8 +20,9 @@ pub(super) struct Interrupt {
 }
 
 impl Interrupt {
-    /// From now on SIGINT, SIGTERM and SIGHUP do not end the program at once. It ends at a second signal, or if it does not end
-    /// by itself in time, and leaves no incomplete files then either. `left` describes what an interrupted command leaves.
+    /// Installs handlers so that SIGINT, SIGTERM and SIGHUP no longer kill the process immediately. The process exits
+    /// on a second signal or after a timeout, and removes incomplete files in both cases. `left` describes the state
+    /// that an interrupted command leaves behind.
     pub(super) fn watch(left: &'static str) -> Result<Self> {
         let asked = Arc::new(AtomicBool::new(false));
         let hangup = (!ignores_hangup()).then(SignalKind::hangup);
@@ -41,7 +42,7 @@ impl Interrupt {
         Ok(Interrupt { asked, left })
     }
 
-    /// For a command that writes to the cluster, and must say how to go on if it gets no answer.
+    /// For a command that writes to the cluster, and must tell the user how to continue if it gets no response.
     pub(super) fn watch_write() -> Result<Self> {
         Interrupt::watch("the cluster has not answered yet")
     }

@@ -1,4 +1,4 @@
-//! `muster large-change`: writes that hit many terminals.
+//! `muster large-change`: bulk changes, which are writes that affect many terminals.
 
 use super::lists::Consent;
 use super::{Global, Signature};

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 const READ_BYTES: usize = 64 * 1024;
-/// The most pieces of data that are under way in one direction. More data waits at the sender.
+/// The maximum number of chunks in flight in one direction. Beyond that, the sender is blocked.
 const PIECES_MAX: usize = 1_024;
 
 /// Forward TCP connections with a delay, to simulate a distant region on one machine

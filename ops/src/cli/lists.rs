@@ -1,4 +1,4 @@
-//! What commands with a list share: the question before a harmful one, the progress of a long one, and its end at a signal.
+//! Shared behavior of commands that take a list: the confirmation prompt, progress reporting and signal handling.
 
 use super::Global;
 use super::interrupt::Interrupt;
@@ -18,9 +18,9 @@ use std::path::Path;
 
 /// A list with more rows is large.
 pub(super) const ROWS_UNASKED_MAX: usize = 100;
-/// Requests that are under way at one time. A node accepts 16 of one caller, unless it is configured otherwise.
+/// The number of concurrent requests. By default, a node accepts 16 per caller.
 pub(super) const REQUESTS_AT_ONCE: usize = 8;
-/// With so many rows the progress is shown also without a terminal.
+/// From this many rows on, progress is shown even without a TTY.
 const LONG_ROWS: usize = 1_000;
 
 #[derive(Args, Clone, Copy)]
@@ -34,7 +34,7 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
-    /// An error unless the person at the terminal agrees. A program that reads `--json` is not asked, wherever it was started.
+    /// Fails unless the user confirms at the prompt. With `--json` there is never a prompt, even on a TTY.
     pub(super) fn ask(self, global: &Global, question: &str) -> Result<()> {
         let is_program = global.json && !std::io::stdout().is_terminal();
         match self.yes || self.impact_only || is_program || agrees(question)? {
@@ -71,8 +71,8 @@ pub(super) fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
     rows.map_err(|error| usage(format!("{}: {error}", list.display())))
 }
 
-/// Sends a list of `rows` of the kind `noun`, one part after the other, and shows the progress. It ends at the first error, or
-/// at a signal. `send` must do nothing twice, so that the person can give the command again.
+/// Sends a list of `rows` items of the kind `noun` in sequential parts, and shows the progress. Stops at the first
+/// error or signal. `send` must be idempotent, so that the user can run the command again.
 pub(super) async fn send_in_parts<'a, T: 'a>(
     global: &Global,
     (rows, noun): (usize, &str),
@@ -100,7 +100,7 @@ pub(super) async fn send_in_parts<'a, T: 'a>(
     }
 }
 
-/// The end of a command that has printed which rows of its list were refused.
+/// Returns an error if any rows were refused. The caller has already printed which ones.
 pub(super) fn fail_if_refused(refused: usize, rows: usize, noun: &str) -> Result<()> {
     match refused {
         0 => Ok(()),
@@ -126,7 +126,7 @@ impl FlagResults {
     }
 }
 
-/// Refused lines for people, each reason once: `lines 2-501: …`.
+/// Refused lines for display, each reason once: `lines 2-501: …`.
 pub(super) fn by_reason<'a>(refused: impl Iterator<Item = (usize, &'a str)>) -> Vec<String> {
     let mut lines = BTreeMap::<&str, Vec<usize>>::new();
     refused.for_each(|(line, why)| lines.entry(why).or_default().push(line));

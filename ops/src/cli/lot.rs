@@ -18,7 +18,7 @@ use provisioning::ceremony::{FACTORY_KEY_FILE, load_factory_key};
 use provisioning::lot::{FIRMWARE_FILE, Lot};
 use std::path::PathBuf;
 
-/// The folder of lots within the factory's directory.
+/// The directory of lots within the factory's directory.
 pub(crate) const LOTS_FOLDER: &str = "lots";
 /// Lots per request.
 const PAGE: usize = 500;

@@ -59,7 +59,7 @@ pub(crate) struct LicenseReferenceArguments {
     erase: bool,
 }
 
-/// What became of a list.
+/// The outcome of submitting a list.
 #[derive(Default, Serialize)]
 struct NamingTotals {
     named: usize,
@@ -78,8 +78,9 @@ struct RefusedLine {
 }
 
 impl NamingTotals {
-    /// Sends these lines together; the answer says which are `unknown`. If the cluster refuses them all, as a node of an earlier
-    /// version does, halves are sent until the wrong lines are known: none of them keeps another from its name.
+    /// Sends these lines in one request; the response reports which are `unknown`. If the cluster rejects the whole
+    /// request, as older nodes do, bisects the list to find the invalid lines, so that they do not block the valid
+    /// ones.
     async fn send<T: Clone>(
         &mut self,
         (lines, unknown): (&[(usize, T)], Decline),
@@ -119,7 +120,7 @@ impl NamingTotals {
         fits
     }
 
-    /// Says what was done, line by line where it was not.
+    /// Prints the totals, and the lines that were refused.
     fn finish(mut self, global: &Global, unit: &str) -> Result<()> {
         self.refused.sort_by_key(|refused| refused.line);
         self.lines_rounded.sort_unstable();
@@ -210,7 +211,7 @@ pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenc
 /// References of codes from a CSV file with the columns code,reference; an empty reference erases.
 pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let mut rows = read_rows(list, &["code", "reference"])?;
-    // Whatever can be seen to be wrong is said before anything is sent.
+    // Report every error that can be detected locally before sending anything.
     let mut seen = UniqueCodeReader::default();
     for row in &rows {
         let read = seen.read(row.cell(0));
@@ -240,7 +241,7 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
     totals.finish(global, "code")
 }
 
-/// In one request while the node `has_lists`. One of an earlier version takes a request for each reference.
+/// Uses one request while `has_lists` is true. Older nodes need one request per reference.
 async fn set_references(api: &Api, rows: Vec<ReferenceRow>, has_lists: &Cell<bool>) -> Result<PartialNaming> {
     let body = SetReferences { references: rows, by: None };
     let mut all = PartialNaming { index: 0, duplicate: false, unknown: Vec::new() };

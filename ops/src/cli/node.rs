@@ -117,7 +117,7 @@ fn with_code(error: NodeError) -> anyhow::Error {
     }
 }
 
-/// Asks `/health/{path}` at the node's own TLS port. `is` names what a healthy node is then.
+/// Requests `/health/{path}` on the node's own TLS port. `is` describes a healthy node in the output.
 async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) -> Result<()> {
     let (healthy, body) = ask(config, path).await.map_err(|error| {
         coded(UNREACHABLE, format!("the node at {} does not answer: {error:#}", config.api.listen))
@@ -125,12 +125,12 @@ async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) 
     let ready = serde_json::from_slice::<Readiness>(&body).ok().filter(|_| path != "live");
     let head = if healthy { format!("the node is {is}") } else { format!("the node is not {is}") };
     let text = joined([head].into_iter().chain(ready.iter().flat_map(reasons)), "\n");
-    // A supervisor asks for the exit code, which counts also if the words cannot be written.
+    // Supervisors rely on the exit status, so it must be correct even if the message cannot be written.
     let _ = global.answer(fields! { healthy, ready }, &text);
     if healthy { Ok(()) } else { Err(answered(CHECK_FAILED, format!("the node is not {is}"))) }
 }
 
-/// A line for each trouble. A node of an earlier version says only why it is not ready.
+/// A line for each health issue. A node of an earlier version says only why it is not ready.
 fn reasons(ready: &Readiness) -> Vec<String> {
     let reason =
         |why: &NotReadyReason| format!("  {}: {}; {}", name_of(&why.code), why.message, why.what_to_do);

@@ -23,11 +23,11 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// The least letters after the prefix.
+/// The minimum number of characters after the prefix.
 const LETTERS_MIN: usize = 4;
-/// The least letters without a prefix by which a device or a license is changed.
+/// The minimum number of characters, without a prefix, that identifies a device or license for a write.
 const LETTERS_TO_CHANGE: usize = 8;
-/// Ids that an error names.
+/// The maximum number of IDs listed in an error.
 const SHOWN_MAX: usize = 5;
 
 /// Looks up ids for one command.

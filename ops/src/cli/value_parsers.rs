@@ -1,4 +1,4 @@
-//! Gives each argument the reader of its type, so that all commands take the same: shortened ids, and names in any case.
+//! Assigns each argument the parser for its type, so that all commands accept shortened IDs and case-insensitive names.
 
 use super::short_ids::ShortIds;
 use clap::{Arg, Command};
@@ -64,7 +64,7 @@ pub(super) fn lower_case(text: &str) -> Result<String, Infallible> {
     Ok(key(text))
 }
 
-/// A source, or the id of a terminal that logs in at the gate.
+/// A source, or the ID of a terminal that logs in through NATS auth callout.
 fn source(text: &str, ids: &ShortIds) -> Result<SourceId, String> {
     let text = key(text);
     if text.starts_with(DeviceId::PREFIX) {

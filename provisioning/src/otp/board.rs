@@ -98,7 +98,7 @@ impl Board {
 }
 
 impl Shell {
-    /// The exit code and the output. Marks set them apart from a greeting, a prompt and an echo of the command.
+    /// The exit status and the output. Markers separate them from a login banner, a prompt and the echoed command.
     fn run(&mut self, command: &str) -> io::Result<(String, Vec<Line>)> {
         let ended = || io::Error::other("the connection to the board was closed");
         let line = Zeroizing::new(format!(
@@ -143,7 +143,7 @@ impl Host for Board {
     fn read(&self, file: &Path, offset: usize, most: usize) -> io::Result<Zeroizing<Vec<u8>>> {
         let (skip, count) = (offset / FUSE_WORD_BYTES, most.div_ceil(FUSE_WORD_BYTES));
         let dd = format!("dd if=\"$1\" bs={FUSE_WORD_BYTES} skip={skip} count={count}");
-        // A pipe hides that its first command failed, so that one runs alone first.
+        // A pipeline hides the failure of its first command, so run that command alone first.
         let readable = format!("said=$({dd} 2>&1 >/dev/null) || {{ echo \"$said\"; exit 1; }}");
         let mut bytes = bytes_of(&self.run_on(file, &format!("{readable}; {dd} 2>/dev/null | od -v -b"))?)?;
         bytes.truncate(most);
@@ -177,7 +177,7 @@ impl Host for Board {
         Ok(names.iter().map(|name| name.replace(char::is_control, " ")).collect())
     }
 
-    /// The agent's user must read it, and without the fuses it is worth nothing: so everybody may.
+    /// The file is world-readable, because the agent's user must read it and it is useless without the fuses.
     fn store_record(&self, file: &Path, record: &[u8]) -> Result<(), FileError> {
         let write = format!("umask 022; printf '{}' >\"$1.new\"", *octal(record));
         let command = format!("set -- {}; {write} && sync && mv \"$1.new\" \"$1\" && sync", quoted(file));

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 const BLANK: u8 = 0;
 
-/// A slot that is a whole file. A file that does not exist is a blank slot; its folder must exist.
+/// A slot that is a whole file. A file that does not exist is a blank slot; its directory must exist.
 #[derive(Debug)]
 pub struct FileOtp {
     path: PathBuf,

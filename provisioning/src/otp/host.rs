@@ -29,10 +29,10 @@ pub trait Host: Debug {
     /// Writes each word once, in order, with one call, and none after one that failed.
     fn burn(&self, file: &Path, offset: usize, bytes: &[u8]) -> Result<(), OtpMemoryError>;
 
-    /// The names in a folder.
+    /// The names in a directory.
     fn names(&self, folder: &Path) -> io::Result<Vec<String>>;
 
-    /// Stores the sealed record of the `seed` profile durably, in place of an older one.
+    /// Stores the encrypted record of the `seed` profile durably, in place of an older one.
     fn store_record(&self, file: &Path, record: &[u8]) -> Result<(), FileError>;
 
     fn stored_record(&self, file: &Path) -> Result<Zeroizing<Vec<u8>>, FileError>;

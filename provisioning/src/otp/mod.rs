@@ -34,7 +34,7 @@ pub trait OtpMemory {
     /// a power cut the slot may contain nothing, a part or all of it; call [`OtpMemory::read`] to find out.
     fn burn(&mut self, bytes: &[u8]) -> Result<(), OtpMemoryError>;
 
-    /// The machine that has this memory, and so also the sealed record of the `seed` profile.
+    /// The machine that has this memory, and so also the encrypted record of the `seed` profile.
     fn host(&self) -> &dyn Host {
         &ThisMachine
     }
@@ -48,7 +48,7 @@ pub trait OtpMemory {
     /// Whether a burn can never be undone.
     fn is_permanent(&self) -> bool;
 
-    /// Where the slot is, for people.
+    /// Where the slot is, for display.
     fn place(&self) -> String;
 }
 

@@ -31,7 +31,7 @@ pub struct NvmemOtp {
 }
 
 impl NvmemOtp {
-    /// The slot of `size` bytes at `offset` of the device with this sysfs folder. `blank` is the value of an unburned
+    /// The slot of `size` bytes at `offset` of the device with this sysfs directory. `blank` is the value of an unburned
     /// byte: 0 for fuses, 0xff for flash-like OTP.
     pub fn open(
         folder: impl Into<PathBuf>,
@@ -199,7 +199,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
     use tempfile::TempDir;
 
-    /// A sysfs folder as the kernel shows it.
+    /// A sysfs directory as the kernel shows it.
     struct FakeSysfs(TempDir);
 
     impl FakeSysfs {

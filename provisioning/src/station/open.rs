@@ -1,4 +1,4 @@
-//! Opens a station's folder, after checking each file against the others.
+//! Opens a station's directory, after checking each file against the others.
 
 use super::journal::{Journal, JournalError};
 use super::medium::{FileMedium, Medium};
@@ -54,7 +54,7 @@ pub enum OpenError {
 }
 
 impl Station {
-    /// Opens a folder that [`super::setup`] made. `now` is the time of the journal's first line.
+    /// Opens a directory that [`super::setup`] made. `now` is the time of the journal's first line.
     pub fn open(folder: &Path, now: Timestamp) -> Result<Self, OpenError> {
         files::secret_folder(folder)?;
         let parts = StationParts {

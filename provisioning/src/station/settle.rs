@@ -42,7 +42,7 @@ impl Station {
         Ok(Some(unit))
     }
 
-    /// The terminal is recognised by its components, or by what was already burned.
+    /// The terminal is recognized by its components, or by what was already burned.
     fn check_is_its_terminal(
         &self,
         planned: &PlannedUnit,

@@ -51,7 +51,7 @@ pub enum SetupError {
     OtherStation { expected: StationId, got: StationId },
 }
 
-/// Makes the station's key in a new folder. The returned public key is also in `station.pub`, which the factory
+/// Makes the station's key in a new directory. The returned public key is also in `station.pub`, which the factory
 /// certifies.
 pub fn create(folder: &Path, rng: &mut impl CryptoRng) -> Result<PublicKey, SetupError> {
     files::secret_folder(folder)?;

@@ -44,7 +44,8 @@ impl Spellings {
         lines_of(kind, value).all(|line| self.lines.contains(&line))
     }
 
-    /// Whether an earlier version may have burned such values. No terminal reads the marks of a Windows program.
+    /// Whether an earlier version may have provisioned such values. Windows encoding artifacts never qualify, because
+    /// no terminal reads them.
     #[must_use]
     pub fn may_have(&self, kind: ComponentKind, why: UnlikelyValue) -> bool {
         why != UnlikelyValue::Marked && self.lines.contains(&format!("{kind} {NOT_KNOWN}"))

@@ -1,4 +1,4 @@
-//! The steps in the journal, one per line. They contain no secret: the manifest entry is sealed to the cluster's
+//! The steps in the journal, one per line. They contain no secret: the manifest entry is encrypted to the cluster's
 //! import key, and the expected contents of the OTP are only there as a digest.
 
 use data_encoding::HEXLOWER;
@@ -50,7 +50,7 @@ pub struct PlannedUnit {
     pub fuses: Option<Tag>,
     /// Identifies the terminal: a digest of its components with the station's key.
     pub hardware: Tag,
-    /// The manifest entry, sealed to the import key.
+    /// The manifest entry, encrypted to the import key.
     pub entry: Bytes,
 }
 

@@ -20,7 +20,7 @@ pub struct Terminal<'a> {
 pub enum Memory<'a> {
     /// The whole record in OTP: a slot of at least 240 bytes.
     Full(&'a mut dyn OtpMemory),
-    /// A 32-byte secret in fuses, the sealed record in a file of ordinary storage.
+    /// A 32-byte secret in fuses, the encrypted record in a file of ordinary storage.
     Seed { fuses: &'a mut dyn OtpMemory, record: &'a Path },
 }
 
@@ -151,7 +151,7 @@ impl Memory<'_> {
         }
     }
 
-    /// The record in ordinary storage, for the `seed` profile. It is sealed, so others may read it.
+    /// The record in ordinary storage, for the `seed` profile. It is encrypted, so others may read it.
     fn stored_record(&self) -> Result<Option<Zeroizing<Vec<u8>>>, FileError> {
         match self {
             Memory::Full(_) => Ok(None),

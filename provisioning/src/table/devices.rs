@@ -55,7 +55,7 @@ pub fn read_devices(text: &str) -> Result<Devices, TableError> {
     {
         return Err(TableError::NoId { line: *line });
     }
-    // Columns between blanks are uncertain, so they count only where they must.
+    // Space-separated columns are ambiguous, so they are used only when necessary.
     let has_several = rows.iter().any(|(_, row)| ids(row).nth(1).is_some());
     let column = heading.as_deref().filter(|_| has_several).and_then(column_between_blanks);
     for (line, row) in rows {

@@ -1,4 +1,4 @@
-//! Manifests: what leaves a station, what a cluster makes of it, and what lies on the station's disk meanwhile.
+//! Manifests: what a station exports, how a cluster imports it, and what stays on the station's disk.
 
 use crate::bench::floor::Floor;
 use crate::bench::{CLUSTER, NOW, fingerprint, rng};

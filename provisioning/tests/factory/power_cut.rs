@@ -1,5 +1,6 @@
-//! Power is cut at every write of a burn, in every way that a disk and fuses can be left; afterwards every terminal is
-//! definitely unburned, burned or scrap, none was burned twice, and no burned one is missing from the manifest.
+//! Cuts the power at every write during provisioning, with every partial outcome for the disk and the fuses. Afterward,
+//! every terminal must be definitely blank, provisioned or scrap. None may be burned twice, and none that was
+//! provisioned may be missing from the manifest.
 
 use crate::bench::{Bench, Cut, Fuses, NOW, Power, fingerprint, rng};
 use events::identity::otp::{FuseSecret, OtpRecord, SLOT_BYTES};
@@ -16,9 +17,9 @@ fn is_seed(terminal: usize) -> bool {
     terminal % 2 == 1
 }
 
-/// More writes than one burn makes: a cut after all of them is no cut.
+/// More writes than provisioning one unit takes, so that the last case has no power cut.
 const WRITES_MAX: u32 = 9;
-/// How much of a write happens: nothing, a torn line, one of two lines, all.
+/// How much of a write completes: nothing, a torn line, one of two lines, or all.
 const SHARES: [usize; 4] = [0, 50, 97, 100];
 
 /// A production line: every second terminal is of the `seed` profile.

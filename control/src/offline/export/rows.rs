@@ -151,7 +151,7 @@ impl Filter {
 
 type Put<'a> = &'a mut dyn FnMut(Vec<Cell>) -> Result<()>;
 
-/// Folds up to `until`, and writes the rows of `table`.
+/// Replays up to `until`, and writes the rows of `table`.
 pub(super) fn write(
     table: Table,
     fold: &mut Fold,

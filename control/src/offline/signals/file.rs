@@ -23,7 +23,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// The digit is the version of the notes; one that notes more than the last has another.
+/// The digit is the format version of the notes. Change it whenever a version records additional information.
 const MAGIC: &[u8; 8] = b"MUSTSIG6";
 const PURPOSE: &[u8] = b"muster signals v1";
 const TAG_BYTES: usize = 16;

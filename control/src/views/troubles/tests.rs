@@ -31,7 +31,7 @@ fn survey(statuses: Vec<Status>) -> Survey {
     Survey { answers }
 }
 
-/// The exit code, and the trouble that decides it.
+/// The exit code, and the health issue that decides it.
 fn verdict(statuses: Vec<Status>) -> String {
     let troubles = survey(statuses).troubles();
     let first = troubles.first().map(|first| &first.trouble);

@@ -1,4 +1,4 @@
-//! `muster cluster status`: asks every node for its state, and summarises them.
+//! `muster cluster status`: asks every node for its state, and summarizes them.
 
 use super::heartbeat_interval::interval_text;
 use crate::cli::Global;
@@ -65,8 +65,8 @@ fn runs(status: &Status) -> bool {
     status.automation.running && !status.breaker.open && status.stopped_parts.is_empty()
 }
 
-/// Whether all nodes of one state level have the same digest at the latest fixed index that all of them know. Nodes
-/// of different levels are not compared, because they exist only during a rolling upgrade.
+/// Whether all nodes at the same feature level have the same digest at the latest fixed index that all of them know.
+/// Nodes at different levels, which coexist only during a rolling upgrade, are not compared.
 fn digests_agree(answered: &[&Status]) -> bool {
     let level = |status: &Status| status.digests.last().map(|at| at.level);
     let levels: BTreeSet<Option<u16>> = answered.iter().map(|status| level(status)).collect();
@@ -126,7 +126,7 @@ fn human_nodes(reached: &[&Status]) -> Table {
             ClockView::Unjudged => "unjudged".to_owned(),
             ClockView::Agrees => "agrees".to_owned(),
             ClockView::Off { by_millis } => {
-                // A positive difference of the others means that this clock is behind.
+                // If the other clocks are ahead (a positive difference), this clock is behind.
                 let way = if by_millis < 0 { "ahead" } else { "behind" };
                 let seconds = Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000);
                 format!("{} {way}", humantime::format_duration(seconds))
@@ -148,7 +148,7 @@ fn human_nodes(reached: &[&Status]) -> Table {
     table
 }
 
-/// What is worth knowing of a node's archive, and is no trouble.
+/// Informational notes about a node's archive that are not health issues.
 fn human_archive(status: &Status) -> String {
     let (name, Some(archive)) = (&status.name, &status.archive) else { return String::new() };
     let earlier = |folder| format!("{name}: the history from before a restore is kept in {folder}\n");

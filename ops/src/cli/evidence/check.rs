@@ -79,7 +79,7 @@ pub(crate) fn check(global: &Global, arguments: CheckArguments) -> Result<()> {
     global.format().print(&checked, human)
 }
 
-/// A proof counts as wrong only if it could be read.
+/// A proof is reported as invalid only if it could be parsed.
 fn proof_error(file: &Path, error: &ProofError) -> anyhow::Error {
     match error {
         ProofError::Malformed | ProofError::Checkpoint(CheckpointError::Malformed) => {

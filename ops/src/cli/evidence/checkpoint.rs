@@ -1,4 +1,4 @@
-//! `muster log checkpoint`: signs the head of the log, by the cluster or from a folder.
+//! `muster log checkpoint`: signs the head of the log, by the cluster or from a directory.
 
 use super::history::{FolderHistory, not_proven};
 use super::put;

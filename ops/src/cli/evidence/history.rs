@@ -1,4 +1,4 @@
-//! The Merkle tree of the logs in folders.
+//! The Merkle tree of the logs in directories.
 
 use crate::cli::Global;
 use crate::cli::progress::Progress;
@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Folders of one cluster as one history.
+/// Directories of one cluster as one history.
 pub(super) struct FolderHistory<'a> {
     global: &'a Global,
     shows_progress: bool,
@@ -63,7 +63,7 @@ impl HistorySource for &FolderHistory<'_> {
         let readers = self.readers.iter().map(|reader| reader.again().checking_end()).collect();
         let mut logs =
             Logs::new(readers).needed_until(Moment::Index(*span.end())).starting_at(*span.start(), hint);
-        // Only reading to the end can take long: where there is no index.
+        // Only a scan to the end of the log can be slow, and that happens only without an index.
         let mut progress = match *span.end() {
             LogIndex::MAX => Some(Progress::new(self.global, self.shows_progress, logs.bytes_total()?)),
             _ => None,

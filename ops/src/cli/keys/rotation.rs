@@ -182,7 +182,7 @@ struct KeyStatus {
     role: &'static str,
     /// How many of the cluster's secrets are encrypted with it; none for segments, or if no node answered.
     secrets: Option<u64>,
-    /// For a session key: how many terminals speak under it.
+    /// For a session key: the number of terminals that use it.
     terminals: Option<u64>,
 }
 

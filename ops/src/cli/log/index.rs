@@ -1,4 +1,4 @@
-//! `muster log index`: makes what lets other commands read only a part of a log.
+//! `muster log index`: builds the replay snapshots and hashes that let other commands read only part of a log.
 
 use crate::cli::Global;
 use crate::cli::interrupt::Interrupt;
@@ -53,9 +53,9 @@ pub(crate) struct IndexArguments {
 #[derive(Serialize)]
 struct IndexReport {
     starting_points: Vec<Point>,
-    /// Of all of them.
+    /// Total size of the snapshots.
     bytes: u64,
-    /// Points that could not be used, and why.
+    /// Snapshots that were unusable, with the reason.
     removed: Vec<String>,
 }
 

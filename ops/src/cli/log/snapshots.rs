@@ -1,4 +1,4 @@
-//! Checks the snapshots beside a log: their seals, their state, and that they belong to this log.
+//! Verifies the snapshots next to a log: their authentication tags, their state, and that they belong to this log.
 
 use anyhow::Result;
 use control::offline::audit::ExpectedHead;

@@ -70,10 +70,10 @@ struct VerifyReport {
     /// With --since: the first entry that was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     checked_from: Option<LogIndex>,
-    /// The first folder.
+    /// The first directory.
     #[serde(flatten)]
     folder: Folder,
-    /// The other folders.
+    /// The other directories.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     others: Vec<Folder>,
     /// The number of entries in the Merkle tree and its root in base64, as in a checkpoint; none if the history has a
@@ -83,13 +83,13 @@ struct VerifyReport {
     heads: Vec<HeadCheck>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     nodes: Vec<NodeComparison>,
-    /// Entries up to this one are archived, and in none of the folders.
+    /// Entries up to this one are archived, and in none of the directories.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_through: Option<LogIndex>,
     /// What could not be checked without them.
     #[serde(skip_serializing_if = "Option::is_none")]
     unchecked: Option<String>,
-    /// Those of the errors that say that an archive has segments of two histories.
+    /// The errors that report an archive with segments from two different histories.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mixed: Vec<String>,
     /// The first error.
@@ -175,8 +175,8 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let unchecked = archived_through.map(|through| unchecked(through, &folders));
     progress.end();
 
-    // The folder's own check may already have reported why the history ended. It has not if the cause is a difference
-    // between folders.
+    // The directory's own check may already have reported why the history ended. It has not if the cause is a difference
+    // between directories.
     let is_reported = |broken: &String| {
         folders.iter().flat_map(|folder| &folder.fault_places).any(|place| broken.starts_with(place.as_str()))
     };
@@ -188,7 +188,7 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let folder = folders.remove(0);
     faults.extend(history.heads.iter().filter(|head| !head.holds && !head.unknown).map(described));
     faults.extend(history.nodes.iter().filter_map(NodeComparison::fault));
-    // Whoever asks for a comparison must not take it for done.
+    // A requested comparison that could not be made must not look like a success.
     let compares = arguments.cluster || arguments.since.is_some() || !arguments.checkpoint.is_empty();
     let not_compared = unchecked.clone().filter(|_| compares);
     let fault = faults.first().or(snapshot_faults.first()).cloned().or(not_compared);
@@ -225,7 +225,7 @@ fn unchecked(through: LogIndex, folders: &[Folder]) -> String {
     )
 }
 
-/// Each archive among the folders that has two histories, or another one than its node's log.
+/// The archives that contain two histories, or a history that differs from their node's log.
 fn mixed_archives(data: &[PathBuf]) -> Vec<String> {
     let mixed = |archive: &PathBuf| {
         let checked = data.iter().map(|node| check_archive(&OsDisk, archive, &node.join(LOG_FOLDER)));
@@ -250,7 +250,7 @@ fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Ve
     arguments.since.iter().chain(&arguments.checkpoint).map(open).collect()
 }
 
-/// The history from all folders together.
+/// The history from all directories together.
 struct WholeHistory {
     tree: Option<(u64, String)>,
     heads: Vec<HeadCheck>,
@@ -259,7 +259,7 @@ struct WholeHistory {
     broken: Option<String>,
 }
 
-/// Reads a history whose beginning is archived: the folders must agree, and nothing else may be missing.
+/// Reads a history whose beginning is archived: the directories must agree, and nothing else may be missing.
 fn read_rest(mut logs: Logs) -> WholeHistory {
     let broken = std::iter::from_fn(|| logs.next_entry().transpose()).find_map(Result::err);
     let broken = broken.map(|error| format!("{error:#}"));

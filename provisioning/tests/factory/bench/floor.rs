@@ -1,4 +1,4 @@
-//! Factory, lot and station in folders, as the `muster` program lays them out.
+//! Factory, lot and station in directories, as the `muster` program lays them out.
 
 use super::{CLUSTER, NOW, UNTIL, fingerprint, rng};
 use events::identity::fingerprint::ComponentPolicy;

@@ -79,7 +79,7 @@ pub fn fingerprint(terminal: usize) -> Fingerprint {
     .unwrap()
 }
 
-/// When the power goes, and what of the write in progress is left.
+/// When the power fails, and how much of the write in progress survives.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut {
     /// This many writes still succeed.
@@ -90,7 +90,7 @@ pub struct Cut {
     pub percent_unsynced: usize,
 }
 
-/// The supply that station and terminal hang on, and the journal's disk.
+/// The simulated power supply of the station and terminal, and the journal's disk.
 #[derive(Clone, Default)]
 pub struct Power(Arc<Mutex<Supply>>);
 
@@ -98,7 +98,7 @@ pub struct Power(Arc<Mutex<Supply>>);
 struct Supply {
     cut: Option<Cut>,
     dead: bool,
-    /// A planted bug: fsync says that it is done and does nothing.
+    /// An injected bug: fsync reports success without doing anything.
     lies_about_fsync: bool,
     durable: Vec<u8>,
     unsynced: Vec<u8>,
@@ -118,7 +118,7 @@ impl Power {
         self.supply().dead
     }
 
-    /// The journal as it is on the disk after the cut, and power again.
+    /// Restores power, and returns the journal as it is on disk after the cut.
     pub fn restore(&self) {
         let mut supply = self.supply();
         let kept = supply.cut.map_or(100, |cut| cut.percent_unsynced);

@@ -1,4 +1,4 @@
-//! Checks the files of one folder: frames, the order of the entries, and that each can be read.
+//! Checks the files of one directory: frames, the order of the entries, and that each can be read.
 
 use crate::cli::log::Line;
 use crate::cli::progress::Progress;
@@ -45,7 +45,7 @@ pub(super) struct Folder {
     /// The oldest files of this archive, if they were moved.
     #[serde(skip)]
     pub absent: Option<MissingSegments>,
-    /// The sizes of the signed heads in it.
+    /// The sizes of the signed checkpoints in it.
     #[serde(skip)]
     pub sizes: BTreeSet<u64>,
     #[serde(skip)]

@@ -1,4 +1,4 @@
-//! Prints the result of `muster log verify` for people.
+//! Prints the result of `muster log verify` for display.
 
 use super::{Folder, VerifyReport};
 
