@@ -2,6 +2,10 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+pub const MINUTE_MILLIS: u64 = 60_000;
+pub const HOUR_MILLIS: u64 = 60 * MINUTE_MILLIS;
+pub const DAY_MILLIS: u64 = 24 * HOUR_MILLIS;
+
 /// Milliseconds since the Unix epoch, as stamped by a leader; never goes back along the log.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[derive(serde::Serialize, serde::Deserialize)]

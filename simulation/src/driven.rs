@@ -6,7 +6,7 @@ use crate::clock::{SECOND, WorldClock, at};
 use crate::cluster::{Cluster, LIMITS};
 use crate::fleet::{FIRMWARE, SharedSetup, Size};
 use crate::rules::Rules;
-use crate::terminal::{Place, StoredTerminal, Terminal};
+use crate::terminal::{ConnectionOrigin, StoredTerminal, Terminal};
 use edge_agent::license::TerminalState;
 use edge_agent::machine::{HandedLicense, RequestId};
 use events::identity::hardware_key::SoftwareKey;
@@ -71,7 +71,7 @@ impl DrivenFleet {
         let clock = Arc::new(WorldClock::new(0));
         let fold = base.found(LIMITS.heartbeat_ms);
         let cluster = Cluster::new(&base.keyring, &fold, &clock, Chance::of_stream(1, 2), true);
-        let place = Place { region: 0, source: GATE.into(), network: [0; 8] };
+        let place = ConnectionOrigin { region: 0, source: GATE.into(), network: [0; 8] };
         let members = base.units.iter().zip(regions).enumerate().map(|(original, (unit, region))| Member {
             original,
             terminal: Terminal::new(

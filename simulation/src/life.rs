@@ -1,7 +1,7 @@
 //! Who lives how. `world/lives.rs` has what happens to them.
 
 use crate::fleet::Size;
-use crate::terminal::Place;
+use crate::terminal::ConnectionOrigin;
 use events::ids::GATE;
 use serde::{Serialize, Serializer};
 
@@ -88,7 +88,7 @@ impl Life {
     }
 
     /// Where a terminal is when the fleet begins. With `gate` it logs in to NATS as itself, otherwise as its place.
-    pub(crate) fn home(self, terminal: usize, is_new: bool, gate: bool) -> Place {
+    pub(crate) fn home(self, terminal: usize, is_new: bool, gate: bool) -> ConnectionOrigin {
         match self {
             Life::Carrier => Site::Carrier.place(0, gate),
             Life::Hotel => Site::Hotel.place(1, gate),
@@ -125,7 +125,7 @@ pub(crate) enum Site {
 }
 
 impl Site {
-    pub fn place(self, region: usize, gate: bool) -> Place {
+    pub fn place(self, region: usize, gate: bool) -> ConnectionOrigin {
         let (name, kind, number) = match self {
             Site::Carrier => ("carrier", 1, 0),
             Site::Hotel => ("hotel", 2, 0),
@@ -138,13 +138,13 @@ impl Site {
             Site::Home(number) => ("home", 9, number),
         };
         let source = if gate { GATE.into() } else { format!("{name}-{}", number + 1).into() };
-        Place { region, source, network: ((number as u64) << 8 | kind).to_le_bytes() }
+        ConnectionOrigin { region, source, network: ((number as u64) << 8 | kind).to_le_bytes() }
     }
 }
 
-impl Place {
+impl ConnectionOrigin {
     /// The same place after its provider gave it another address.
-    pub fn renumbered(&self) -> Place {
-        Place { network: self.network.map(|byte| !byte), ..self.clone() }
+    pub fn renumbered(&self) -> ConnectionOrigin {
+        ConnectionOrigin { network: self.network.map(|byte| !byte), ..self.clone() }
     }
 }

@@ -24,7 +24,7 @@ const PATIENCE: u32 = 4;
 
 /// Where a terminal connects from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct ConnectionOrigin {
     pub region: usize,
     /// The source that the NATS server allows: the auth callout, or a shop.
     pub source: Arc<str>,
@@ -49,8 +49,8 @@ impl StoredTerminal {
 pub(crate) struct Terminal {
     pub device: DeviceId,
     pub check: BootCheck,
-    pub home: Place,
-    pub place: Place,
+    pub home: ConnectionOrigin,
+    pub place: ConnectionOrigin,
     pub clock: WallClock,
     /// Its clock has no battery, and is wrong at each boot.
     pub clock_fails: bool,
@@ -94,7 +94,12 @@ pub(crate) enum Power {
 }
 
 impl Terminal {
-    pub fn new(device: DeviceId, check: BootCheck, home: Place, switched_off: &StoredTerminal) -> Self {
+    pub fn new(
+        device: DeviceId,
+        check: BootCheck,
+        home: ConnectionOrigin,
+        switched_off: &StoredTerminal,
+    ) -> Self {
         Terminal {
             device,
             check,

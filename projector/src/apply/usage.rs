@@ -10,11 +10,9 @@ use crate::state::places::Network;
 use crate::state::usage::UsageRecord;
 use events::ids::Slot;
 use events::limits::{USAGE_ENTRIES_MAX, USAGE_WINDOW_SECONDS_MAX};
-use events::time::Timestamp;
+use events::time::{MINUTE_MILLIS, Timestamp};
 use events::vocabulary::UsageReported;
 use events::vocabulary::authorizer::{UsageEntry, UsageKind};
-
-const MINUTE_MILLIS: u64 = 60_000;
 
 /// The shortest time between two signals of one kind about one device, in milliseconds.
 fn signal_gap(entry: &UsageEntry, window_seconds: u32) -> u64 {

@@ -5,10 +5,8 @@ use crate::apply::notes::Note;
 use crate::apply::projector::Projector;
 use crate::apply::trial::Fleet;
 use crate::state::source::Source;
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, Timestamp};
 use std::collections::BTreeMap;
-
-const DAY_MILLIS: u64 = 86_400_000;
 
 impl Projector {
     /// Counts the fleet; reads every device.

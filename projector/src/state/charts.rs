@@ -7,13 +7,12 @@
 use super::State;
 use super::pages::Pages;
 use crate::vocabulary::SessionStart;
+pub(crate) use events::time::HOUR_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-
-pub(crate) const HOUR_MILLIS: u64 = 3_600_000;
 
 pub(crate) const HOURS_OF_A_DAY: u64 = 24;
 

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// A write is large if it hits more terminals, codes or units than this.
 pub const FEW: u32 = 5;
 /// A change waits this long for a second approver, and counts this long toward its author's limit.
-pub(crate) const HOUR_MILLIS: u64 = 3_600_000;
+pub(crate) const HOUR_MILLIS: u64 = events::time::HOUR_MILLIS;
 /// A write without a list id is a further part of a change that was made this long before. A list may pause this long.
 pub(crate) const PARTS_WITHIN_MILLIS: u64 = 600_000;
 /// Bulk changes that are kept when they neither wait nor count.

@@ -1,14 +1,13 @@
 //! The networks from which a device connected last.
 
 use events::ids::AddressDigest;
-use events::time::Timestamp;
+use events::time::{HOUR_MILLIS, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The digest of a network; zero if it is unknown.
 pub(crate) type Network = [u8; AddressDigest::BYTES];
 
 const UNKNOWN: Network = [0; AddressDigest::BYTES];
-const HOUR_MILLIS: u64 = 3_600_000;
 /// Who returns to a place within this time uses both. Who stays longer lives there.
 const RETURNS_WITHIN_HOURS: u32 = 7 * 24;
 /// From this count on, a device roams: it connects through the many networks of a carrier. A place that is neither of the last

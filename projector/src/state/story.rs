@@ -20,37 +20,37 @@ const EVIDENCE: u8 = condition::RESTRICTED | condition::CLOCK_ROLLBACK;
 /// Stored as its three parts: first lines, last lines, and how many were dropped between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Story {
-    pub first: PackedList<Line>,
+    pub first: PackedList<StoredHistoryLine>,
     /// None for most devices, which have only first lines.
     end: Option<Box<End>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct End {
-    last: PackedList<Line>,
+    last: PackedList<StoredHistoryLine>,
     /// Lines dropped between the first and the last.
     dropped: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Line {
+pub(crate) struct StoredHistoryLine {
     pub index: LogIndex,
     pub stamp: Timestamp,
     pub what: HistoryEvent,
 }
 
 /// Consecutive lines are mostly close in time, so their differences are small numbers.
-impl DeltaEncoded for Line {
-    fn since(self, before: &Line) -> Line {
+impl DeltaEncoded for StoredHistoryLine {
+    fn since(self, before: &StoredHistoryLine) -> StoredHistoryLine {
         let stamp = self.stamp.as_millis().wrapping_sub(before.stamp.as_millis());
         let index = self.index.wrapping_sub(before.index);
-        Line { index, stamp: Timestamp::from_millis(stamp), what: self.what }
+        StoredHistoryLine { index, stamp: Timestamp::from_millis(stamp), what: self.what }
     }
 
-    fn after(self, before: &Line) -> Line {
+    fn after(self, before: &StoredHistoryLine) -> StoredHistoryLine {
         let stamp = self.stamp.as_millis().wrapping_add(before.stamp.as_millis());
         let index = self.index.wrapping_add(before.index);
-        Line { index, stamp: Timestamp::from_millis(stamp), what: self.what }
+        StoredHistoryLine { index, stamp: Timestamp::from_millis(stamp), what: self.what }
     }
 }
 
@@ -206,7 +206,7 @@ impl SpoolSummary {
 
 impl Story {
     pub(crate) fn add_history(&mut self, index: LogIndex, stamp: Timestamp, what: HistoryEvent) {
-        let line = Line { index, stamp, what };
+        let line = StoredHistoryLine { index, stamp, what };
         if self.first.len() < FIRST_KEPT {
             self.first.push(line);
             return;
@@ -228,8 +228,12 @@ impl Story {
     pub(crate) fn add_spool(&mut self, index: LogIndex, stamp: Timestamp, brought: SpoolSummary) {
         let lines = self.end.as_mut().map_or(&mut self.first, |end| &mut end.last);
         match lines.last() {
-            Some(Line { index, stamp, what: HistoryEvent::Brought(before) }) => {
-                lines.replace_last(Line { index, stamp, what: HistoryEvent::Brought(before.and(brought)) });
+            Some(StoredHistoryLine { index, stamp, what: HistoryEvent::Brought(before) }) => {
+                lines.replace_last(StoredHistoryLine {
+                    index,
+                    stamp,
+                    what: HistoryEvent::Brought(before.and(brought)),
+                });
             }
             Some(_) | None => self.add_history(index, stamp, HistoryEvent::Brought(brought)),
         }
@@ -247,7 +251,7 @@ impl Story {
         })
     }
 
-    pub(crate) fn last(&self) -> Option<&PackedList<Line>> {
+    pub(crate) fn last(&self) -> Option<&PackedList<StoredHistoryLine>> {
         self.end.as_ref().map(|end| &end.last)
     }
 
@@ -265,7 +269,8 @@ impl Serialize for Story {
 
 impl<'de> Deserialize<'de> for Story {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (first, last, dropped): (_, PackedList<Line>, _) = Deserialize::deserialize(deserializer)?;
+        let (first, last, dropped): (_, PackedList<StoredHistoryLine>, _) =
+            Deserialize::deserialize(deserializer)?;
         let is_short = last.is_empty() && dropped == 0;
         Ok(Story { first, end: (!is_short).then(|| Box::new(End { last, dropped })) })
     }
@@ -281,7 +286,8 @@ mod tests {
         for index in 0..=100 {
             let stored = postcard::to_stdvec(&story).unwrap();
             assert_eq!(postcard::from_bytes::<Story>(&stored).unwrap(), story);
-            let parts: (Vec<Line>, Vec<Line>, u64) = postcard::from_bytes(&stored).unwrap();
+            let parts: (Vec<StoredHistoryLine>, Vec<StoredHistoryLine>, u64) =
+                postcard::from_bytes(&stored).unwrap();
             let kept = (index as usize).min(FIRST_KEPT + LAST_KEPT);
             assert_eq!((parts.0.len() + parts.1.len(), parts.2), (kept, index - kept as u64));
             story.add_history(index, Timestamp::ZERO, HistoryEvent::Imported);

@@ -8,13 +8,11 @@
 use super::steering::Steering;
 use crate::vocabulary::{RolloutEnding, RolloutStanding};
 use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
-use events::time::Timestamp;
+use events::time::{MINUTE_MILLIS, Timestamp};
 use events::update::{Offer, SignedOffer, cohort};
 use events::vocabulary::update::RolloutRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-const MINUTE_MILLIS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rollout {

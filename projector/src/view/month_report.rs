@@ -7,12 +7,10 @@ use crate::apply::working_state::WorkingState;
 use crate::state::case::{Case, Reach};
 use crate::state::flag::{Flag, Origin};
 use crate::vocabulary::subject::FlagSubject;
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-
-const DAY_MILLIS: u64 = 86_400_000;
 
 /// What was found in a month, against the month before. Only `by_rule` counts experimental scenarios.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

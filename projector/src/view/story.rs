@@ -1,7 +1,7 @@
 //! A device's history in words.
 
 use crate::state::packed_list::PackedList;
-use crate::state::story::{HistoryEvent, Line, SpoolSummary, Story};
+use crate::state::story::{HistoryEvent, SpoolSummary, StoredHistoryLine, Story};
 use events::ids::{FlagId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
@@ -139,8 +139,8 @@ impl std::fmt::Display for HistoryEvent {
     }
 }
 
-impl From<Line> for StoryLine {
-    fn from(Line { index, stamp, what }: Line) -> Self {
+impl From<StoredHistoryLine> for StoryLine {
+    fn from(StoredHistoryLine { index, stamp, what }: StoredHistoryLine) -> Self {
         StoryLine {
             index,
             stamp,

@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::fleet::{self, Size};
 use crate::life::{EVENINGS, Site};
 use crate::rules::Rules;
-use crate::terminal::{Place, Power};
+use crate::terminal::{ConnectionOrigin, Power};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// People switch their terminals on within this time.
@@ -242,7 +242,7 @@ impl World<'_> {
             Incident::FailsOver(terminal) => {
                 let home = self.terminals[terminal].home.clone();
                 if self.cut_off[home.region] {
-                    self.moves(terminal, Place { region: (home.region + 1) % NODES, ..home });
+                    self.moves(terminal, ConnectionOrigin { region: (home.region + 1) % NODES, ..home });
                 }
             }
             Incident::ReturnsHome(terminal) => {
@@ -263,7 +263,7 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn moves(&mut self, terminal: usize, place: Place) {
+    pub(super) fn moves(&mut self, terminal: usize, place: ConnectionOrigin) {
         let one = &mut self.terminals[terminal];
         if one.place != place {
             let (device, network) = (one.device, place.network);

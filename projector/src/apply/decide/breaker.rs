@@ -12,6 +12,7 @@ use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{BreakerPeriod, FleetPart};
 use events::ids::{Slot, SourceId};
+use events::time::DAY_MILLIS;
 
 impl WorkingState {
     pub(crate) fn parts_of(&self, slot: Slot) -> Vec<FleetPart> {
@@ -161,8 +162,6 @@ impl Step<'_> {
         any
     }
 }
-
-const DAY_MILLIS: u64 = 86_400_000;
 
 /// Counts a step in the breakers of the fleet and of these parts, unless one of them holds it.
 pub(crate) fn pass_breakers(step: &mut Step<'_>, key: &ClimbKey, parts: &[FleetPart]) -> Result<(), Decline> {

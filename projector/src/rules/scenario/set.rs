@@ -6,7 +6,7 @@ use crate::rules::file::{Item, Read, Reader, RuleError};
 use std::collections::BTreeMap;
 
 /// Where a scenario stands: the number of its text, and the offset in it.
-type Place = (usize, usize);
+type TextOffset = (usize, usize);
 
 impl ScenarioSet {
     /// Reads a text that was adopted. Whether its scenarios make sense was asked before, perhaps by other rules.
@@ -31,7 +31,7 @@ impl ScenarioSet {
             let read = read.map_err(|error| (file, error))?;
             all.extend(read.into_iter().map(|(offset, scenario)| ((file, offset), scenario)));
         }
-        let refuse = |(file, offset): Place, what: String| {
+        let refuse = |(file, offset): TextOffset, what: String| {
             let text = files.get(file).map_or("", |(_, text)| *text);
             (file, RuleError::at(text, Some(offset..offset), what))
         };
