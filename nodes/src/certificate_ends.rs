@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(it.nearness(before(7 * DAY_MILLIS - 1)), Nearness::WithinWeek);
         assert_eq!(it.nearness(it.end.plus_millis(1)), Nearness::WithinWeek);
         assert!(it.in_words(before(5 * DAY_MILLIS)).ends_with(", in 5 days"));
-        assert!(it.in_words(it.end.plus_millis(1)).starts_with("ended at 2027-01-01"));
+        assert!(it.in_words(it.end.plus_millis(1)).starts_with("expired at 2027-01-01"));
     }
 
     #[test]

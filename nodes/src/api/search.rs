@@ -376,7 +376,7 @@ mod tests {
     fn what_finds_nothing_but_looks_like_something_is_called_so() {
         let flag = FlagId::from_bytes([2; 8]).to_string();
         assert!(why_nothing(&flag).is_some_and(|why| why.contains("muster flag show")));
-        assert!(why_nothing(as_meant("case 100-073")).is_some_and(|why| why.contains("last digit")));
+        assert!(why_nothing(as_meant("case 100-073")).is_some_and(|why| why.contains("check digit")));
         assert_eq!(why_nothing("shop 4"), None);
     }
 }

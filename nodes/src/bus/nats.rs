@@ -277,7 +277,7 @@ fn reconnect_delay(attempts: usize) -> Duration {
 fn without_connection(why: &str) -> BusHealth {
     let refused = [ConnectErrorKind::AuthorizationViolation, ConnectErrorKind::Authentication];
     if refused.iter().any(|kind| kind.to_string() == why) {
-        return BusHealth::Refused(format!("NATS rejected this node's credentials: {why}"));
+        return BusHealth::Refused(format!("NATS rejected this node's login: {why}"));
     }
     BusHealth::Disconnected
 }

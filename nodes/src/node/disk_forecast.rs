@@ -132,7 +132,7 @@ mod tests {
     fn a_million_terminals_fill_a_hundred_gigabytes_in_three_days() {
         assert_eq!(after(14, |minute| minute * A_MINUTE), None, "too early to say");
         let forecast = after(15, |minute| minute * A_MINUTE).unwrap();
-        let words = "its disk is full in 3 days: 99 GB are left, and it fills by 30 GB a day";
+        let words = "its disk will be full in 3 days: 99 GB are left, and usage grows by 30 GB a day";
         assert_eq!((&*forecast.in_words("its disk"), forecast.is_soon()), (words, false));
         assert!(after(2_000, |minute| minute * A_MINUTE).unwrap().is_soon());
     }

@@ -200,7 +200,7 @@ pub enum CorruptionKind {
 pub enum PoisonError {
     /// A write or an fsync failed. It is unknown what reached the disk; the next open finds out. Nothing is retried,
     /// since after a failed fsync the kernel forgets which pages were not written.
-    #[error("storage has failed and accepts no more writes: {0}")]
+    #[error("storage failed and accepts no more writes: {0}")]
     Failed(Arc<str>),
     /// The disk holds something else than was written. The next open reads that place and repairs it from peers.
     #[error("the log is damaged, and will be repaired from the peers at the next startup: {0}")]

@@ -417,7 +417,7 @@ troubles! {
     /// No node with a quorum answered a read.
     OLD_STATE {
         seen: FromOutside,
-        cause: "the data shown may be out of date",
+        cause: "the data shown may be missing changes",
         next_step: "`muster cluster status` shows which nodes can reach each other",
     }
     /// An answer names a kind that this program does not know.

@@ -27,14 +27,14 @@ async fn with_the_switch_for_developers_a_refusal_names_the_failed_check() {
 
     let name = terminal.name();
     let why = told(&world, UpKind::Heartbeat, &terminal, &name, vec![7; 83]).await;
-    says(&why, 17, "no header of kind 7");
+    says(&why, 17, "not a header of kind 7");
     let (_, mut resume) = terminal.seal_resume(&live, &ticket, 1);
     *resume.last_mut().unwrap() ^= 1;
     let why = told(&world, UpKind::Resume, &terminal, &name, resume).await;
-    says(&why, 17, "under the key of epoch");
+    says(&why, 17, "does not match the key of epoch");
     let other = unknown.seal_activation(&world, &ticket, &unknown.activation_body(None)).message;
     let why = told(&world, UpKind::Activation, &unknown, &unknown.name(), other.clone()).await;
-    says(&why, 16, "no manifest");
+    says(&why, 16, "not in any imported manifest");
     let why = told(&world, UpKind::Activation, &terminal, &name, other).await;
     says(&why, 13, "the header names");
 

@@ -88,7 +88,7 @@ async fn a_restriction_has_a_number_that_support_looks_up_and_a_decision_gives_t
         json!({ "cases": [case.case], "decision": "upheld", "by": "kim", "reason": "no receipt" });
     let refused: DecidedCases = served.done("/v1/cases/decide", &otherwise).await;
     let why = refused.cases[0].refused.as_deref().unwrap();
-    assert!(why.ends_with("`muster device restrict` restricts the device again"), "{why}");
+    assert!(why.ends_with("restrict the device again, run `muster device restrict`"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

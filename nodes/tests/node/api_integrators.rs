@@ -232,7 +232,7 @@ async fn a_transfer_to_a_leader_that_was_not_told_for_how_long_is_answered_with_
     let asked = json!({ "to": to, "hold_seconds": 60 });
     let moved: LeaderTransfer = served.done("/v1/leader/transfer", &asked).await;
     assert_eq!((moved.from, moved.to), (leader, to));
-    assert!(moved.warning.unwrap().contains(&format!("node {to} was not told how long to lead")));
+    assert!(moved.warning.unwrap().contains(&format!("node {to} did not receive the hold time")));
 }
 
 #[tokio::test(flavor = "multi_thread")]

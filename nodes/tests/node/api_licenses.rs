@@ -163,7 +163,7 @@ async fn a_license_is_renewed_to_a_later_end_and_to_no_earlier_one() {
     let path = format!("/v1/licenses/{}/renew", sold.license);
     let (status, refusal) = sold.served.refused(&path, &earlier).await;
     assert_eq!((status, refusal.code), (StatusCode::CONFLICT, RefusalCode::Declined));
-    assert!(refusal.what_to_do.contains("not before the present one"), "{refusal:?}");
+    assert!(refusal.what_to_do.contains("not before the current one"), "{refusal:?}");
     let endless = sold.done("renew", &json!({ "expires": 0, "reason": "for ever" })).await;
     assert_eq!(endless.license.expires, Timestamp::ZERO);
 }

@@ -103,7 +103,7 @@ async fn one_token_with_too_many_requests_is_refused_with_advice_and_others_are_
     let refusal = refused.json::<Refusal>().await.unwrap();
     assert_eq!(refusal.code, RefusalCode::ShareTaken);
     assert!(
-        refusal.message.contains('2') && refusal.what_to_do.contains("wait for their answers"),
+        refusal.message.contains('2') && refusal.what_to_do.contains("wait for their responses"),
         "{refusal:?}"
     );
     for _ in 0..8 {

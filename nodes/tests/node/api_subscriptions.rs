@@ -55,9 +55,9 @@ async fn paid_time_is_never_lost_silently() {
         shop(&served, &path("top-up"), json!({ "code": sell(&served, "sports", "order 2").await })).await;
     assert_eq!(topped["license"]["expires"], paid + 30 * DAY);
     let (_, dry) = shop(&served, "/v1/sales/void?dry_run=true", json!({ "reference": "order 1" })).await;
-    assert!(dry["warning"].as_str().unwrap().starts_with("top-ups of other orders"), "{dry}");
+    assert!(dry["warning"].as_str().unwrap().starts_with("top-ups from other orders"), "{dry}");
     let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 1" })).await;
-    assert!(refund["warning"].as_str().unwrap().starts_with("top-ups of other orders"), "{refund}");
+    assert!(refund["warning"].as_str().unwrap().starts_with("top-ups from other orders"), "{refund}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

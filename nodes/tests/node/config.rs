@@ -119,7 +119,7 @@ fn rule_19_a_keyring_within_the_data_directory_is_refused_however_it_is_spelt() 
     {
         let (line, field, why) = folder.refusal(&GOOD.replace("../keyring.json", keyring));
         assert_eq!((line, field.as_str()), (6, "keyring"), "{keyring}");
-        assert!(why.contains("within the data directory"), "{why}");
+        assert!(why.contains("inside the data directory"), "{why}");
     }
 }
 
@@ -358,7 +358,7 @@ fn a_webhook_that_cannot_work_is_refused_by_its_field() {
     }
     let (_, field, why) = folder.refusal(&format!("{GOOD}{WEBHOOK}{WEBHOOK}"));
     assert_eq!(field, "webhooks.name");
-    assert!(why.contains("two are named"), "{why}");
+    assert!(why.contains("two webhooks are named"), "{why}");
 }
 
 #[test]
@@ -384,7 +384,7 @@ fn retention_without_an_archive_with_one_among_the_data_or_with_a_limit_out_of_r
     assert!(refused("age_days_max = 2").1.contains("archive_directory"));
     let (field, why) = refused("archive_directory = \"data/archive\"");
     assert_eq!(field, "retention.archive_directory");
-    assert!(why.contains("outside of it"), "{why}");
+    assert!(why.contains("outside it"), "{why}");
     for (line, field) in [("age_days_max = 0", "age_days_max"), ("bytes_max = 1", "bytes_max")] {
         assert_eq!(refused(&format!("archive_directory = \"a\"\n{line}")).0, format!("retention.{field}"));
     }

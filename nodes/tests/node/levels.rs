@@ -122,7 +122,7 @@ async fn a_member_whose_own_history_is_not_whole_folds_again_what_its_peers_hold
 
     members.board.cut_off(lagging);
     let refused = members.try_open(lagging).await.unwrap_err().to_string();
-    assert!(refused.contains("neither here nor with a peer in reach"), "{refused}");
+    assert!(refused.contains("neither on this node nor on a reachable peer"), "{refused}");
     members.board.heal();
     members.open(lagging).await;
     let leader = members.leader().await;

@@ -90,7 +90,7 @@ async fn an_older_member_holds_back_only_the_writes_that_it_cannot_read_and_neve
     batch.push(&WriteConditioned { subject: WriteSubject::Policies, unchanged_since: 0 }.into()).unwrap();
     let leader = members.core(members.leader().await);
     let refused = leader.proposer().propose_here(batch.encode().unwrap().into()).await.unwrap_err();
-    assert!(refused.to_string().contains("needs state level 11"), "{refused}");
+    assert!(refused.to_string().contains("requires feature level 11"), "{refused}");
 
     members.all().for_each(|(node, core)| members.board.plug_in(node, core.receiver()));
     let mut applied = core.projector().applied();

@@ -220,7 +220,7 @@ async fn a_node_with_another_clusters_keyring_refuses_by_name() {
     let other = ClusterId::from_bytes([9; 16]);
     house.write_keyring(other);
     let error = house.start(house.config(1)).await.err().unwrap().to_string();
-    for expected in ["keyring.json", &other.to_string(), &CLUSTER.to_string(), "give it the keyring of"] {
+    for expected in ["keyring.json", &other.to_string(), &CLUSTER.to_string(), "use the keyring of"] {
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -283,7 +283,7 @@ async fn a_node_whose_data_directory_was_wiped_does_not_begin_again_under_its_ol
     let data = house.config(1).data_directory;
     std::fs::remove_dir_all(&data).unwrap();
     let error = house.start(house.config(1)).await.err().unwrap().to_string();
-    for expected in ["birth.json", "node 1 has lived before", "gone for good"] {
+    for expected in ["birth.json", "node 1 has run before", "permanently lost"] {
         assert!(error.contains(expected), "{expected} in: {error}");
     }
 }

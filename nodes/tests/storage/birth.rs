@@ -53,7 +53,7 @@ const LEFTS: [Left; 6] =
 fn an_empty_log_without_a_birth_file_is_refused_by_name_with_what_to_do() {
     let disk = MemDisk::default();
     let refused = open(&disk).err().unwrap().to_string();
-    for expected in ["/data/birth.json", "node 1", "gone for good", "muster cluster init"] {
+    for expected in ["/data/birth.json", "node 1", "permanently lost", "muster cluster init"] {
         assert!(refused.contains(expected), "{expected} in: {refused}");
     }
     assert!(disk.files().is_empty(), "and nothing was begun");
@@ -183,7 +183,7 @@ fn a_segment_of_another_life_of_the_same_node_is_corruption() {
     assert_ne!(last, segment(1));
     one.put(&last, two.bytes(&last));
     let error = open(&one).err().unwrap().to_string();
-    assert!(error.contains("another birth"), "{error}");
+    assert!(error.contains("different bootstrap file"), "{error}");
 }
 
 /// A node that runs since its birth and was never started again: one segment, and all that was ever acknowledged in it.

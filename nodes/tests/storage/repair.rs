@@ -58,7 +58,7 @@ fn damage_is_noted_with_the_acknowledged_entries_and_the_log_cannot_be_opened_be
     assert!(need.file.contains("segment-0000000000000002.log"));
     assert_eq!(disk.bytes(&segment(2)), before);
     let refused = open_planted(&disk, Planted::Nothing).err().unwrap().to_string();
-    for expected in [REPAIR_PLAN_FILE, "segment-0000000000000002.log", "peers in reach"] {
+    for expected in [REPAIR_PLAN_FILE, "segment-0000000000000002.log", "peers are reachable"] {
         assert!(refused.contains(expected), "{expected} in: {refused}");
     }
     assert_eq!(noted(&*disk.as_disk(), &small()).unwrap(), Some(need), "and it survives the process");

@@ -186,7 +186,7 @@ fn a_snapshot_neither_comes_in_nor_is_made_where_the_log_would_lose_its_room() {
     let name = TransferName { id: 1, index: 2, total: 5_000 };
     let (_, files) = with_room(&disk, 10_999);
     let refused = files.spill(name).err().unwrap().to_string();
-    assert!(refused.contains("10999 bytes left") && refused.contains("11000 are needed"), "{refused}");
+    assert!(refused.contains("10999 bytes free") && refused.contains("11000 are needed"), "{refused}");
     let (_, files) = with_room(&disk, 11_000);
     assert!(files.spill(name).is_ok(), "it comes in, and is written once more where it is kept");
 

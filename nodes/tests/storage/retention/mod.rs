@@ -244,7 +244,7 @@ fn a_full_archive_is_named_and_leaves_nothing_half_written() {
     let used = disk.used();
     let full = disk.copy_with(Faults { capacity: Some(used + 300), ..Faults::default() });
     let why = retention(&full).archive().unwrap().unfinished.unwrap();
-    assert!(why.contains("make room"), "{why}");
+    assert!(why.contains("free up space"), "{why}");
     assert!(disk.files().iter().all(|path| full.files().contains(path)));
     let counted = disk.copy();
     retention(&counted).archive().unwrap();
@@ -262,7 +262,7 @@ fn no_copy_is_made_of_what_the_log_of_the_same_disk_needs() {
     let disk = disk.copy_with(Faults { capacity: Some(capacity), ..Faults::default() });
     let retention = retention(&disk).leaving_free(3_000);
     let holdings = retention.archive().unwrap();
-    assert!(holdings.unfinished.as_ref().unwrap().contains("make room"), "{holdings:?}");
+    assert!(holdings.unfinished.as_ref().unwrap().contains("free up space"), "{holdings:?}");
     let left = capacity - disk.used();
     assert!((2_000..4_500).contains(&left), "{left}");
     // As far as there was room. What may go now makes room for what comes after it.
