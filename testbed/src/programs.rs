@@ -33,28 +33,33 @@ pub enum Fetch {
 }
 
 impl Programs {
-    /// This program, the agent beside it or on PATH, and a nats-server that is new enough.
-    pub fn find(fetch: Fetch) -> Result<Self> {
-        let muster = std::env::current_exe().context("finding this program")?;
-        let nats_server = nats_server(fetch)?;
-        Programs::of(muster, nats_server)
+    /// This binary and an agent. If `muster-agent` is not installed, a link to this binary in `dir` takes its place.
+    pub fn for_run(nats_server: PathBuf, dir: &Path) -> Result<Self> {
+        let muster = std::env::current_exe().context("finding this binary")?;
+        if let Some(agent) = installed_agent(&muster) {
+            return Ok(Programs { muster, agent, nats_server });
+        }
+        let agent = dir.join("muster-agent");
+        std::os::unix::fs::symlink(&muster, &agent).with_context(|| format!("creating {}", agent.display()))?;
+        Ok(Programs { muster, agent, nats_server })
     }
 
     /// `muster`, the agent beside it or on PATH, and a nats-server.
     pub fn of(muster: PathBuf, nats_server: PathBuf) -> Result<Self> {
-        ensure!(muster.is_file(), "there is no {}", muster.display());
-        let beside = muster.with_file_name("muster-agent");
-        let agent =
-            std::iter::once(beside.clone()).chain(on_path("muster-agent")).find(|path| path.is_file());
-        let Some(agent) = agent else {
-            bail!(
-                "there is no {} and no muster-agent on PATH; install it (`cargo install --git URL muster-agent`) or, in a \
-                 checkout, build it (`cargo build --workspace --bins`)",
-                beside.display()
-            );
-        };
+        ensure!(muster.is_file(), "{} does not exist", muster.display());
+        let agent = installed_agent(&muster).with_context(|| {
+            format!(
+                "muster-agent is neither beside {} nor on PATH; build it with `cargo build --workspace --bins`",
+                muster.display()
+            )
+        })?;
         Ok(Programs { muster, agent, nats_server })
     }
+}
+
+fn installed_agent(muster: &Path) -> Option<PathBuf> {
+    let beside = muster.with_file_name("muster-agent");
+    std::iter::once(beside).chain(on_path("muster-agent")).find(|path| path.is_file())
 }
 
 /// A nats-server that is new enough. If there is none and the user agrees, this downloads one.

@@ -1,4 +1,4 @@
-//! `muster dev`: arguments of the development cluster and of the scene.
+//! `muster dev`: the arguments of the development cluster.
 
 use super::{Global, now};
 use anyhow::Result;
@@ -9,35 +9,38 @@ use std::time::Duration;
 use testbed::dev::{DevPlan, live, scene};
 use testbed::programs::Fetch;
 
-/// A whole muster on this machine: nats-server, nodes as separate processes, an offline station that burns a lot,
-/// codes, three real agents, a fleet for the rest, and a demo service behind an authorizer.
+/// Run a development cluster with simulated terminals on this machine
 ///
-/// Without --once it runs until Ctrl-C, with a live view, and prints commands to try in another shell. With --once it
-/// plays the scene: honest terminals send heartbeats while one record is copied onto other hardware, one terminal is
-/// copied completely, captured heartbeats are replayed, codes are guessed and the leader is killed. Meanwhile players
-/// use the demo service, while terminals flood it, copies share one identity, one machine plays many identities, and a
-/// device is revoked. With fewer than 26 terminals, the flood or the many identities may be skipped. At the end it
-/// reads the nodes' states and logs, prints a report, and exits with 0 only if every check passed.
+/// It starts nats-server, the nodes, three real agents, a simulated fleet, and a demo service behind an authorizer. It runs
+/// until Ctrl-C, and prints commands to try in another shell.
+///
+/// With --once, it attacks the fleet and the demo service and then exits. An OTP record is copied to other hardware, a
+/// terminal is cloned, heartbeats are replayed, codes are guessed and the leader is killed. Terminals flood the service,
+/// copies share one identity, one machine simulates many identities, and a device is revoked. With fewer than 26
+/// terminals, the flood or the many identities may be skipped. It then checks the nodes' states and logs, prints a
+/// report, and exits with status 0 only if every check passed.
 #[derive(Args)]
 pub(crate) struct DevArguments {
-    /// Play the scene once and end
+    /// Run the attacks once, print a report and exit
     #[arg(long)]
     once: bool,
-    /// Terminals to burn; three of them run as real agents
+    /// Add labels, orders and attacks, so that the console shows flags and an open case
+    #[arg(long, conflicts_with = "once")]
+    demo: bool,
+    /// Number of terminals to provision; three of them run as real agents
     #[arg(long, visible_alias = "terminals", value_name = "N", default_value_t = 200)]
     devices: u32,
-    /// Nodes of the cluster
+    /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
-    /// With --once: how long terminals send heartbeats, in seconds, or longer until all attacks are stopped;
-    /// starting and checking take more time
+    /// With --once: the minimum time for which terminals send heartbeats, in seconds
     #[arg(long, value_name = "S", default_value_t = 30, value_parser = super::seconds::<u64>)]
     seconds: u64,
-    /// Determines which terminals are attacked and when; the same seed gives the same choices
+    /// Random seed that selects which terminals are attacked, and when
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Trace each request of the three agents: nodes send spans by OTLP over gRPC to this endpoint, such as
-    /// http://127.0.0.1:4317, agents write theirs to spans.jsonl in their folders
+    /// Trace the requests of the three agents. Nodes send spans to this OTLP/gRPC endpoint, such as
+    /// http://127.0.0.1:4317; agents write theirs to spans.jsonl in their directories
     #[arg(long, value_name = "URL")]
     otlp: Option<String>,
     /// Directory for this run; must be new [default: .dev/<time of start>]
@@ -52,14 +55,14 @@ pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> 
     let plan = arguments.plan()?;
     control::tls::install_provider();
     if !arguments.once {
-        return live::run(&plan, &say).await;
+        return live::run(&plan, arguments.demo, &say).await;
     }
     let report = scene::play(&plan, &say).await?;
     global.format().print(&report, |report| report.to_string())?;
     if report.ok {
         Ok(())
     } else {
-        Err(answered(CHECK_FAILED, format!("the scene failed: {}", report.not_held.join("; "))))
+        Err(answered(CHECK_FAILED, format!("these checks failed: {}", report.not_held.join("; "))))
     }
 }
 
@@ -83,7 +86,7 @@ impl DevArguments {
         if self.once && self.nodes < 3 {
             return Err(coded(
                 USAGE,
-                "--once kills the leader, and a majority must be left: give --nodes 3 or more",
+                "--once kills the leader, so it needs --nodes 3 or more",
             ));
         }
         Ok(DevPlan {

@@ -3,16 +3,22 @@
 use super::stage::Stage;
 use crate::programs::{Programs, on_path};
 use anyhow::{Context as _, Result};
+use events::ids::DeviceId;
 use std::path::Path;
 
-/// `site` is the URL of the demo service.
-pub(super) fn text(programs: &Programs, stage: &Stage, site: &str) -> Result<String> {
+/// `site` is the URL of the demo service, and `cloned` the device that `--demo` has cloned.
+pub(super) fn text(programs: &Programs, stage: &Stage, site: &str, cloned: Option<DeviceId>) -> Result<String> {
     let (muster, agent) = (called("muster", &programs.muster), called("muster-agent", &programs.agent));
     let context = match stage.context_file == Path::new(control::context::DEFAULT_PATH) {
         true => String::new(),
         false => format!(" --context {}", argument(&stage.context_file)),
     };
-    let (home, _) = stage.agents.first().context("there is no agent")?;
+    let (home, _) = stage.agents.iter().find(|(home, _)| Some(home.device) != cloned).context("there is no agent")?;
+    let explained = cloned.unwrap_or(home.device);
+    let cases = match cloned {
+        Some(_) => format!("  {muster} case list{context}\n"),
+        None => "For a fleet with orders, attacks and an open case, start with --demo.\n".to_owned(),
+    };
     let (device, config) = (home.device, argument(&home.config()));
     let (data, run_dir) = (argument(&stage.cluster.data_directory(1)?), shown(&stage.dir));
     let has_proxy =
@@ -20,28 +26,29 @@ pub(super) fn text(programs: &Programs, stage: &Stage, site: &str) -> Result<Str
     let curl = if has_proxy { "curl -i --noproxy 127.0.0.1" } else { "curl -i" };
     let play = format!("{curl} -H \"Authorization: Bearer $token\" {site}/live");
     Ok(format!(
-        "\nThe cluster is up. Look around from another terminal:\n  \
+        "\nThe cluster is up. Try these commands in another shell:\n  \
          {muster} console{context}\n  \
          {muster} cluster status{context}\n  \
          {muster} device list{context}\n  \
-         {muster} device explain {device}{context}\n  \
+         {muster} device explain {explained}{context}\n  \
          {muster} flag list{context}\n  \
          {muster} log cat --data {data}{context}\n  \
          {muster} replay --data {data}{context}\n  \
          {agent} --config {config} status\n\
-         Muster protects a demo service, here without practical rate limits. It refuses a request without a token (401):\n  \
+         {cases}\
+         An authorizer protects a demo service, with very high rate limits. It rejects a request without a token (401):\n  \
          {curl} {site}/live\n\
-         Get an access token as a terminal's player does, and it serves you (200):\n  \
+         Get an access token, as a terminal's player does. The request then succeeds (200):\n  \
          token=$({agent} --config {config} access-token --url {site})\n  \
          {play}\n\
-         Revoke the device, and it refuses the same token (403):\n  \
+         Revoke the device. The same token is now rejected (403):\n  \
          {muster} device revoke {device} --reason demo{context} && sleep 1\n  \
          {play}\n\
-         Reinstate it, and that token works again; its agent gives new ones after its next heartbeat:\n  \
+         Reinstate the device. The token works again, and the agent issues new ones after its next heartbeat:\n  \
          {muster} device reinstate {device} --reason demo{context}\n\
-         See attacks on the cluster and the service stopped, on another cluster and in about a minute:\n  \
+         Run attacks against a second cluster and its service, and print what was stopped (about a minute):\n  \
          {muster} dev --once\n\
-         Everything of this run is in {run_dir}. Ctrl-C ends it.\n",
+         The files of this run are in {run_dir}. Press Ctrl-C to stop.\n",
     ))
 }
 

@@ -3,12 +3,13 @@
 use super::DevPlan;
 use super::hints::{self, shown};
 use super::ready::PATIENCE;
+use super::sample_data;
 use super::site::ProtectedSite;
 use super::stage::{Stage, set_up_with_sockets};
-use crate::programs::Programs;
 use anyhow::{Context as _, Result};
 use control::top::InlineScreen;
 use control::views::overview::OverviewReader;
+use futures::future::OptionFuture;
 use nodes::api::shapes::{Role, Status};
 use std::io::IsTerminal as _;
 use std::path::Path;
@@ -24,10 +25,9 @@ limits.sessions = { per_app = 64, idle_after = \"1s\" }
 limits.failed_attempts = { per_minute = 1_000_000, burst = 1_000_000 }
 limits.networks = { per_device = 32 }";
 
-/// Starts everything and shows it until Ctrl-C.
-pub async fn run(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<()> {
-    let programs = Programs::find(plan.fetch)?;
-    let dir = plan.prepare_dir()?;
+/// Starts everything and shows it until Ctrl-C. A `demo` also gets sample data and attacks.
+pub async fn run(plan: &DevPlan, demo: bool, say: &dyn Fn(&str)) -> Result<()> {
+    let (programs, dir) = plan.prepare()?;
     // One listener for the whole time, because an interrupt between two listeners would be lost.
     let interrupted = control::stop::asked().context("listening for Ctrl-C")?;
     tokio::pin!(interrupted);
@@ -43,12 +43,18 @@ pub async fn run(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<()> {
         site = ProtectedSite::start(&programs, &stage, AUTHORIZER_SETTINGS, say) => site?,
         () = &mut interrupted => return Ok(()),
     };
-    control::output::line(&hints::text(&programs, &stage, &site.demo.url())?)?;
+    let attacks = tokio::select! {
+        attacks = OptionFuture::from(demo.then(|| sample_data::add(&stage, say))) => attacks.transpose()?,
+        () = &mut interrupted => return Ok(()),
+    };
+    let cloned = attacks.as_ref().map(|attacks| attacks.copied);
+    control::output::line(&hints::text(&programs, &stage, &site.demo.url(), cloned)?)?;
     tokio::select! {
         shown = show(&mut stage, &mut site) => shown?,
         () = &mut interrupted => {}
     }
     say("stopping");
+    drop(attacks);
     site.authorizer.stop().await?;
     stop(stage, &dir, say).await
 }

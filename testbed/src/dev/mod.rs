@@ -4,12 +4,14 @@
 //!   stage.rs   starts a cluster, three agents and a fleet; ready.rs waits until all are legitimate
 //!   site.rs    an authorizer and the demo service
 //!   live.rs    runs until Ctrl-C, and prints the commands of hints.rs
+//!   sample_data.rs  labels, orders and attacks for `--demo`
 //!   scene.rs   runs attacks.rs with the terminals of roles.rs and kills the leader, then writes report.rs
 //!   protection/  the part of the scene that attacks the demo service
 //! ```
 
 pub mod attacks;
 mod hints;
+mod sample_data;
 pub mod live;
 pub mod protection;
 pub mod ready;
@@ -19,6 +21,7 @@ pub mod scene;
 mod site;
 pub mod stage;
 
+use crate::programs::{Programs, nats_server};
 use anyhow::{Context as _, Result};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,6 +42,13 @@ pub struct DevPlan {
 }
 
 impl DevPlan {
+    /// Finds the binaries and creates the directory of this run. Nothing is created if there is no nats-server.
+    fn prepare(&self) -> Result<(Programs, PathBuf)> {
+        let nats_server = nats_server(self.fetch)?;
+        let dir = self.prepare_dir()?;
+        Ok((Programs::for_run(nats_server, &dir)?, dir))
+    }
+
     /// The directory of this run, new and closed to others.
     fn prepare_dir(&self) -> Result<PathBuf> {
         let dir = self.dir.clone().unwrap_or_else(|| {

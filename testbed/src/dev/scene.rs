@@ -12,7 +12,6 @@ use crate::cluster::evidence::{self, Evidence};
 use crate::cluster::members::{DevCluster, leader};
 use crate::cluster::sources;
 use crate::cluster::tap::HeartbeatName;
-use crate::programs::Programs;
 use crate::wait;
 use anyhow::Result;
 use control::listing::pages;
@@ -36,8 +35,7 @@ struct LeaderKill {
 /// Runs the scene and returns the report. An error means that the scene could not run.
 pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     let started = Instant::now();
-    let programs = Programs::find(plan.fetch)?;
-    let dir = plan.prepare_dir()?;
+    let (programs, dir) = plan.prepare()?;
     let mut stage = set_up_with_sockets(&programs, plan, &dir, true, say).await?;
     stage.wait_and_tell(PATIENCE, say).await?;
     let protection = Protection::start(&programs, &stage, say).await?;

@@ -64,7 +64,7 @@ pub(super) async fn set_up_with_sockets(
     let usual = LocalPlan::new(&programs.muster, &programs.nats_server, dir, plan.nodes);
     let local = LocalCluster::start(LocalPlan { otlp: plan.otlp.as_deref(), ..usual }).await?;
 
-    say(&format!("burning {} terminals at an offline station", plan.devices));
+    say(&format!("provisioning {} simulated terminals at an offline station", plan.devices));
     let burned = burn(dir, &local.public, plan.devices, say).await?;
     let users = users(&local, &burned, &roles)?;
     let tap = local.tap().await?;

@@ -26,8 +26,12 @@ fn up_with_hints(dir: &Path, arguments: &[&str]) -> (Child, Vec<String>) {
     let programs = tests::programs();
     let mut command = Command::new(programs.muster);
     command.args(["dev", "--devices", "10"]).args(arguments).current_dir(dir);
-    command.env("MUSTER_NATS_SERVER", programs.nats_server).stdout(Stdio::piped());
-    let mut child = command.spawn().unwrap();
+    command.env("MUSTER_NATS_SERVER", programs.nats_server);
+    wait_until_up(command)
+}
+
+fn wait_until_up(mut command: Command) -> (Child, Vec<String>) {
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let up = lines.by_ref().map_while(Result::ok).any(|line| line.starts_with("The cluster is up"));
     assert!(up, "muster dev ended before its cluster was up");
@@ -131,4 +135,28 @@ fn the_suggested_commands_call_the_demo_service_and_show_a_revocation() {
         "{}",
         ran.stdout
     );
+}
+
+#[test]
+fn the_demo_needs_only_one_binary_and_shows_orders_an_attack_and_a_case() {
+    let dir = tempfile::tempdir().unwrap();
+    let (programs, alone) = (tests::programs(), dir.path().join("muster"));
+    std::fs::copy(&programs.muster, &alone).unwrap();
+    let mut command = Command::new(alone);
+    command.args(["dev", "--demo", "--devices", "10", "--nodes", "1", "--dir", "run"]).current_dir(dir.path());
+    command.env("PATH", "").env("MUSTER_NATS_SERVER", programs.nats_server);
+    let (mut child, hints) = wait_until_up(command);
+    let show = |line: &str| {
+        let arguments: Vec<_> = line.split(' ').chain(["--context", "run/context.json"]).collect();
+        crate::support::muster(dir.path(), &arguments).stdout
+    };
+    let (order, label, flags, cases) =
+        (show("find order-1001"), show("find SN-0007"), show("flag list"), show("case list --json"));
+    child.kill().unwrap();
+    child.wait().unwrap();
+    wait_until_gone(dir.path());
+
+    assert!(hints.iter().any(|line| line.contains("run/muster-agent --config")), "{hints:#?}");
+    assert!(order.contains("order 1001") && label.contains("SN 0007"), "{order}\n{label}");
+    assert!(flags.contains("clone") && cases.contains("clone"), "{flags}\n{cases}");
 }
