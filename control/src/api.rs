@@ -255,7 +255,9 @@ impl Api {
     /// Sends the same request to all nodes at once. The answers are in the order of the context's URLs. Once one node has
     /// answered, the others have only a short time.
     pub async fn get_from_each<T: DeserializeOwned + Send>(&self, path: &str) -> Vec<(String, Result<T>)> {
-        let read = |body: Bytes| read_known(&body).with_context(|| format!("{path} returned an unexpected response"));
+        let read = |body: Bytes| {
+            read_known(&body).with_context(|| format!("{path} returned an unexpected response"))
+        };
         self.ask_each(path).await.into_iter().map(|(url, body)| (url, body.and_then(read))).collect()
     }
 

@@ -123,7 +123,10 @@ impl AppliedTree {
             if let Some(own) = own.filter(|own| *own != checkpoint.root)
                 && compared.difference.is_none()
             {
-                tracing::error!(?checkpoint, "the Merkle root of this node's log does not match a committed checkpoint");
+                tracing::error!(
+                    ?checkpoint,
+                    "the Merkle root of this node's log does not match a committed checkpoint"
+                );
                 compared.difference = Some(Difference { checkpoint: checkpoint.clone(), own });
             }
             compared.verdict = verdict;

@@ -171,7 +171,9 @@ impl Proposer {
         let within = deps.within;
         match tokio::time::timeout(within, self.stamp_and_write(&batch)).await {
             Ok(result) => result,
-            Err(_) => Err(ProposeError::Unknown { why: format!("no response within {} ms", within.as_millis()) }),
+            Err(_) => {
+                Err(ProposeError::Unknown { why: format!("no response within {} ms", within.as_millis()) })
+            }
         }
     }
 
@@ -209,7 +211,9 @@ impl Proposer {
         match answer {
             Ok(PeerReply::Forward(result)) => result,
             Ok(PeerReply::Stopped(why) | PeerReply::Refused(why)) => Err(ProposeError::Unknown { why }),
-            Ok(_) => Err(ProposeError::Unknown { why: "the leader's reply has an unexpected type".to_owned() }),
+            Ok(_) => {
+                Err(ProposeError::Unknown { why: "the leader's reply has an unexpected type".to_owned() })
+            }
             Err(error @ PeerError::Refused { .. }) => {
                 Err(ProposeError::Unavailable { why: error.to_string() })
             }
@@ -238,7 +242,9 @@ impl Proposer {
             return Err(ProposeError::NotLeader);
         };
         if !deps.projector.read(|fold| fold.has_level(level)) {
-            let why = format!("an event requires feature level {level}, which not every member is known to support");
+            let why = format!(
+                "an event requires feature level {level}, which not every member is known to support"
+            );
             return Err(ProposeError::Unavailable { why });
         }
         deps.clock_guard.judged().await;

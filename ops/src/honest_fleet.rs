@@ -78,10 +78,8 @@ impl HonestFleet {
 
     /// The rows as a table, and the verdict.
     pub(crate) fn in_words(&self, is_wanted: impl Fn(&str) -> bool) -> String {
-        let (rows, mut table) = (
-            self.rows(is_wanted),
-            Table::with_head(&["rule", "flags", "legitimate terminals", "response"]),
-        );
+        let (rows, mut table) =
+            (self.rows(is_wanted), Table::with_head(&["rule", "flags", "legitimate terminals", "response"]));
         let is_empty = rows.is_empty();
         rows.into_iter().for_each(|row| table.row(row));
         let table = if is_empty { String::new() } else { format!("{table}\n") };

@@ -13,7 +13,10 @@ const CASES: &str = ".cases.toml";
 /// Reads one file, or all files of a folder and its subfolders, as one set.
 pub fn read(path: &Path) -> Result<ScenarioSet> {
     if holds_cases(path) && path.is_file() {
-        let what = format!("{} contains test cases; specify the file or directory of their scenarios", path.display());
+        let what = format!(
+            "{} contains test cases; specify the file or directory of their scenarios",
+            path.display()
+        );
         return Err(usage(what));
     }
     let files: Vec<_> = files(path)?.into_iter().filter(|file| !holds_cases(file)).collect();

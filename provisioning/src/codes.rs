@@ -103,7 +103,9 @@ pub enum RowError {
     Batch(#[from] IdError),
     #[error("the code appears twice")]
     Twice,
-    #[error("batch, plan or reseller differ from the first line; a file must contain only codes that were issued together")]
+    #[error(
+        "batch, plan or reseller differ from the first line; a file must contain only codes that were issued together"
+    )]
     OtherIssue,
     #[error("a reason is required")]
     NoReason,

@@ -32,7 +32,9 @@ pub enum FileError {
          and replace the secrets if anyone could have read them"
     )]
     ReadableByOthers { path: PathBuf, mode: u32 },
-    #[error("directory {path} contains secrets but other users can access it (mode {mode:03o}): run `chmod 700 {path}`")]
+    #[error(
+        "directory {path} contains secrets but other users can access it (mode {mode:03o}): run `chmod 700 {path}`"
+    )]
     FolderOpenToOthers { path: PathBuf, mode: u32 },
     #[error("{path}: {source}")]
     TooLarge { path: PathBuf, source: io::Error },

@@ -52,9 +52,7 @@ pub enum TableError {
     Unreadable { line: usize },
     #[error("line {line}: {why}")]
     Id { line: usize, why: IdError },
-    #[error(
-        "line {line}: expected a device ID (dev_…), or a header with the column `device` above the IDs"
-    )]
+    #[error("line {line}: expected a device ID (dev_…), or a header with the column `device` above the IDs")]
     NoId { line: usize },
     #[error("line {line}: expected exactly one device ID (dev_…) in the column `device`")]
     NoIdInColumn { line: usize },

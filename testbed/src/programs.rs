@@ -40,7 +40,8 @@ impl Programs {
             return Ok(Programs { muster, agent, nats_server });
         }
         let agent = dir.join("muster-agent");
-        std::os::unix::fs::symlink(&muster, &agent).with_context(|| format!("creating {}", agent.display()))?;
+        std::os::unix::fs::symlink(&muster, &agent)
+            .with_context(|| format!("creating {}", agent.display()))?;
         Ok(Programs { muster, agent, nats_server })
     }
 

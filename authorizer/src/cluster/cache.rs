@@ -136,7 +136,9 @@ fn load(dir: &Path, cluster: ClusterId, authorizer: &Authorizer) -> Result<Optio
     while reader.read_until(b'\n', &mut line)? > 0 {
         let Some(Record { page, received, .. }) = decode(&line).filter(|record| record.cluster == cluster)
         else {
-            tracing::warn!("{DEVICES_FILE} has a corrupt line; the cluster will resend the state that follows it");
+            tracing::warn!(
+                "{DEVICES_FILE} has a corrupt line; the cluster will resend the state that follows it"
+            );
             break;
         };
         authorizer.apply(&page, received);

@@ -121,7 +121,9 @@ impl Refusal {
                 (403, "app_not_allowed", "this app is not listed in the authorizer's `apps` setting")
             }
             Refusal::NotFound => (404, "not_found", "there is no such route"),
-            Refusal::MethodNotAllowed => (405, "method_not_allowed", "this route does not support this HTTP method"),
+            Refusal::MethodNotAllowed => {
+                (405, "method_not_allowed", "this route does not support this HTTP method")
+            }
             Refusal::Timeout => (408, "timeout", "the body did not arrive within 5 seconds"),
             Refusal::TooLarge => (413, "too_large", "the body is larger than 4096 bytes"),
             Refusal::RateLimited => (429, "rate_limited", "the device is sending too many requests"),

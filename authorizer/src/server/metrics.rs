@@ -60,11 +60,19 @@ impl Metrics {
         ] {
             violations.get_or_create(&[("limit", limit)]).inc_by(count.load(Ordering::Relaxed));
         }
-        registry.register("limit_violations", "Requests that exceeded a limit, whether or not it was enforced", violations);
+        registry.register(
+            "limit_violations",
+            "Requests that exceeded a limit, whether or not it was enforced",
+            violations,
+        );
         let failures = ConstCounter::new(self.cache_failures.load(Ordering::Relaxed));
         registry.register("cache_write_failures", "Failed writes to the state directory", failures);
         let gauges = [
-            ("ready", "1 if the authorizer is ready to authorize requests", Some(authorizer.ready(now).is_ok().into())),
+            (
+                "ready",
+                "1 if the authorizer is ready to authorize requests",
+                Some(authorizer.ready(now).is_ok().into()),
+            ),
             ("connected", "1 if the last request to the cluster succeeded", Some(is_connected.into())),
             (
                 "state_age_seconds",

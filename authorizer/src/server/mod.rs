@@ -120,7 +120,9 @@ async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: Cancellat
         let before = std::mem::replace(&mut *shared.problem.lock(), problem.clone());
         match &problem {
             None if before.is_some() => tracing::info!("connected to the cluster"),
-            Some(problem) if pause == RETRY_FIRST => tracing::warn!("cannot sync with the cluster: {problem}"),
+            Some(problem) if pause == RETRY_FIRST => {
+                tracing::warn!("cannot sync with the cluster: {problem}")
+            }
             None | Some(_) => {}
         }
         if problem.is_none() {

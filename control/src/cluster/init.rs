@@ -73,7 +73,9 @@ impl ClusterPlan {
         }
         if !HEARTBEAT_MS.contains(&self.heartbeat_millis) {
             let (shortest, longest, got) = (HEARTBEAT_MS.start(), HEARTBEAT_MS.end(), self.heartbeat_millis);
-            return Err(usage(format!("the heartbeat interval must be {shortest} to {longest} ms, got {got}")));
+            return Err(usage(format!(
+                "the heartbeat interval must be {shortest} to {longest} ms, got {got}"
+            )));
         }
         if self.nats.login.as_ref().is_some_and(|(user, password)| user.is_empty() || password.is_empty()) {
             return Err(usage("the nodes' NATS user or password is empty"));

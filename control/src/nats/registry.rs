@@ -180,12 +180,13 @@ impl Registry {
             check_listen(listen)?;
             let port = |listen: &str| listen.rsplit(':').next()?.parse::<u16>().ok();
             if port(listen) == port(&self.listen) {
-                return Err(usage(format!("--listen: the server already uses this port, as {}", self.listen)));
+                return Err(usage(format!(
+                    "--listen: the server already uses this port, as {}",
+                    self.listen
+                )));
             }
             if self.tls.is_none() {
-                return Err(usage(
-                    "WebSockets need a certificate; create one with `muster source certify`",
-                ));
+                return Err(usage("WebSockets need a certificate; create one with `muster source certify`"));
             }
         }
         self.websocket = listen;
@@ -196,9 +197,7 @@ impl Registry {
     /// sources need no reload. Existing sources stay static users.
     pub fn open_gate(&mut self, keyring: &Keyring) -> Result<()> {
         if self.sources.contains_key(GATE) {
-            bail!(
-                "a source is named `{GATE}`, which is reserved for NATS auth callout; rename it first"
-            );
+            bail!("a source is named `{GATE}`, which is reserved for NATS auth callout; rename it first");
         }
         self.gate = Some(GateKeysFile::of(keyring));
         self.save()

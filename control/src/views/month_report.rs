@@ -119,9 +119,9 @@ mod tests {
             assert_eq!(read(text), Ok("2026-12".to_owned()), "{text}");
         }
         assert_eq!((read("this"), read("jan")), (Ok("2027-01".to_owned()), Ok("2027-01".to_owned())));
-        assert_eq!(read("2027-2"), Err("2027-02 has not begun".to_owned()));
+        assert_eq!(read("2027-2"), Err("2027-02 has not started yet".to_owned()));
         for text in ["", "12", "11/12", "2026-13", "2026-0", "2026-12-01", "ju", "0001-01", "4294967295-1"] {
-            assert!(read(text).unwrap_err().contains("is no month; write 2027-01"), "{text}");
+            assert!(read(text).unwrap_err().contains("is not a valid month; use 2027-01"), "{text}");
         }
         let leap = Month::read("2024-02", january_2027).unwrap();
         assert_eq!(leap.after().starts_at().millis_since(leap.starts_at()), 29 * 86_400_000);

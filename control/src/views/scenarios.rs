@@ -29,7 +29,9 @@ pub fn steps_in_words(tested: &BackTestReport) -> String {
     let mut more: Vec<_> =
         steps.map(|(step, devices)| format!("{step} for {}", counted(devices.more, "more device"))).collect();
     more.extend((banned.more > 0).then(|| format!("a ban for {}", counted(banned.more, "more source"))));
-    more.extend((*held_most > 0).then(|| format!("the circuit breaker holds up to {}", counted(*held_most, "step"))));
+    more.extend(
+        (*held_most > 0).then(|| format!("the circuit breaker holds up to {}", counted(*held_most, "step"))),
+    );
     match more.is_empty() {
         true => "backtest: no additional devices would have been affected".to_owned(),
         false => format!(

@@ -164,8 +164,12 @@ impl Survey {
         }
         for RegionStatus { region, others_go_on, .. } in self.regions().iter().filter(|region| region.dark) {
             let effect = match others_go_on {
-                true => "the other regions continue, and its terminals buffer their heartbeats until it recovers",
-                false => "the other regions have no quorum, so the cluster accepts no changes until it recovers",
+                true => {
+                    "the other regions continue, and its terminals buffer their heartbeats until it recovers"
+                }
+                false => {
+                    "the other regions have no quorum, so the cluster accepts no changes until it recovers"
+                }
             };
             found
                 .push(troubles::REGION_DARK.because(format!("no node of region {region} answers; {effect}")));

@@ -90,7 +90,9 @@ fn describe(status: &Status) -> String {
         let why = found("explained").map(|why| format!(": {why}")).unwrap_or_default();
         text += &format!("boot check  {standing}{why}\n");
     }
-    let Some(state) = &status.state else { return text + "state       none: the agent has never run on this terminal\n" };
+    let Some(state) = &status.state else {
+        return text + "state       none: the agent has never run on this terminal\n";
+    };
     let epoch = match (state.epoch, state.epoch_proven) {
         (None, _) => "none: not activated".to_owned(),
         (Some(epoch), true) => format!("{epoch}, confirmed by a verdict"),

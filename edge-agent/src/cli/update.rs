@@ -114,12 +114,18 @@ const fn explain(refusal: UpdateRefusal) -> &'static str {
         UpdateRefusal::Malformed => "the offer is malformed",
         UpdateRefusal::NotAuthentic => "the offer is not signed by any key in `[update] keys`",
         UpdateRefusal::OtherLot => "the offer is for other lots or another SKU",
-        UpdateRefusal::NotNewer => "its version is not newer than the running version (`firmware` in the config)",
-        UpdateRefusal::BelowFloor => "its version is below this terminal's minimum version (floor); see `muster-agent update`",
+        UpdateRefusal::NotNewer => {
+            "its version is not newer than the running version (`firmware` in the config)"
+        }
+        UpdateRefusal::BelowFloor => {
+            "its version is below this terminal's minimum version (floor); see `muster-agent update`"
+        }
         UpdateRefusal::Expired => "the offer has expired according to this terminal's time",
         UpdateRefusal::UnknownKind => "`[update.install]` has no install hook for this kind of artifact",
         UpdateRefusal::AlreadyFailed => "it already failed on this terminal; sign the artifact again",
-        UpdateRefusal::AlreadyTaken => "it is already being installed, or is waiting for the terminal to restart",
+        UpdateRefusal::AlreadyTaken => {
+            "it is already being installed, or is waiting for the terminal to restart"
+        }
     }
 }
 

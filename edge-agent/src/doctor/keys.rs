@@ -31,7 +31,10 @@ pub fn cluster(config: &Config, newest: Option<&Path>, report: &mut Report) -> O
 
 fn compare(pinned: &ClusterPublic, newest: &ClusterPublic, report: &mut Report) {
     if pinned.cluster != newest.cluster {
-        let about = format!("the pinned cluster is {}, but the given file belongs to {}", pinned.cluster, newest.cluster);
+        let about = format!(
+            "the pinned cluster is {}, but the given file belongs to {}",
+            pinned.cluster, newest.cluster
+        );
         return report.add(ClusterOther, about);
     }
     if pinned.cluster_key != newest.cluster_key {

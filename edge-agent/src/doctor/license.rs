@@ -50,7 +50,9 @@ pub fn examine(
             report.add(LicenseHeld, format!("plan `{}`, lease until {}", claims.plan, claims.expires));
         }
         Ok(claims) => report.add(LicenseNotAuthentic, format!("the token belongs to {}", claims.device)),
-        Err(TokenError::Expired(end)) => report.add(LicenseExpired, format!("expired at {end}; the current time is {at}")),
+        Err(TokenError::Expired(end)) => {
+            report.add(LicenseExpired, format!("expired at {end}; the current time is {at}"))
+        }
         Err(error) => report.add(LicenseNotAuthentic, error),
     }
 }

@@ -148,7 +148,10 @@ async fn hello(
                 compare_clocks(&ticket, report);
                 (
                     NatsAnswered,
-                    format!("received a ticket of generation {}, log index {}", ticket.generation, ticket.applied),
+                    format!(
+                        "received a ticket of generation {}, log index {}",
+                        ticket.generation, ticket.applied
+                    ),
                 )
             }
             Err(_) => (NatsSilent, "the response is not a ticket".to_owned()),

@@ -30,7 +30,12 @@ fn why_unwritable(folder: &Path, user: u32) -> Option<String> {
     };
     let (owner, mode) = (found.uid(), found.mode() & 0o777);
     let may_write = user == ROOT || (owner == user && mode & 0o200 != 0) || mode & 0o022 != 0;
-    let who =
-        || format!("has mode {mode:04o} and is owned by {}, but the agent runs as {}", name_of(owner), name_of(user));
+    let who = || {
+        format!(
+            "has mode {mode:04o} and is owned by {}, but the agent runs as {}",
+            name_of(owner),
+            name_of(user)
+        )
+    };
     (!may_write).then(who)
 }

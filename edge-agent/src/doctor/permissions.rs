@@ -53,12 +53,14 @@ fn look(file: &Path, forbidden: u32, user: u32, report: &mut Report) {
     let mode = metadata.mode() & 0o777;
     let excess = mode & forbidden;
     if excess != 0 {
-        let about = format!("`{}` has mode {mode:04o}; remove the permission bits {excess:04o}", file.display());
+        let about =
+            format!("`{}` has mode {mode:04o}; remove the permission bits {excess:04o}", file.display());
         report.add(PermissionsTooWide, about);
     }
     if metadata.uid() != 0 && metadata.uid() != user {
         let (owner, user) = (name_of(metadata.uid()), name_of(user));
-        let about = format!("`{}` is owned by {owner}, not by root or the agent's user ({user})", file.display());
+        let about =
+            format!("`{}` is owned by {owner}, not by root or the agent's user ({user})", file.display());
         report.add(PermissionsTooWide, about);
     }
 }

@@ -165,7 +165,9 @@ impl Config {
         self.update.check()?;
         self.hardware_key.iter().try_for_each(HardwareKeyConfig::check)?;
         if self.nats.user.is_some() && self.source.is_none() {
-            return Err("field `source`: expected the name of the source that corresponds to `[nats] user`, got none");
+            return Err(
+                "field `source`: expected the name of the source that corresponds to `[nats] user`, got none",
+            );
         }
         match (self.otp.profile, &self.otp.fuse_secret) {
             (ProfileName::Seed, None) => Err("table `[otp]`: profile `seed` needs `fuse_secret`"),

@@ -80,8 +80,16 @@ impl HomeSearch {
                 in_vain = if unheard { in_vain.saturating_add(1) } else { 0 };
                 continue;
             }
-            let why = if unheard { "no node responds through the current server" } else { "it is in this terminal's region" };
-            tracing::info!(server = self.servers[other].as_url_str(), why, "switching to another NATS server");
+            let why = if unheard {
+                "no node responds through the current server"
+            } else {
+                "it is in this terminal's region"
+            };
+            tracing::info!(
+                server = self.servers[other].as_url_str(),
+                why,
+                "switching to another NATS server"
+            );
             self.unheard.store(false, Ordering::Relaxed);
             self.order.want(other);
             let _closed = self.client.force_reconnect().await;

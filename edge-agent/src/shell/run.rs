@@ -67,10 +67,7 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
     drop(signal(SignalKind::hangup()).map_err(RunError::Signals)?);
     let mut ending = StopSignals { terminate, interrupt };
     if let Err(why) = crate::update::time_zone() {
-        tracing::warn!(
-            why,
-            "the time zone is unknown; update installation windows are interpreted in UTC"
-        );
+        tracing::warn!(why, "the time zone is unknown; update installation windows are interpreted in UTC");
     }
     let mut supervisor = Supervisor::from_environment();
     tokio::select! {
@@ -215,7 +212,9 @@ fn make_folders(config: &Config) {
 /// Without its socket the terminal still beats, obeys and updates.
 fn listen_for_apps(config: &Config, agent: &Agent) -> Option<LicenseSocket> {
     let listening = LicenseSocket::listen(&config.license, agent.key_device());
-    listening.inspect_err(|error| tracing::error!(%error, "cannot serve requests from apps; retrying")).ok()?
+    listening
+        .inspect_err(|error| tracing::error!(%error, "cannot serve requests from apps; retrying"))
+        .ok()?
 }
 
 fn open_updates(config: &Config, agent: &Agent) -> Result<Updater, RunError> {

@@ -60,7 +60,9 @@ impl UpdateConfig {
             return Err("table `[update]`: expected `proxy` or `proxy_file`, got both");
         }
         if self.delivery.keys().any(|kind| !self.install.contains_key(kind)) {
-            return Err("table `[update.delivery]`: expected only kinds that are listed in `[update.install]`");
+            return Err(
+                "table `[update.delivery]`: expected only kinds that are listed in `[update.install]`",
+            );
         }
         Ok(())
     }

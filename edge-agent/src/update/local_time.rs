@@ -9,9 +9,8 @@ pub fn time_zone() -> Result<TimeZone, String> {
     match std::env::var("TZ").ok().filter(|name| !name.is_empty()) {
         // These two need no file.
         Some(name) if ["UTC", "Etc/UTC"].contains(&name.trim_start_matches(':')) => Ok(TimeZone::utc()),
-        Some(name) => {
-            TimeZone::from_posix_tz(&name).map_err(|_| format!("TZ={name} is neither a time zone file nor a POSIX rule"))
-        }
+        Some(name) => TimeZone::from_posix_tz(&name)
+            .map_err(|_| format!("TZ={name} is neither a time zone file nor a POSIX rule")),
         None if std::fs::symlink_metadata("/etc/localtime").is_err() => Ok(TimeZone::utc()),
         None => TimeZone::local().map_err(|error| format!("/etc/localtime cannot be read: {error}")),
     }

@@ -453,8 +453,11 @@ fn kernel_boot() -> String {
 /// Fetches an offer from a URL, as text or bytes, with at most the length of its text.
 async fn fetch_offer(http: &mut HttpClient, url: &str) -> Option<Vec<u8>> {
     let mut offer = Vec::new();
-    let mut response =
-        http.get(url, 0).await.inspect_err(|error| tracing::info!(url, %error, "cannot fetch an offer")).ok()?;
+    let mut response = http
+        .get(url, 0)
+        .await
+        .inspect_err(|error| tracing::info!(url, %error, "cannot fetch an offer"))
+        .ok()?;
     while let Some(piece) = response.piece().await.ok()? {
         offer.extend_from_slice(&piece);
         if offer.len() > OFFER_FILE_BYTES_MAX {

@@ -164,7 +164,10 @@ pub(super) async fn identify(state: ApiState, mut request: Request, next: Next) 
 fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<Caller, Refused> {
     let Some(named) = headers.get(PERSON_HEADER) else { return Ok(caller) };
     if caller.role != CallerRole::Role(AccessRole::Console) {
-        let why = format!("{} does not have the role console, so it cannot act on behalf of another user", caller.name);
+        let why = format!(
+            "{} does not have the role console, so it cannot act on behalf of another user",
+            caller.name
+        );
         return Err(forbidden(state, why, "omit the `Muster-Person` header"));
     }
     let person = named.to_str().map_err(|error| error.to_string()).and_then(str::parse);
@@ -195,12 +198,17 @@ pub(super) async fn allow(
     next: Next,
 ) -> Result<Response, Refused> {
     let caller = request.extensions().get::<Caller>();
-    let caller =
-        caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token"))?;
+    let caller = caller.ok_or_else(|| {
+        Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token")
+    })?;
     if let Some(revoked) = caller.logins(&state).into_iter().find(|login| login.is_revoked) {
         state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
         let why = format!("the login of {} was revoked", revoked.name);
-        return Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin to run `muster access restore`"));
+        return Err(Refused::new(
+            RefusalCode::Unauthorized,
+            why,
+            "ask an admin to run `muster access restore`",
+        ));
     }
     if !(matches!(requirement, Requirement::OrSales(_)) && caller.may(Right::Sales)) {
         caller.require(&state, requirement.right())?;
@@ -264,7 +272,9 @@ pub(super) fn limit_reach(state: &ApiState, caller: &Caller, events: &[Event]) -
         (devices.len().max(let_in.sum()).max(1), before)
     });
     let why = if now > FEW_DEVICES_AT_ONCE {
-        format!("this request changes {now} devices, but {caller} may change only {FEW_DEVICES_AT_ONCE} at once")
+        format!(
+            "this request changes {now} devices, but {caller} may change only {FEW_DEVICES_AT_ONCE} at once"
+        )
     } else if before + now > FEW_DEVICES_AN_HOUR {
         format!("{caller} made {before} changes in the last hour, and the limit is {FEW_DEVICES_AN_HOUR}")
     } else {

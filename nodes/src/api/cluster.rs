@@ -56,7 +56,9 @@ pub(super) async fn transfer_leader(
         Leadership::Nobody => None,
     };
     let Some(mut asked) = asked else {
-        return Err(unavailable("there is no leader, or no other voter to transfer leadership to".to_owned()));
+        return Err(unavailable(
+            "there is no leader, or no other voter to transfer leadership to".to_owned(),
+        ));
     };
     // The transfer has begun, so a refusal would let clients ask for another one.
     if let Some(seconds) = request.hold_seconds
@@ -113,7 +115,8 @@ fn moves(from: NodeId, to: NodeId) -> LeaderTransfer {
 
 /// The leader may have handed over, although its answer did not come.
 fn perhaps_asked(why: String) -> Refused {
-    let what_to_do = "check the status to see which node is the leader; to retry, name the new leader in `to`";
+    let what_to_do =
+        "check the status to see which node is the leader; to retry, name the new leader in `to`";
     Refused::new(RefusalCode::Unknown, why, what_to_do)
 }
 

@@ -53,8 +53,9 @@ impl EarlyHealth {
 fn router() -> Router {
     let live = async || Json(Liveness { live: true, why: Some(STARTING.cause.to_owned()) });
     let ready = async || (StatusCode::SERVICE_UNAVAILABLE, Json(with_troubles(vec![STARTING.found()])));
-    let rest =
-        async || Refused::new(RefusalCode::Unavailable, STARTING.cause, "try another node, or try again later");
+    let rest = async || {
+        Refused::new(RefusalCode::Unavailable, STARTING.cause, "try another node, or try again later")
+    };
     Router::new()
         .route("/health/live", get(live))
         .route("/health/api", get(ready))

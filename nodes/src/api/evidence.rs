@@ -118,15 +118,17 @@ fn refused(error: SignCheckpointError) -> Refused {
 fn not_proven(error: ProverError) -> Refused {
     let why = error.to_string();
     match error {
-        ProverError::NotCovered { .. } | ProverError::NotOlder { .. } => Refused::new(
-            RefusalCode::NotFound,
-            why,
-            "create a newer checkpoint with `muster log checkpoint`",
-        ),
-        ProverError::NoItem { .. } => Refused::new(RefusalCode::NotFound, why, "check which items the entry contains"),
-        ProverError::TooShort { .. } => {
-            Refused::new(RefusalCode::Unavailable, why, "this node is still fetching its history; try another node")
+        ProverError::NotCovered { .. } | ProverError::NotOlder { .. } => {
+            Refused::new(RefusalCode::NotFound, why, "create a newer checkpoint with `muster log checkpoint`")
         }
+        ProverError::NoItem { .. } => {
+            Refused::new(RefusalCode::NotFound, why, "check which items the entry contains")
+        }
+        ProverError::TooShort { .. } => Refused::new(
+            RefusalCode::Unavailable,
+            why,
+            "this node is still fetching its history; try another node",
+        ),
         ProverError::OtherRoot | ProverError::OutOfOrder { .. } | ProverError::Entry { .. } => {
             Refused::new(RefusalCode::Unavailable, why, "run `muster log verify` on this node's log")
         }

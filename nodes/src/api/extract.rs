@@ -77,8 +77,9 @@ impl RawWrite {
     async fn read(request: Request) -> Result<Self, Refused> {
         let what_to_do = "send a token as `Authorization: Bearer …`";
         let caller = request.extensions().get::<Caller>().cloned();
-        let caller =
-            caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", what_to_do))?;
+        let caller = caller.ok_or_else(|| {
+            Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", what_to_do)
+        })?;
         let key = key_of(&request)?;
         let large = request.extensions().get::<LargePlace>().cloned();
         let target = format!("{} {}", request.method(), request.uri().path());

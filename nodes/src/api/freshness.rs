@@ -49,13 +49,20 @@ pub(super) async fn require_current(state: &ApiState) -> Result<(), Refused> {
         return Ok(());
     }
     let what_to_do = "nothing was changed; try again, or try another node";
-    Err(Refused::new(RefusalCode::Unavailable, "this node is disconnected from the cluster or lagging", what_to_do))
+    Err(Refused::new(
+        RefusalCode::Unavailable,
+        "this node is disconnected from the cluster or lagging",
+        what_to_do,
+    ))
 }
 
 /// A silent stream says that nothing changes. A node that is out of touch cannot know that, so it offers no stream.
 pub(super) async fn end_streams(state: ApiState, request: Request, next: Next) -> Response {
     if !is_in_touch_within(&state, CATCH_UP_WITHIN).await {
-        let why = format!("this node is disconnected from the cluster or lagging: its state is {} s old", age_seconds(&state));
+        let why = format!(
+            "this node is disconnected from the cluster or lagging: its state is {} s old",
+            age_seconds(&state)
+        );
         return Refused::new(RefusalCode::Unavailable, why, "try another node").into_response();
     }
     let out_of_touch = async move {

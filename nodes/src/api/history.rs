@@ -31,8 +31,7 @@ impl From<HistoryError> for Refused {
                 (RefusalCode::Unavailable, "copy those files back into the archive, or try another node")
             }
             HistoryError::TooManyDevices(_) => {
-                let what_to_do =
-                    "read the log files offline, on a machine with enough memory: `muster replay export --data DIR`";
+                let what_to_do = "read the log files offline, on a machine with enough memory: `muster replay export --data DIR`";
                 return Refused::conflict("too_many_devices", error.to_string(), what_to_do);
             }
             HistoryError::Altered { .. } | HistoryError::Unreadable(_) | HistoryError::Unfoldable(_) => {

@@ -200,7 +200,8 @@ async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<Lar
     // The answer shows the change, so whoever may not read it can decide only their own.
     if change.author != caller.person(state).to_ascii_lowercase() {
         caller.require(state, Right::Read).map_err(|mut refused| {
-            "ask its author, or someone who is permitted to make such a change".clone_into(&mut refused.0.what_to_do);
+            "ask its author, or someone who is permitted to make such a change"
+                .clone_into(&mut refused.0.what_to_do);
             refused
         })?;
     }

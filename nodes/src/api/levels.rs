@@ -27,10 +27,13 @@ pub(super) fn require(state: &ApiState, level: u16, what: &str) -> Result<(), Re
         return Ok(());
     }
     let who = match state.deps.checkpoint_signer.levels.below(level) {
-        Some(member) => format!("node {member} runs an older version, or has never been reachable from this node"),
+        Some(member) => {
+            format!("node {member} runs an older version, or has never been reachable from this node")
+        }
         None => "the leader has not raised the feature level yet".to_owned(),
     };
-    let what_to_do = "upgrade all members (`muster cluster status` lists the older ones), then retry the request";
+    let what_to_do =
+        "upgrade all members (`muster cluster status` lists the older ones), then retry the request";
     Err(Refused::new(
         RefusalCode::Unavailable,
         format!("{what} requires feature level {level}: {who}"),

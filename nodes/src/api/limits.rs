@@ -180,7 +180,8 @@ pub(super) fn refuse(state: &ApiState, full: NoPlace, kind: &str) -> Response {
         NoPlace::Share(own) => {
             state.counters.share_taken.fetch_add(1, Ordering::Relaxed);
             let why = format!("you have {own} {kind} in progress, which is the limit for one caller");
-            let what_to_do = "wait for their responses before you send more; give each client its own name and token";
+            let what_to_do =
+                "wait for their responses before you send more; give each client its own name and token";
             Refused::new(RefusalCode::ShareTaken, why, what_to_do)
         }
     };

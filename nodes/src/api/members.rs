@@ -21,7 +21,8 @@ pub(super) async fn add(
 ) -> Answer<Done> {
     let AddMember { id, name, region, address, votes, by, reason } = add;
     if id == 0 || !is_address(&address) {
-        let why = format!("expected an id of at least 1 and an address `host:port`, got {id} and `{address}`");
+        let why =
+            format!("expected an id of at least 1 and an address `host:port`, got {id} and `{address}`");
         return Err(Refused::malformed(why));
     }
     let members = state.deps.roster.members();

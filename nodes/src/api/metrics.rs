@@ -17,8 +17,9 @@ pub(super) async fn metrics(state: ApiState) -> Result<Response, Refused> {
     let counted = state.census.now(&state).await;
     // Sizes of files and the space that is left are asked of the disk.
     let text = tokio::task::spawn_blocking(move || readings::text(&state, &counted)).await;
-    let text = text.ok().and_then(Result::ok).ok_or_else(|| {
-        Refused::new(RefusalCode::Unavailable, "cannot encode the metrics", "try again")
-    })?;
+    let text = text
+        .ok()
+        .and_then(Result::ok)
+        .ok_or_else(|| Refused::new(RefusalCode::Unavailable, "cannot encode the metrics", "try again"))?;
     Ok(([(CONTENT_TYPE, OPENMETRICS)], text).into_response())
 }

@@ -144,9 +144,7 @@ pub(super) fn name(field: &str, text: Option<String>) -> Result<String, Refused>
     let Some(text) = text else { return Ok(String::new()) };
     let text = text.trim();
     if text.is_empty() {
-        return Err(Refused::malformed(format!(
-            "`{field}` is empty; to erase it, omit it or send null"
-        )));
+        return Err(Refused::malformed(format!("`{field}` is empty; to erase it, omit it or send null")));
     }
     if text.chars().any(char::is_control) {
         return Err(Refused::malformed(format!(

@@ -147,9 +147,7 @@ fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<Or
         caller.require(state, Right::Operate)?;
     }
     if order.for_seconds == Some(0) {
-        return Err(Refused::out_of_bounds(
-            "`for_seconds` is 0, expected at least 1; omit it for no expiry",
-        ));
+        return Err(Refused::out_of_bounds("`for_seconds` is 0, expected at least 1; omit it for no expiry"));
     }
     let (by, reason) = author_and_reason(caller, Some(order.by.clone()), order.reason.clone())?;
     Ok(OrderAuthor { by, reason, now: super::freshness::now(state) })

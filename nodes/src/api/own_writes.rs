@@ -23,13 +23,15 @@ pub(super) async fn wait_for_index(state: ApiState, mut request: Request, next: 
         Some(split) => split,
     };
     let Ok(wanted) = wanted.parse::<LogIndex>() else {
-        let why = format!("query: `{MIN_INDEX}` is not a log index; pass `index` from the response to a write");
+        let why =
+            format!("query: `{MIN_INDEX}` is not a log index; pass `index` from the response to a write");
         return Refused::malformed(why).into_response();
     };
     state.caught_up(wanted).await;
     let applied = state.read(|fold| fold.applied());
     if applied < wanted {
-        let why = format!("this node has applied the log up to index {applied}, and has not reached {wanted} yet");
+        let why =
+            format!("this node has applied the log up to index {applied}, and has not reached {wanted} yet");
         return Refused::new(RefusalCode::Unavailable, why, "try again, or try another node").into_response();
     }
     *request.uri_mut() = uri;

@@ -106,7 +106,9 @@ impl Refused {
                  directory at the factory"
             }
             Decline::BreakerOpen => "review the open flags; an operator can still issue the command",
-            Decline::CodeUsed => "`muster find CODE` shows its license: cancel that license, or undo the top-up",
+            Decline::CodeUsed => {
+                "`muster find CODE` shows its license: cancel that license, or undo the top-up"
+            }
             Decline::MemberConflict => {
                 "to move a member, set its new address in `[[members]]` of every node.toml \
                  (docs/members.md); to add a node, use an id that no member has ever had: `muster cluster \
@@ -115,7 +117,9 @@ impl Refused {
             Decline::MemberGone => {
                 "set up the node with an id that no member has ever had: `muster cluster extend`"
             }
-            Decline::ChangedMeanwhile => "nothing was changed; reload it, and review its current state before you retry",
+            Decline::ChangedMeanwhile => {
+                "nothing was changed; reload it, and review its current state before you retry"
+            }
             Decline::SamePerson => "ask a colleague who has the same permission",
             Decline::ContradictsWaiting => {
                 "reject the pending change (`muster large-change list --waiting`, `muster large-change \
@@ -132,7 +136,9 @@ impl Refused {
             Decline::UnknownLicense => "check the id: `muster license show --device …`",
             Decline::LicenseElsewhere => "check which device has it: `muster license show …`",
             Decline::LicenseEnded => "renew it first: `muster license renew …`",
-            Decline::EndsLater => "specify an end date that is not before the current one, or cancel the license",
+            Decline::EndsLater => {
+                "specify an end date that is not before the current one, or cancel the license"
+            }
             Decline::EndsEarlier => {
                 "specify an end date that is not after the current one, or renew the license; to move a \
                  cancellation to a later date, undo it first: `muster license undo …`"

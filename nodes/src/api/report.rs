@@ -32,7 +32,8 @@ pub(super) async fn month(
     let copy = state.read(Projector::trial_copy);
     let report =
         move || copy.month_report(month.before().starts_at(), month.starts_at(), month.after().starts_at());
-    let given_up =
-        |_| Refused::new(RefusalCode::Unavailable, "the request was aborted", "try again, or try another node");
+    let given_up = |_| {
+        Refused::new(RefusalCode::Unavailable, "the request was aborted", "try again, or try another node")
+    };
     tokio::task::spawn_blocking(report).await.map(Json).map_err(given_up)
 }

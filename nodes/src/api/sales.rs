@@ -178,7 +178,11 @@ async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, 
         tokio::task::yield_now().await;
     }
     let why = format!("more than {CODES_PER_ISSUE_MAX} codes have this reference");
-    Err(Refused::conflict("too_many_codes", why, "void the codes and cancel the licenses with list requests instead"))
+    Err(Refused::conflict(
+        "too_many_codes",
+        why,
+        "void the codes and cancel the licenses with list requests instead",
+    ))
 }
 
 /// Replaces a code whose card was lost before it was redeemed. The new code has the same plan and reference,

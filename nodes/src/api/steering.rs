@@ -161,7 +161,8 @@ fn refuse_too_many(
 ) -> Result<(), Refused> {
     let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if group.len() > GROUP_NAME_BYTES_MAX || !group.bytes().all(is_letter) {
-        let why = format!("a group name must be 1 to {GROUP_NAME_BYTES_MAX} characters from a-z, 0-9 and `-`");
+        let why =
+            format!("a group name must be 1 to {GROUP_NAME_BYTES_MAX} characters from a-z, 0-9 and `-`");
         return Err(Refused::out_of_bounds(why));
     }
     let is_full =
@@ -209,6 +210,7 @@ pub(super) fn name_unknown(state: &ApiState, devices: &[DeviceId], refused: Refu
     let named = unknown[..unknown.len().min(UNKNOWN_NAMED_MAX)].join(", ");
     let more = if unknown.len() > UNKNOWN_NAMED_MAX { ", …" } else { "" };
     let why = format!("{} of {} devices are unknown: {named}{more}", unknown.len(), devices.len());
-    let what_to_do = "nothing was changed; correct these ids, or first import the manifest that contains these devices";
+    let what_to_do =
+        "nothing was changed; correct these ids, or first import the manifest that contains these devices";
     Refused::conflict("unknown_device", why, what_to_do).in_rows(rows)
 }

@@ -65,8 +65,9 @@ pub(super) async fn top_up(
     let code = codes::named(&state, &body).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let done = commit(&state, key, license, LicenseToppedUp { license, code, by, reason }.into()).await;
-    let Json(done) =
-        done.map_err(|refused| refused.with_advice(Decline::CodeUsed, "see where it was used: `muster find CODE`"))?;
+    let Json(done) = done.map_err(|refused| {
+        refused.with_advice(Decline::CodeUsed, "see where it was used: `muster find CODE`")
+    })?;
     let sold = state.read(|fold| fold.code_batch_of(&code)).map(|batch| batch.plan.name);
     let warning = sold.filter(|sold| *sold != done.license.plan.name).map(|sold| {
         format!(

@@ -143,7 +143,8 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
 
 /// The update key that a request names, if the terminals pin it as far as this node was told.
 fn update_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
-    let why = "the update key is not listed in this node's configuration, so no terminal would accept the offer";
+    let why =
+        "the update key is not listed in this node's configuration, so no terminal would accept the offer";
     let what_to_do = "sign it with a key that the terminals pin; once they pin this key, add it to `update_keys` on every node";
     trusted_key("update_key", given, &state.deps.config.update_keys, why, what_to_do)
 }

@@ -26,7 +26,8 @@ pub(super) async fn whole_story(
     if !is_known {
         return Err(Refused::not_found(id));
     }
-    let from_files = "read the log files offline, on a machine with enough memory: `muster device explain --data DIR`";
+    let from_files =
+        "read the log files offline, on a machine with enough memory: `muster device explain --data DIR`";
     refuse_large_fold(&state, from_files)?;
     with_history(&state.deps.history, place, move |log| fold_story(log, id, through)).await.map(Json)
 }

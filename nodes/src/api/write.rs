@@ -122,7 +122,9 @@ pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
         Outcome::Duplicate => Ok(Done { index, duplicate: true, warning: None }),
         Outcome::Repeated { first } => Ok(Done { index: *first, duplicate: true, warning: None }),
         Outcome::Declined(decline) => Err(Refused::declined(*decline)),
-        Outcome::Refused(reason) => Err(Refused::malformed(format!("the log rejected the request: {reason}"))),
+        Outcome::Refused(reason) => {
+            Err(Refused::malformed(format!("the log rejected the request: {reason}")))
+        }
         Outcome::Accepted
         | Outcome::Activated(_)
         | Outcome::Resumed(_)

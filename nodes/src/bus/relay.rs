@@ -193,7 +193,10 @@ async fn greeted(address: SocketAddr) -> io::Result<(TcpStream, BytesMut)> {
     let mut greeting = BytesMut::with_capacity(READ_BYTES);
     while !greeting.ends_with(b"\r\n") {
         if greeting.len() > READ_BYTES || stream.read_buf(&mut greeting).await? == 0 {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the server did not send a NATS greeting"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the server did not send a NATS greeting",
+            ));
         }
     }
     Ok((stream, greeting))

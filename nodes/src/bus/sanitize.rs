@@ -191,7 +191,8 @@ impl Sanitizer {
     /// The client is connected to the relay on this host, so it needs no TLS, and must not connect to other servers
     /// directly.
     fn info(&mut self, info: &[u8]) -> io::Result<Vec<u8>> {
-        let mut info: serde_json::Value = serde_json::from_slice(info).map_err(|_| broken("missing INFO message"))?;
+        let mut info: serde_json::Value =
+            serde_json::from_slice(info).map_err(|_| broken("missing INFO message"))?;
         if let Some(info) = info.as_object_mut() {
             for encryption in ["tls_required", "tls_available", "tls_verify"] {
                 info.remove(encryption);
@@ -214,7 +215,8 @@ impl Delivery {
         };
         let total = last()?;
         let headers = if numbers == 2 { last()? } else { 0 };
-        let payload = total.checked_sub(headers).ok_or_else(|| broken("header length exceeds the total length"))?;
+        let payload =
+            total.checked_sub(headers).ok_or_else(|| broken("header length exceeds the total length"))?;
         if !(2..=3).contains(&parts.len()) {
             return Err(broken("malformed message"));
         }

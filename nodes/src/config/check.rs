@@ -149,9 +149,10 @@ impl Checker<'_> {
             return Err(self.refuse("api.token_file", why));
         }
         if file.client_authority.is_none() && !file.clients.is_empty() {
-            return Err(
-                self.refuse("api.clients", "expected `client_authority` too: it names the CA that signs client certificates")
-            );
+            return Err(self.refuse(
+                "api.clients",
+                "expected `client_authority` too: it names the CA that signs client certificates",
+            ));
         }
         let clients = file.clients.into_iter().map(|client| {
             Ok(ApiClient { name: self.who("api.clients.name", client.name)?, role: client.role })
@@ -262,7 +263,8 @@ impl Checker<'_> {
         }
         let encrypted = file.otlp_endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("https://"));
         if file.ca_file.is_some() && !encrypted {
-            let why = "expected an https:// `otlp_endpoint` too: only an HTTPS endpoint presents a certificate";
+            let why =
+                "expected an https:// `otlp_endpoint` too: only an HTTPS endpoint presents a certificate";
             return Err(self.refuse("telemetry.ca_file", why));
         }
         let ca_file = self.authorities("telemetry.ca_file", file.ca_file.as_deref())?;

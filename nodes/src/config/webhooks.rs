@@ -54,7 +54,9 @@ impl Checker<'_> {
         for file in files {
             let webhook = self.webhook(file)?;
             if webhooks.iter().any(|other| other.name == webhook.name) {
-                return Err(self.refuse("webhooks.name", format!("two webhooks are named `{}`", webhook.name)));
+                return Err(
+                    self.refuse("webhooks.name", format!("two webhooks are named `{}`", webhook.name))
+                );
             }
             webhooks.push(webhook);
         }
@@ -65,7 +67,8 @@ impl Checker<'_> {
         let name = file.name;
         let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if name.is_empty() || name.len() > NAME_LENGTH_MAX || !name.chars().all(fits) {
-            let why = format!("expected 1 to {NAME_LENGTH_MAX} characters from a-z, 0-9 and `-`, got `{name}`");
+            let why =
+                format!("expected 1 to {NAME_LENGTH_MAX} characters from a-z, 0-9 and `-`, got `{name}`");
             return Err(self.refuse("webhooks.name", why));
         }
         if !is_http(&file.url) {

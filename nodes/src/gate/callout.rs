@@ -78,7 +78,9 @@ impl std::fmt::Debug for Login {
 /// Why a request is not answered. All causes lie in the configuration, not in a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CalloutError {
-    #[error("the server's request has no `Nats-Server-Xkey` header: `xkey` is missing from the server's configuration")]
+    #[error(
+        "the server's request has no `Nats-Server-Xkey` header: `xkey` is missing from the server's configuration"
+    )]
     Unsealed,
     #[error(
         "cannot decrypt the server's request: `xkey` in the server's configuration does not match this keyring"

@@ -120,7 +120,9 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let link = match NatsBus::connect_to_servers(&options).await {
         Ok(link) => link,
         Err(error) => {
-            return measures.troubles.set(&GATE_FAILS, Some(format!("NATS auth callout cannot connect: {error}")));
+            return measures
+                .troubles
+                .set(&GATE_FAILS, Some(format!("NATS auth callout cannot connect: {error}")));
         }
     };
     let cutter = Cutter {

@@ -49,17 +49,20 @@ impl IngressContext {
                 "this message was already answered: its sequence is at or below `acked`, or it belongs to \
                  an older epoch",
             ),
-            RejectionReason::RateExceeded => why(15, "the rate limit for this device or its source is exceeded"),
-            RejectionReason::Unavailable => {
-                why(9, "this node cannot process the message now: it is lagging, waiting for a quorum, or overloaded")
+            RejectionReason::RateExceeded => {
+                why(15, "the rate limit for this device or its source is exceeded")
             }
+            RejectionReason::Unavailable => why(
+                9,
+                "this node cannot process the message now: it is lagging, waiting for a quorum, or overloaded",
+            ),
             RejectionReason::Downgrade => why(17, "none of the offered cipher suites is allowed"),
-            RejectionReason::EpochStale => why(5, "the epoch is no longer valid: a different successor was confirmed"),
+            RejectionReason::EpochStale => {
+                why(5, "the epoch is no longer valid: a different successor was confirmed")
+            }
             RejectionReason::CodeRefused => why(16, "the code is unknown, void, or used by another device"),
             RejectionReason::NotLicensed => why(6, "the device has no active license, and sent no code"),
-            RejectionReason::ReplySubject => {
-                why(13, "the reply subject is not under the sender's inbox")
-            }
+            RejectionReason::ReplySubject => why(13, "the reply subject is not under the sender's inbox"),
             RejectionReason::Oversized => why(13, "the message exceeds the protocol's maximum length"),
         }
     }
@@ -75,7 +78,10 @@ impl IngressContext {
         let refused = ticket.verify(&self.keyring.ticket_key, generation, stamp).err();
         Explanation(
             1,
-            refused.map_or_else(|| "the ticket had expired when it was checked".to_owned(), |why| why.to_string()),
+            refused.map_or_else(
+                || "the ticket had expired when it was checked".to_owned(),
+                |why| why.to_string(),
+            ),
         )
     }
 
@@ -128,8 +134,12 @@ impl IngressContext {
             view.iter().flat_map(|view| view.epochs()).map(|epoch| epoch.epoch).collect()
         });
         match kept.contains(&epoch) {
-            true => Explanation(17, format!("the authentication tag does not match the key of epoch {epoch}")),
-            false => Explanation(5, format!("epoch {epoch} is not retained; the retained epochs are {kept:?}")),
+            true => {
+                Explanation(17, format!("the authentication tag does not match the key of epoch {epoch}"))
+            }
+            false => {
+                Explanation(5, format!("epoch {epoch} is not retained; the retained epochs are {kept:?}"))
+            }
         }
     }
 }
@@ -150,8 +160,9 @@ fn malformed(kind: UpKind, sender: &Sender, payload: &[u8]) -> Explanation {
         (Ok(header), Sender::Device(device)) if header.device != *device => {
             Explanation(13, format!("the header names {}, but the subject names {device}", header.device))
         }
-        (Ok(_), _) => {
-            Explanation(17, format!("{} bytes are not a valid {} in this version", payload.len(), expected.as_str()))
-        }
+        (Ok(_), _) => Explanation(
+            17,
+            format!("{} bytes are not a valid {} in this version", payload.len(), expected.as_str()),
+        ),
     }
 }

@@ -162,7 +162,10 @@ impl PeerLogs {
                 format!("is waiting for node {}, because it needs a quorum", list(silent))
             }
             ([], silent) => {
-                format!("is waiting for node {0}, which may have a longer log (`--without {0}`)", list(silent))
+                format!(
+                    "is waiting for node {0}, which may have a longer log (`--without {0}`)",
+                    list(silent)
+                )
             }
             (mismatched, _) => format!(
                 "node {} was not restored with the same `--until` and `[[members]]`; restore it that way, and pass its old data \

@@ -124,7 +124,9 @@ impl MembershipKeeper {
         match changed {
             Ok(Ok(_)) => tracing::info!(?step, "cluster membership changed"),
             Ok(Err(error)) => tracing::warn!(?step, %error, "cannot change cluster membership yet"),
-            Err(_) => tracing::warn!(?step, "cannot change cluster membership yet: timed out waiting for agreement"),
+            Err(_) => {
+                tracing::warn!(?step, "cannot change cluster membership yet: timed out waiting for agreement")
+            }
         }
     }
 }

@@ -43,8 +43,10 @@ pub async fn step_down(raft: &MusterRaft, reports: &PeerReports, within: Duratio
     }
     let own = *raft.node_id();
     let wait = raft.wait(Some(within));
-    let elsewhere = wait
-        .metrics(|metrics| metrics.current_leader.is_some_and(|leader| leader != own), "another node is the leader");
+    let elsewhere = wait.metrics(
+        |metrics| metrics.current_leader.is_some_and(|leader| leader != own),
+        "another node is the leader",
+    );
     elsewhere.await.is_ok()
 }
 

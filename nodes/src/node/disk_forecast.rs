@@ -31,9 +31,7 @@ pub(super) async fn run(config: Arc<NodeConfig>, disk: Arc<dyn Disk>, measures: 
     let archive = async {
         let Some(retention) = &config.retention else { return };
         let tell = |forecast: Option<Forecast>| {
-            measures
-                .troubles
-                .set(&ARCHIVE_FILLING, forecast.map(|it| it.in_words("its archive disk")));
+            measures.troubles.set(&ARCHIVE_FILLING, forecast.map(|it| it.in_words("its archive disk")));
         };
         watch(|| usable_in(&retention.archive_directory, 0), tell).await;
     };
@@ -99,7 +97,11 @@ impl Forecast {
         };
         let (left, a_day) = (self.usable_bytes, self.bytes_a_look.saturating_mul(LOOKS_A_DAY as u64));
         let time = roughly(self.full_in());
-        format!("{disk} will be full in {time}: {} are left, and usage grows by {} a day", size(left), size(a_day))
+        format!(
+            "{disk} will be full in {time}: {} are left, and usage grows by {} a day",
+            size(left),
+            size(a_day)
+        )
     }
 }
 

@@ -141,7 +141,9 @@ impl PeerHandler {
         if let ClockVerdict::Off { by_millis } = self.clock_guard.verdict()
             && rpc.to_node_id() == self.raft.node_id()
         {
-            let why = format!("this node's clock differs from the other members' by {by_millis} ms, so it cannot become the leader");
+            let why = format!(
+                "this node's clock differs from the other members' by {by_millis} ms, so it cannot become the leader"
+            );
             tracing::warn!(by_millis, "declined a leadership transfer");
             return PeerReply::Refused(why);
         }
@@ -226,8 +228,9 @@ impl PeerHandler {
 /// refused, and this node gets a snapshot once a member of its own level leads.
 fn refuse_other_level(first_bytes: &[u8]) -> Option<PeerReply> {
     let level = other_level(first_bytes)?;
-    let why =
-        format!("this node cannot use a snapshot of feature level {level}; its own level is {SNAPSHOT_VERSION}");
+    let why = format!(
+        "this node cannot use a snapshot of feature level {level}; its own level is {SNAPSHOT_VERSION}"
+    );
     tracing::warn!(level, own = SNAPSHOT_VERSION, "rejected a snapshot of a different feature level");
     Some(PeerReply::Refused(why))
 }

@@ -46,7 +46,9 @@ impl RecentChanges {
     pub fn recall(&self) {
         let kept = match self.files.load_newest() {
             Ok(loaded) => loaded.snapshot,
-            Err(error) => return tracing::warn!(%error, "cannot load the recent changes from before this startup"),
+            Err(error) => {
+                return tracing::warn!(%error, "cannot load the recent changes from before this startup");
+            }
         };
         // Another version may have written what this one cannot read.
         let kept = kept.and_then(|kept| serde_json::from_slice::<KeptChanges>(&kept.state).ok());

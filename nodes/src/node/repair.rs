@@ -268,7 +268,9 @@ impl PeerService for RepairService {
 }
 
 fn takes_no_part() -> PeerReply {
-    PeerReply::Refused("this node is repairing its log and does not participate until the repair is complete".to_owned())
+    PeerReply::Refused(
+        "this node is repairing its log and does not participate until the repair is complete".to_owned(),
+    )
 }
 
 /// The standing of a damaged log, for another member's repair. It is known only if no later vote is lost and nothing

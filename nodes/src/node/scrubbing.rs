@@ -191,7 +191,9 @@ impl ScrubTask {
                 "older history on this node is damaged; the damage is recorded, and the node continues \
                  because Raft does not need these entries"
             ),
-            Err(error) => tracing::error!(%damage, %error, "the log is damaged, and the damage cannot be recorded"),
+            Err(error) => {
+                tracing::error!(%damage, %error, "the log is damaged, and the damage cannot be recorded")
+            }
         }
     }
 }

@@ -94,7 +94,8 @@ impl SegmentRepairer {
         let Some(mended) = blocking(move || mend.write(&*entropy)).await.map_err(|e| e.to_string())? else {
             self.ranking.doubt();
             return Err(
-                "entries from peers do not cover the damage; if this persists, restore that file from a copy".into(),
+                "entries from peers do not cover the damage; if this persists, restore that file from a copy"
+                    .into(),
             );
         };
         let is_true = match given {

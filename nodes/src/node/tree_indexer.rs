@@ -116,9 +116,7 @@ impl TreeIndexer {
             }
         }
         if writer.is_contradictory() && !std::mem::replace(&mut progress.was_cleared, true) {
-            tracing::error!(
-                "the hashes in `tree/` do not match the applied entries; rebuilding them"
-            );
+            tracing::error!("the hashes in `tree/` do not match the applied entries; rebuilding them");
             writer.clear()?;
         }
         // Rests for the work since the last chunk.

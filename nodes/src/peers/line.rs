@@ -106,7 +106,10 @@ impl Line {
 
     fn broken(&self) -> PeerError {
         let why = self.waiting.lock().broken.clone();
-        PeerError::Unreachable { node: self.node, why: why.unwrap_or_else(|| "the connection was lost".to_owned()) }
+        PeerError::Unreachable {
+            node: self.node,
+            why: why.unwrap_or_else(|| "the connection was lost".to_owned()),
+        }
     }
 }
 

@@ -73,7 +73,12 @@ impl Machine {
         while let Some(kept) = self.shelf.last()? {
             let Some(level) = kept.other_level()? else { return Ok(Some(kept)) };
             let at = kept.meta.last_log_id.map_or(0, |log_id| log_id.index);
-            tracing::warn!(at, level, own = SNAPSHOT_VERSION, "ignoring a snapshot of a different feature level");
+            tracing::warn!(
+                at,
+                level,
+                own = SNAPSHOT_VERSION,
+                "ignoring a snapshot of a different feature level"
+            );
             self.shelf.set_aside(&kept)?;
         }
         Ok(None)
@@ -327,7 +332,8 @@ impl Builder {
     }
 
     async fn encode(&mut self) -> Result<Snapshot, io::Error> {
-        let fold = self.fold.take().ok_or_else(|| io::Error::other("a snapshot builder can be used only once"))?;
+        let fold =
+            self.fold.take().ok_or_else(|| io::Error::other("a snapshot builder can be used only once"))?;
         let (meta, frontier) = (self.meta.clone(), self.frontier.take());
         off_the_runtime(move || {
             let bytes = with_frontier(fold.to_snapshot(), frontier.as_ref());

@@ -229,9 +229,10 @@ impl PeerClient {
         match self.append(rpc, option, in_order).await {
             // The peer accepted the append before this one, so it received them in another order. Raft would take
             // this for a lost log.
-            Ok(AppendEntriesResponse::Conflict) if number > 0 => {
-                (Err(NetworkError::from_string("the peer received entries in a different order").into()), false)
-            }
+            Ok(AppendEntriesResponse::Conflict) if number > 0 => (
+                Err(NetworkError::from_string("the peer received entries in a different order").into()),
+                false,
+            ),
             Ok(answer) => {
                 let is_whole = answer.is_success();
                 (Ok(answer.into_stream_result(before, last)), is_whole)

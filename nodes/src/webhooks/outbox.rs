@@ -238,7 +238,9 @@ impl Outbox {
     /// The receiver's answer about this event; none, after a pause, if it gave none.
     async fn attempt(&mut self, event: &Outgoing) -> Option<Answer> {
         let (why, wait) = match self.post(event).await {
-            Answer::Gone => ("the receiver responded with 410 Gone; retrying once a day".to_owned(), GONE_FOR),
+            Answer::Gone => {
+                ("the receiver responded with 410 Gone; retrying once a day".to_owned(), GONE_FOR)
+            }
             Answer::Failed { why, retry_after } => {
                 (why, self.jittered().max(retry_after.unwrap_or_default().min(RETRY_MAX)))
             }

@@ -118,7 +118,10 @@ fn judge(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> Answer {
         409 | 413 | 415 | 422 => Answer::Refused(status.as_u16()),
         400 => Answer::Doubted,
         410 => Answer::Gone,
-        _ => Answer::Failed { why: format!("it responded with {status}"), retry_after: retry_after(headers, now) },
+        _ => Answer::Failed {
+            why: format!("it responded with {status}"),
+            retry_after: retry_after(headers, now),
+        },
     }
 }
 

@@ -24,40 +24,40 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "NODE_AWAY at {{ $labels.instance }}: a node does not answer"
-          next_step: "check its address, its machine and its log; `muster node --config …` starts it"
+          summary: "NODE_AWAY at {{ $labels.instance }}: a node is not responding"
+          next_step: "check its address, its machine and its log; start it with `muster node --config …`"
           runbook: docs/troubles.md#node_away
       - alert: MusterOutOfReach
         expr: absent(muster_raft_leads)
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "TOO_FEW_ANSWER: too few nodes answer to tell how the cluster is"
-          next_step: "check that the nodes run, and the addresses, the token and the authority with which they are asked"
+          summary: "TOO_FEW_ANSWER: too few nodes are responding to determine the cluster's health"
+          next_step: "check that the nodes are running, and check the addresses, token and CA used to reach them"
           runbook: docs/troubles.md#too_few_answer
       - alert: MusterDiskHangs
         expr: muster_trouble{code="DISK_HANGS"} == 1
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "DISK_HANGS at {{ $labels.instance }}: the disk of the log does not finish a write"
-          next_step: "check the disk or volume of this node (`dmesg`); the node goes on when the write returns"
+          summary: "DISK_HANGS at {{ $labels.instance }}: a write to the log's disk is hanging"
+          next_step: "check this node's disk or volume (`dmesg`); the node continues when the write completes"
           runbook: docs/troubles.md#disk_hangs
       - alert: MusterNoRoom
         expr: muster_trouble{code="NO_ROOM"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "NO_ROOM at {{ $labels.instance }}: the disk is nearly full, so the node accepts nothing"
-          next_step: "free space on its disk, or let `[retention]` remove old segments; it goes on by itself"
+          summary: "NO_ROOM at {{ $labels.instance }}: the disk is nearly full, so the node accepts no writes"
+          next_step: "free up disk space, or configure `[retention]` to remove old segments; the node resumes automatically"
           runbook: docs/troubles.md#no_room
       - alert: MusterDiskFullSoon
         expr: muster_trouble{code="DISK_FULL_SOON"} == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "DISK_FULL_SOON at {{ $labels.instance }}: the disk will be full within two days, and those of the other nodes probably too"
-          next_step: "enlarge the disk now, or give the node a working archive and `make_room` in `[retention]`"
+          summary: "DISK_FULL_SOON at {{ $labels.instance }}: the disk will be full within two days, and the other nodes' disks probably will too"
+          next_step: "enlarge the disk now, or configure a working archive and `make_room` in `[retention]`"
           runbook: docs/troubles.md#disk_full_soon
       - alert: MusterDiskFilling
         expr: muster_trouble{code="DISK_FILLING"} == 1
@@ -65,14 +65,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "DISK_FILLING at {{ $labels.instance }}: the disk will be full within two weeks"
-          next_step: "enlarge the disk, or give the node a working archive and `make_room` in `[retention]`"
+          next_step: "enlarge the disk, or configure a working archive and `make_room` in `[retention]`"
           runbook: docs/troubles.md#disk_filling
       - alert: MusterArchiveFilling
         expr: muster_trouble{code="ARCHIVE_FILLING"} == 1
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "ARCHIVE_FILLING at {{ $labels.instance }}: the disk of the archive will be full within two weeks"
+          summary: "ARCHIVE_FILLING at {{ $labels.instance }}: the archive disk will be full within two weeks"
           next_step: "enlarge that disk, or move the oldest segments to cold storage"
           runbook: docs/troubles.md#archive_filling
       - alert: MusterDiskNearlyFull
@@ -80,31 +80,31 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "DISK_LOW at {{ $labels.instance }}: little space is left for the data"
-          next_step: "enlarge the disk, or let `[retention]` remove old segments"
+          summary: "DISK_LOW at {{ $labels.instance }}: the data disk is low on space"
+          next_step: "enlarge the disk, or configure `[retention]` to remove old segments"
           runbook: docs/troubles.md#disk_low
       - alert: MusterFolderHangs
         expr: muster_trouble{code="FOLDER_HANGS"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "FOLDER_HANGS at {{ $labels.instance }}: the folder of the archive or of the snapshots does not answer"
-          next_step: "check the mount of that folder; the log grows until it answers"
+          summary: "FOLDER_HANGS at {{ $labels.instance }}: the archive or snapshot directory is not responding"
+          next_step: "check that directory's mount; the log keeps growing until it responds"
           runbook: docs/troubles.md#folder_hangs
       - alert: MusterOlderDisk
         expr: muster_trouble{code="OLDER_DISK"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "OLDER_DISK at {{ $labels.instance }}: the node came back with an older copy of its disk, so it counts for no majority"
-          next_step: "start all other voters; then it catches up by itself"
+          summary: "OLDER_DISK at {{ $labels.instance }}: the node restarted with an older copy of its disk, so it does not count toward a quorum"
+          next_step: "start all other voters; the node then catches up automatically"
           runbook: docs/troubles.md#older_disk
       - alert: MusterWentOnWithoutVoter
         expr: muster_trouble{code="WENT_ON_WITHOUT_VOTER"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "WENT_ON_WITHOUT_VOTER at {{ $labels.instance }}: the cluster went on from an older disk, and an absent voter may have entries that it lacks"
+          summary: "WENT_ON_WITHOUT_VOTER at {{ $labels.instance }}: the cluster continued from an older disk, and an absent voter may have entries that the cluster lacks"
           next_step: "run `muster cluster restored`, then start that voter or remove it"
           runbook: docs/troubles.md#went_on_without_voter
       - alert: MusterHistoryDiffers
@@ -112,7 +112,7 @@ groups:
         for: 0s
         labels: { severity: critical }
         annotations:
-          summary: "HISTORY_DIFFERS at {{ $labels.instance }}: the other members went on without entries that this node has, so it takes no part"
+          summary: "HISTORY_DIFFERS at {{ $labels.instance }}: the other members continued without entries that this node has, so it is not participating"
           next_step: "keep its data directory, which shows what was lost, and replace the node"
           runbook: docs/troubles.md#history_differs
       - alert: MusterLogFilesMissing
@@ -128,7 +128,7 @@ groups:
         for: 0s
         labels: { severity: warning }
         annotations:
-          summary: "LOG_DAMAGED at {{ $labels.instance }}: the node found damage in its log, and mends it from its peers"
+          summary: "LOG_DAMAGED at {{ $labels.instance }}: the node found damage in its log, and is repairing it from its peers"
           next_step: "check the disk; `log/damaged.json` names the file"
           runbook: docs/troubles.md#log_damaged
       - alert: MusterArchiveMissing
@@ -137,31 +137,31 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "ARCHIVE_MISSING at {{ $labels.instance }}: the archive is not mounted or was replaced, so nothing is archived, and backups fail"
-          next_step: "mount the archive's disk; if that folder is the right one, or the archive is lost, run `muster cluster adopt-archive`"
+          next_step: "mount the archive's disk; if the directory is correct, or the archive is lost, run `muster cluster adopt-archive`"
           runbook: docs/troubles.md#archive_missing
       - alert: MusterArchiveMixed
         expr: muster_trouble{code="ARCHIVE_MIXED"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "ARCHIVE_MIXED at {{ $labels.instance }}: the archive has segments of two histories"
-          next_step: "move the segments of the earlier history to another folder"
+          summary: "ARCHIVE_MIXED at {{ $labels.instance }}: the archive contains segments from two histories"
+          next_step: "move the segments of the earlier history to another directory"
           runbook: docs/troubles.md#archive_mixed
       - alert: MusterArchiveFails
         expr: muster_trouble{code=~"ARCHIVE_FAILS|ARCHIVE_MIXED"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "ARCHIVE_FAILS at {{ $labels.instance }}: the log cannot be archived, so nothing is removed from the node"
-          next_step: "check the space, the mount and the rights of `retention.archive_directory`"
+          summary: "ARCHIVE_FAILS at {{ $labels.instance }}: the log cannot be archived, so no segments are removed from the node"
+          next_step: "check the free space, mount and permissions of `retention.archive_directory`"
           runbook: docs/troubles.md#archive_fails
       - alert: MusterBackupOld
         expr: muster_trouble{code="BACKUP_OLD"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "BACKUP_OLD at {{ $labels.instance }}: the last good backup of the node is too old"
-          next_step: "read the output of the backup job: `journalctl -u muster-backup`"
+          summary: "BACKUP_OLD at {{ $labels.instance }}: the node's last successful backup is too old"
+          next_step: "check the output of the backup job: `journalctl -u muster-backup`"
           runbook: docs/troubles.md#backup_old
       - alert: MusterNoBackup
         expr: max(muster_backup_age_seconds) < 0
@@ -176,64 +176,64 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "CLOCK_OFF at {{ $labels.instance }}: the clock is off those of the other members, so the node does not lead"
-          next_step: "repair the time service of its machine"
+          summary: "CLOCK_OFF at {{ $labels.instance }}: the node's clock differs from those of the other members, so it cannot be the leader"
+          next_step: "fix time synchronization on its machine"
           runbook: docs/troubles.md#clock_off
       - alert: MusterClocksJumped
         expr: muster_trouble{code="CLOCKS_JUMPED"} == 1
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "CLOCKS_JUMPED at {{ $labels.instance }}: the clocks of the members jumped forward, and the log will follow them within 15 minutes"
-          next_step: "if the new time is wrong, correct the time service now, and restart no node before that"
+          summary: "CLOCKS_JUMPED at {{ $labels.instance }}: the members' clocks jumped forward, and log time will follow within 15 minutes"
+          next_step: "if the new time is wrong, fix time synchronization now, and do not restart any node until then"
           runbook: docs/troubles.md#clocks_jumped
       - alert: MusterLogTimeAhead
         expr: muster_trouble{code="LOG_TIME_AHEAD"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "LOG_TIME_AHEAD at {{ $labels.instance }}: log time is ahead of the clocks, and runs at three quarters of their speed until they meet"
-          next_step: "if the clocks are behind, correct them; if they were ahead, wait, and renew licenses that ended too early"
+          summary: "LOG_TIME_AHEAD at {{ $labels.instance }}: log time is ahead of the clocks, and runs at three quarters of normal speed until they catch up"
+          next_step: "if the clocks are behind, correct them; if they were ahead, wait, and renew licenses that expired too early"
           runbook: docs/troubles.md#log_time_ahead
       - alert: MusterPeerLost
         expr: muster_trouble{code="PEER_LOST"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "PEER_LOST at {{ $labels.instance }}: the node does not reach another member"
-          next_step: "check that the member runs, and the network and the certificates between the two"
+          summary: "PEER_LOST at {{ $labels.instance }}: the node cannot reach another member"
+          next_step: "check that the member is running, and check the network and certificates between the two nodes"
           runbook: docs/troubles.md#peer_lost
       - alert: MusterRestoreWaits
         expr: muster_trouble{code="RESTORE_WAITS"} == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "RESTORE_WAITS at {{ $labels.instance }}: the node was restored from a backup, and waits for other members before an election"
-          next_step: "restore and start those members; if one is gone for good, stop this node, run `muster cluster restore` again with `--without`, and start it"
+          summary: "RESTORE_WAITS at {{ $labels.instance }}: the node was restored from a backup, and is waiting for other members before an election"
+          next_step: "restore and start those members; if one is permanently lost, stop this node, run `muster cluster restore` again with `--without`, and start it"
           runbook: docs/troubles.md#restore_waits
       - alert: MusterNoLeader
         expr: (sum(muster_raft_leads) or vector(0)) < 1
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "NO_LEADER: no node leads, so nothing can be decided"
-          next_step: "see that a majority of the members runs and reaches each other"
+          summary: "NO_LEADER: the cluster has no leader, so it cannot commit writes"
+          next_step: "check that a majority of the members are running and can reach each other"
           runbook: docs/troubles.md#no_leader
       - alert: MusterNoQuorum
         expr: muster_trouble{code="NO_QUORUM"} == 1
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "NO_QUORUM at {{ $labels.instance }}: the node is in touch with no majority"
-          next_step: "look at the troubles of the other members, and at the network between them"
+          summary: "NO_QUORUM at {{ $labels.instance }}: the node cannot reach a quorum"
+          next_step: "check the other members' health issues, and the network between them"
           runbook: docs/troubles.md#no_quorum
       - alert: MusterLogStandsStill
         expr: muster_trouble{code="LOG_STANDS_STILL"} == 1
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "LOG_STANDS_STILL at {{ $labels.instance }}: a leader and a majority answer, but nothing is committed"
-          next_step: "look at the disks and clocks of the members; if they are well, restart the leader"
+          summary: "LOG_STANDS_STILL at {{ $labels.instance }}: the leader and a quorum are responding, but nothing is being committed"
+          next_step: "check the members' disks and clocks; if they are healthy, restart the leader"
           runbook: docs/troubles.md#log_stands_still
       - alert: MusterNodeLags
         expr: muster_trouble{code="LAGGING"} == 1
@@ -241,14 +241,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "LAGGING at {{ $labels.instance }}: the node is behind the leader"
-          next_step: "wait: it catches up by itself; if not, check its disk and its link to the leader"
+          next_step: "wait for it to catch up; if it does not, check its disk and its connection to the leader"
           runbook: docs/troubles.md#lagging
       - alert: MusterTimersDoNotFit
         expr: muster_trouble{code="TIMERS_DO_NOT_FIT"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "TIMERS_DO_NOT_FIT at {{ $labels.instance }}: the timers of raft are too short for the distance between the members"
+          summary: "TIMERS_DO_NOT_FIT at {{ $labels.instance }}: the Raft timeouts are too short for the round-trip time between the members"
           next_step: "set `raft.round_trip_ms` on every node, and restart them one at a time"
           runbook: docs/troubles.md#timers_do_not_fit
       - alert: MusterNatsCertificateExpired
@@ -256,24 +256,24 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "NATS_CERTIFICATE_EXPIRED at {{ $labels.instance }}: the certificate of nats-server has expired, so no terminal can connect"
-          next_step: "give nats-server a new certificate, and reload it"
+          summary: "NATS_CERTIFICATE_EXPIRED at {{ $labels.instance }}: the nats-server certificate has expired, so no terminal can connect"
+          next_step: "install a new certificate for nats-server, and reload it"
           runbook: docs/troubles.md#nats_certificate_expired
       - alert: MusterNatsUntrusted
         expr: muster_trouble{code="NATS_UNTRUSTED"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "NATS_UNTRUSTED at {{ $labels.instance }}: nats-server runs, but the node does not trust its certificate"
-          next_step: "check that `nats.ca_file` signed the certificate, and that the host of `nats.urls` is a name in it"
+          summary: "NATS_UNTRUSTED at {{ $labels.instance }}: nats-server is running, but the node does not trust its certificate"
+          next_step: "check that the CA in `nats.ca_file` signed the certificate, and that it is valid for the host in `nats.urls`"
           runbook: docs/troubles.md#nats_untrusted
       - alert: MusterNatsRefusesLogin
         expr: muster_trouble{code="NATS_REFUSES"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "NATS_REFUSES at {{ $labels.instance }}: nats-server runs, but the node cannot use it"
-          next_step: "correct what it names: this node's login in `nats`, its user's rights, or the server's version"
+          summary: "NATS_REFUSES at {{ $labels.instance }}: nats-server is running, but the node cannot use it"
+          next_step: "fix the reported cause: this node's credentials in `nats`, its user's permissions, or the server's version"
           runbook: docs/troubles.md#nats_refuses
       - alert: MusterNatsUnreachable
         expr: muster_trouble{code="NATS_UNREACHABLE"} == 1
@@ -281,55 +281,55 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "NATS_UNREACHABLE at {{ $labels.instance }}: NATS cannot be reached"
-          next_step: "see that a NATS server of `nats.urls` runs"
+          next_step: "check that a NATS server in `nats.urls` is running"
           runbook: docs/troubles.md#nats_unreachable
       - alert: MusterNatsDropsAnswers
         expr: muster_trouble{code="NATS_DROPS_ANSWERS"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "NATS_DROPS_ANSWERS at {{ $labels.instance }}: nats-server does not let the node answer, so terminals get no verdicts"
-          next_step: "give the nodes' user the right to publish that `muster source` writes, and reload the server"
+          summary: "NATS_DROPS_ANSWERS at {{ $labels.instance }}: nats-server does not allow the node to publish replies, so terminals get no verdicts"
+          next_step: "give the nodes' user the publish permission that `muster source` generates, and reload the server"
           runbook: docs/troubles.md#nats_drops_answers
       - alert: MusterNatsFull
         expr: muster_trouble{code="NATS_FULL"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "NATS_FULL at {{ $labels.instance }}: a NATS server has reached `max_connections`, so more terminals cannot connect"
-          next_step: "raise `max_connections` and the limit of open files of that server, and reload it; or add a server"
+          summary: "NATS_FULL at {{ $labels.instance }}: a NATS server has reached `max_connections`, so no more terminals can connect"
+          next_step: "raise that server's `max_connections` and open file limit, and reload it; or add a server"
           runbook: docs/troubles.md#nats_full
       - alert: MusterNatsServerFails
         expr: muster_trouble{code="NATS_SERVER_FAILS"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "NATS_SERVER_FAILS at {{ $labels.instance }}: a NATS server takes no new connections"
-          next_step: "check that server: whether it runs, its certificate, and its limits of connections and open files"
+          summary: "NATS_SERVER_FAILS at {{ $labels.instance }}: a NATS server is not accepting new connections"
+          next_step: "check that the server is running, and check its certificate and its connection and open file limits"
           runbook: docs/troubles.md#nats_server_fails
       - alert: MusterGateFails
         expr: muster_trouble{code="GATE_FAILS"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "GATE_FAILS at {{ $labels.instance }}: the node cannot admit terminals to NATS"
-          next_step: "give nats-server the configuration that `muster source gate` writes with this keyring, and restart it"
+          summary: "GATE_FAILS at {{ $labels.instance }}: NATS auth callout is failing, so the node cannot authenticate terminals"
+          next_step: "configure nats-server with the output of `muster source gate` for this keyring, and restart it"
           runbook: docs/troubles.md#gate_fails
       - alert: MusterSecretsWithoutKey
         expr: muster_trouble{code="KEYS_LACKING"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "KEYS_LACKING at {{ $labels.instance }}: the keyring lacks a key, so the node refuses terminals"
-          next_step: "give it the keyring that has the key, and restart it"
+          summary: "KEYS_LACKING at {{ $labels.instance }}: a key is missing from the keyring, so the node rejects terminals"
+          next_step: "install the keyring that contains the key, and restart the node"
           runbook: docs/troubles.md#keys_lacking
       - alert: MusterFleetReturning
         expr: max(muster_trouble{code="FLEET_RETURNING"}) == 1
         for: 90m
         labels: { severity: warning }
         annotations:
-          summary: "FLEET_RETURNING: the cluster was restored from a backup, and some terminals have not returned"
-          next_step: "wait for those of `muster device list --silent`, up to 90 minutes for agents before 0.2.0; the customers of `muster device list --activation-lost` must enter their codes"
+          summary: "FLEET_RETURNING: the cluster was restored from a backup, and some terminals have not reconnected"
+          next_step: "wait for the terminals in `muster device list --silent`, up to 90 minutes for agents before 0.2.0; customers in `muster device list --activation-lost` must enter their codes"
           runbook: docs/troubles.md#fleet_returning
       - alert: MusterTerminalsBanned
         expr: max(muster_trouble{code="TERMINALS_BANNED"}) == 1
@@ -337,15 +337,15 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "TERMINALS_BANNED: most terminals are silent, because their source is banned"
-          next_step: "if the ban is wrong, undo it: `muster large-change list` and `muster source bans` say who ordered it"
+          next_step: "if the ban is a mistake, undo it: `muster large-change list` and `muster source bans` show who issued it"
           runbook: docs/troubles.md#terminals_banned
       - alert: MusterTerminalsRefused
         expr: muster_trouble{code="TERMINALS_REFUSED"} == 1
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "TERMINALS_REFUSED at {{ $labels.instance }}: terminals reach the cluster, and all of them are refused"
-          next_step: "look at `muster source bans`, and run `muster-agent doctor` on a terminal"
+          summary: "TERMINALS_REFUSED at {{ $labels.instance }}: terminals are reaching the cluster, but all of them are rejected"
+          next_step: "check `muster source bans`, and run `muster-agent doctor` on a terminal"
           runbook: docs/troubles.md#terminals_refused
       - alert: MusterTerminalsSilent
         expr: max(muster_trouble{code="TERMINALS_SILENT"}) == 1
@@ -353,15 +353,15 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "TERMINALS_SILENT: all terminals are silent"
-          next_step: "check the address, the certificate and the logins of NATS with `muster-agent doctor` on a terminal"
+          next_step: "check the NATS address, certificate and credentials with `muster-agent doctor` on a terminal"
           runbook: docs/troubles.md#terminals_silent
       - alert: MusterHeartbeatsFell
         expr: max(muster_trouble{code=~"HEARTBEATS_FELL|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "HEARTBEATS_FELL: fewer than half of the terminals are heard that were before"
-          next_step: "check NATS and the network of the regions that `muster top` shows as silent"
+          summary: "HEARTBEATS_FELL: the number of terminals sending heartbeats has dropped by more than half"
+          next_step: "check NATS and the network in the regions that `muster top` shows as silent"
           runbook: docs/troubles.md#heartbeats_fell
       - alert: MusterDevicesBanned
         expr: max(muster_trouble{code="DEVICES_BANNED"}) == 1
@@ -369,7 +369,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "DEVICES_BANNED: more devices than usual are silent, because their source is banned"
-          next_step: "if the ban is wrong, undo it: `muster large-change list` and `muster source bans` say who ordered it"
+          next_step: "if the ban is a mistake, undo it: `muster large-change list` and `muster source bans` show who issued it"
           runbook: docs/troubles.md#devices_banned
       - alert: MusterDevicesSilent
         expr: max(muster_trouble{code=~"DEVICES_SILENT|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1
@@ -377,93 +377,93 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "DEVICES_SILENT: more devices than usual are silent"
-          next_step: "check NATS and the network of their regions; `muster device list --silent` names the devices"
+          next_step: "check NATS and the network in their regions; `muster device list --silent` lists the devices"
           runbook: docs/troubles.md#devices_silent
       - alert: MusterVerdictsSlow
         expr: muster_trouble{code="VERDICTS_SLOW"} == 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "VERDICTS_SLOW at {{ $labels.instance }}: one in a hundred verdicts takes longer than a second"
-          next_step: "look at `muster_disk_fsync_seconds`, and at the load of the nodes"
+          summary: "VERDICTS_SLOW at {{ $labels.instance }}: more than 1% of verdicts take longer than a second"
+          next_step: "check `muster_disk_fsync_seconds` and the load on the nodes"
           runbook: docs/troubles.md#verdicts_slow
       - alert: MusterStateDiffers
         expr: muster_trouble{code="STATE_DIFFERS"} == 1
         for: 0s
         labels: { severity: critical }
         annotations:
-          summary: "STATE_DIFFERS at {{ $labels.instance }}: the members differ in their states or logs, so automation stopped"
-          next_step: "run `muster log verify` with the folders of all nodes"
+          summary: "STATE_DIFFERS at {{ $labels.instance }}: the members' states or logs differ, so automation stopped"
+          next_step: "run `muster log verify` on the data directories of all nodes"
           runbook: docs/troubles.md#state_differs
       - alert: MusterBreakerOpen
         expr: max(muster_trouble{code="BREAKER_OPEN"}) == 1
         for: 0s
         labels: { severity: warning }
         annotations:
-          summary: "BREAKER_OPEN: the breaker stopped automation"
-          next_step: "look at `muster case list` and `muster operation held`; then `muster operation reset-breaker --reason …` lets it go on"
+          summary: "BREAKER_OPEN: the circuit breaker stopped automation"
+          next_step: "review `muster case list` and `muster operation held`, then resume automation with `muster operation reset-breaker --reason …`"
           runbook: docs/troubles.md#breaker_open
       - alert: MusterHarmfulRule
         expr: max(muster_trouble{code="HARMFUL_RULE"}) == 1
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "HARMFUL_RULE: a rule in force harms honest customers"
-          next_step: "adopt the rule that `muster cluster status` names as the remedy"
+          summary: "HARMFUL_RULE: an active rule harms legitimate customers"
+          next_step: "adopt the replacement rule that `muster cluster status` recommends"
           runbook: docs/troubles.md#harmful_rule
       - alert: MusterRolloutStalled
         expr: max(muster_trouble{code="ROLLOUT_STALLED"}) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "ROLLOUT_STALLED: a rollout does not go on by itself"
-          next_step: "`muster update status` says what it waits for"
+          summary: "ROLLOUT_STALLED: a rollout is stalled"
+          next_step: "run `muster update status` to see what it is waiting for"
           runbook: docs/troubles.md#rollout_stalled
       - alert: MusterWebhookWaits
         expr: muster_trouble{code="WEBHOOK_WAITS"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "WEBHOOK_WAITS at {{ $labels.instance }}: a receiver of webhooks is slow or dead"
-          next_step: "run `muster webhook test` on the leader to see what the receiver answers"
+          summary: "WEBHOOK_WAITS at {{ $labels.instance }}: a webhook receiver is slow or down"
+          next_step: "run `muster webhook test` on the leader to see how the receiver responds"
           runbook: docs/troubles.md#webhook_waits
       - alert: MusterWebhooksDiffer
         expr: max(muster_webhook_receivers_digest) != min(muster_webhook_receivers_digest)
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "WEBHOOKS_DIFFER: after a change of leader other receivers would get the events"
-          next_step: "give every node the same `[[webhooks]]`"
+          summary: "WEBHOOKS_DIFFER: the nodes have different webhook receivers, so a leader change would redirect events"
+          next_step: "configure the same `[[webhooks]]` on every node"
           runbook: docs/troubles.md#webhooks_differ
       - alert: MusterCertificateEndsSoon
         expr: muster_trouble{code="CERTIFICATE_ENDS_SOON"} == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "CERTIFICATE_ENDS_SOON at {{ $labels.instance }}: a certificate of a node, a nats-server or an authority ends within a week"
-          next_step: "renew it now with `muster cluster certify`, or where it came from"
+          summary: "CERTIFICATE_ENDS_SOON at {{ $labels.instance }}: a node, nats-server or CA certificate expires within a week"
+          next_step: "renew it now with `muster cluster certify`, or with its original issuer"
           runbook: docs/troubles.md#certificate_ends_soon
       - alert: MusterCertificateEnds
         expr: muster_trouble{code="CERTIFICATE_ENDS"} == 1
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "CERTIFICATE_ENDS at {{ $labels.instance }}: a certificate of a node, a nats-server or an authority ends within a month"
-          next_step: "renew it with `muster cluster certify`, or where it came from"
+          summary: "CERTIFICATE_ENDS at {{ $labels.instance }}: a node, nats-server or CA certificate expires within a month"
+          next_step: "renew it with `muster cluster certify`, or with its original issuer"
           runbook: docs/troubles.md#certificate_ends
       - alert: MusterOperatorCertificateEndsSoon
         expr: muster_trouble{code="OPERATOR_CERTIFICATE_ENDS_SOON"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "OPERATOR_CERTIFICATE_ENDS_SOON at {{ $labels.instance }}: the certificate of an operator or a program ends within a week"
-          next_step: "if the access is to go on, make a new one now with `muster cluster enrol`"
+          summary: "OPERATOR_CERTIFICATE_ENDS_SOON at {{ $labels.instance }}: the certificate of an operator or API client expires within a week"
+          next_step: "if access is still needed, issue a new certificate now with `muster cluster enrol`"
           runbook: docs/troubles.md#operator_certificate_ends_soon
       - alert: MusterOperatorCertificateEnds
         expr: muster_trouble{code="OPERATOR_CERTIFICATE_ENDS"} == 1
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "OPERATOR_CERTIFICATE_ENDS at {{ $labels.instance }}: the certificate of an operator or a program ends within a month"
-          next_step: "if the access is to go on, make a new one with `muster cluster enrol`"
+          summary: "OPERATOR_CERTIFICATE_ENDS at {{ $labels.instance }}: the certificate of an operator or API client expires within a month"
+          next_step: "if access is still needed, issue a new certificate with `muster cluster enrol`"
           runbook: docs/troubles.md#operator_certificate_ends

@@ -224,9 +224,13 @@ mod tests {
         let text = human_preview(&preview, "immediately");
         assert_eq!(
             text.lines().last(),
-            Some("immediately, 5 would be affected, 4 of them with a license; the circuit breaker currently allows 10")
+            Some(
+                "immediately, 5 would be affected, 4 of them with a license; the circuit breaker currently allows 10"
+            )
         );
         assert_eq!(text.matches("dev_").count(), NAMED, "{text}");
-        assert!(human_preview(&AdoptionPreview::default(), "immediately").contains("no device would be affected"));
+        assert!(
+            human_preview(&AdoptionPreview::default(), "immediately").contains("no device would be affected")
+        );
     }
 }

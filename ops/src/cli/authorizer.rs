@@ -74,7 +74,10 @@ pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
         if let Some(file) =
             config.state_dir.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir())
         {
-            return Err(usage(format!("`state_dir` cannot be created: {} is not a directory", file.display())));
+            return Err(usage(format!(
+                "`state_dir` cannot be created: {} is not a directory",
+                file.display()
+            )));
         }
         authorizer::cluster::fetch_keys(&Api::of(&context)?, context.cluster).await?;
         let text = format!("the settings are valid, and cluster {} accepts the login", context.cluster);

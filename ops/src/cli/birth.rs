@@ -87,8 +87,9 @@ fn give(config: &NodeConfig) -> Result<()> {
     // Locked until this process has ended.
     std::mem::forget(lock_folder(data)?);
     if has_log(data) {
-        let why =
-            format!("node {node} is already initialized; nothing was written. Delete your copy of its bootstrap file");
+        let why = format!(
+            "node {node} is already initialized; nothing was written. Delete your copy of its bootstrap file"
+        );
         return Err(coded(REFUSED, why));
     }
     let there = std::fs::read_to_string(data.join(BIRTH_FILE)).unwrap_or_default();

@@ -32,7 +32,9 @@ pub(super) fn human_ask(case: &CaseView) -> String {
     match (*settled, given.len() >= usize::from(*needed)) {
         (_, true) => format!("`{kind}` was approved{who}"),
         (true, false) => format!("`{kind}` was not approved{who}"),
-        (false, false) => format!("`{kind}` has {} of {needed} approvals{who}; the request expires {until}", given.len()),
+        (false, false) => {
+            format!("`{kind}` has {} of {needed} approvals{who}; the request expires {until}", given.len())
+        }
     }
 }
 

@@ -240,16 +240,23 @@ fn even(nodes: usize) -> Option<String> {
         lost => lost.to_string(),
     };
     (nodes > 0 && nodes.is_multiple_of(2)).then(|| {
-        format!("A cluster of {nodes} nodes tolerates the loss of {lost}, the same as a cluster of {}: an odd \
-         number of nodes is better", nodes - 1)
+        format!(
+            "A cluster of {nodes} nodes tolerates the loss of {lost}, the same as a cluster of {}: an odd \
+         number of nodes is better",
+            nodes - 1
+        )
     })
 }
 
 /// The configuration that new nodes are made from.
 fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
     let first = || node_configs(dir).into_values().find(|config| config.exists());
-    let none =
-        || usage(format!("there is no node in {}; pass --like FILE with the node.toml of an existing node", dir.display()));
+    let none = || {
+        usage(format!(
+            "there is no node in {}; pass --like FILE with the node.toml of an existing node",
+            dir.display()
+        ))
+    };
     like.map(Path::to_owned).or_else(first).ok_or_else(none)
 }
 
@@ -280,7 +287,8 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         [] => String::new(),
         _ => format!("{what}:\n  {}\n", joined(files.iter().map(|file| file.display()), "\n  ")),
     };
-    let assumed = |ms| format!("No --round-trip was given for some pairs of regions: the timeouts assume {ms} ms\n");
+    let assumed =
+        |ms| format!("No --round-trip was given for some pairs of regions: the timeouts assume {ms} ms\n");
     let (file, learner) = (shell_word(&config), if arguments.learner { " --learner" } else { "" });
     let text = [
         assumed_ms.map(assumed).unwrap_or_default(),

@@ -211,7 +211,9 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::Void { id, batch, reason: Some(reason), consent, .. } => {
             super::license::change_list::void_codes(global, (id, batch), consent, reason).await
         }
-        CodeCommand::Void { .. } => Err(usage("specify --list, or --reason with --reference, --id or --batch")),
+        CodeCommand::Void { .. } => {
+            Err(usage("specify --list, or --reason with --reference, --id or --batch"))
+        }
         CodeCommand::Reference { list, consent } => {
             super::naming::refer_to_codes(global, &list, consent).await
         }
@@ -224,7 +226,9 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         times::plausible(end, super::now(), arguments.far_off).map_err(usage)?;
     }
     if arguments.top_up && arguments.term_days == Some(0) {
-        return Err(usage("--term-days must be greater than 0 for top-up codes: it is the time that each code adds"));
+        return Err(usage(
+            "--term-days must be greater than 0 for top-up codes: it is the time that each code adds",
+        ));
     }
     let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);
     if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())

@@ -49,15 +49,16 @@ async fn serve(global: &Global, arguments: ConsoleArguments) -> Result<()> {
     }
     let api = global.api()?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, arguments.port)).await;
-    let listener = listener.map_err(|error| {
-        usage(format!("port {}: {error}; omit --port to use a free one", arguments.port))
-    })?;
+    let listener = listener
+        .map_err(|error| usage(format!("port {}: {error}; omit --port to use a free one", arguments.port)))?;
     let port = listener.local_addr()?.port();
     let guard = Guard::new(port, &OsEntropy);
     let address = guard.address();
     let console = Console::new(api, arguments.by, guard);
     let address = address.as_str();
-    let text = format!("Open this address in a browser; it works once:\n  {address}\nPress Ctrl-C to stop the console.");
+    let text = format!(
+        "Open this address in a browser; it works once:\n  {address}\nPress Ctrl-C to stop the console."
+    );
     global.answer(fields! { address }, &text)?;
     console.serve(listener).await
 }

@@ -84,10 +84,7 @@ impl DevArguments {
         within("nodes", self.nodes, 1, 7)?;
         within("seconds", self.seconds, 15, 3_600)?;
         if self.once && self.nodes < 3 {
-            return Err(coded(
-                USAGE,
-                "--once kills the leader, so it needs --nodes 3 or more",
-            ));
+            return Err(coded(USAGE, "--once kills the leader, so it needs --nodes 3 or more"));
         }
         Ok(DevPlan {
             devices: self.devices,

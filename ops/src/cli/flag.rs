@@ -175,7 +175,8 @@ fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
         return "no flags".to_owned();
     }
     let flags = all.iter().filter_map(|flag| flag.known.as_ref());
-    let mut table = Table::with_head(&["flag", "kind", "subject", "raised", "count", "evidence", "description"]);
+    let mut table =
+        Table::with_head(&["flag", "kind", "subject", "raised", "count", "evidence", "description"]);
     for flag in flags.clone() {
         table.row([
             flag.id.to_string(),

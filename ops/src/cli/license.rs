@@ -272,8 +272,9 @@ async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Resul
         Timestamp::ZERO => "; it had no end".to_owned(),
         paid => format!("; it was paid for until {paid}"),
     });
-    let way_back =
-        format!("; `muster license cancel {license} --now --keep-code FILE` converts the remaining time into a new code");
+    let way_back = format!(
+        "; `muster license cancel {license} --now --keep-code FILE` converts the remaining time into a new code"
+    );
     let paid = paid.map(|paid| paid + &way_back).unwrap_or_default();
     report(global, &done, &format!("{license} {verb} {}{paid}", when(done.license.expires)))
 }

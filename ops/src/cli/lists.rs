@@ -79,7 +79,9 @@ pub(super) async fn send_in_parts<'a, T: 'a>(
     parts: impl Iterator<Item = &'a [T]>,
     mut send: impl AsyncFnMut(&'a [T]) -> Result<()>,
 ) -> Result<()> {
-    let interrupt = Interrupt::watch("part of the list may have been applied; running the command again does not apply it twice")?;
+    let interrupt = Interrupt::watch(
+        "part of the list may have been applied; running the command again does not apply it twice",
+    )?;
     let mut progress = Progress::counting(global, !global.json && rows >= LONG_ROWS, rows as u64);
     let mut done = 0;
     let sent = async {

@@ -9,8 +9,8 @@ mod verify;
 
 use super::Global;
 use super::evidence::{self, CheckArguments, CheckpointArguments, ProveArguments};
+use super::moments::{moment, until};
 use super::progress::Progress;
-use super::replay::{moment, until};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::offline::{Moment, entries_end, open_near, read_keyring};

@@ -104,7 +104,11 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
         true => {
             let done = interrupt.or_result_of(async { register(&global.api()?, lot.firmware()).await }).await;
             let again = global.command(&["lot", "register", &lot.folder().to_string_lossy()]);
-            Some(done.context(format!("the lot was created; register it with the cluster by running `{again}`"))?)
+            Some(
+                done.context(format!(
+                    "the lot was created; register it with the cluster by running `{again}`"
+                ))?,
+            )
         }
         false => None,
     };

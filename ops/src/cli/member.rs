@@ -75,7 +75,9 @@ async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
     let (id, name, region, address) = (own.id, own.name, own.region, own.address);
     let add = AddMember { id, name, region, address, votes: !learner, by: None, reason };
     let done: Done = global.api()?.post("/v1/members", &add).await?;
-    global.print(&done, |_| format!("node {id} will replicate the log as soon as it is running; see `muster member list`"))
+    global.print(&done, |_| {
+        format!("node {id} will replicate the log as soon as it is running; see `muster member list`")
+    })
 }
 
 async fn list(global: &Global) -> Result<()> {

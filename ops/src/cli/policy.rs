@@ -78,8 +78,7 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
         policy::SHIPPED.to_owned()
     } else {
         let policies: Policies = global.api()?.get("/v1/policies").await?;
-        let nothing =
-            "no policies have been adopted yet; `muster policy show --shipped` prints the defaults";
+        let nothing = "no policies have been adopted yet; `muster policy show --shipped` prints the defaults";
         policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(CHECK_FAILED, nothing))?
     };
     let Some(name) = name else {
@@ -88,7 +87,8 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
     let policies = policy::read(&text).map_err(usage)?;
     let names = policies.iter().map(|policy| policy.name.as_str()).collect::<Vec<_>>().join(", ");
     let found = policies.iter().find(|policy| policy.name == name);
-    let found = found.ok_or_else(|| usage(format!("there is no policy `{name}`; available policies: {names}")))?;
+    let found =
+        found.ok_or_else(|| usage(format!("there is no policy `{name}`; available policies: {names}")))?;
     global.print(found, human_policy)
 }
 
@@ -102,7 +102,10 @@ fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
     let text = format!("{}\n\n{}", human_policies(&policies), human_report(&back_test));
     global.answer(fields! { policies, back_test }, &text)?;
     match held {
-        true => Err(answered(CHECK_FAILED, "these policies would affect more devices at once than the circuit breaker allows")),
+        true => Err(answered(
+            CHECK_FAILED,
+            "these policies would affect more devices at once than the circuit breaker allows",
+        )),
         false => Ok(()),
     }
 }
@@ -110,9 +113,11 @@ fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
 fn human_list(policies: &Policies) -> String {
     let Policies { adopted, breaker, held, parts } = policies;
     let mut text = match adopted {
-        None => "no policies have been adopted: a proven clone is restricted until an operator reinstates it.\n\
+        None => {
+            "no policies have been adopted: a proven clone is restricted until an operator reinstates it.\n\
                  `muster policy show --shipped > policies.toml` writes a file to start from.\n"
-            .to_owned(),
+                .to_owned()
+        }
         Some(adopted) => {
             let mut text =
                 format!("adopted at log index {} ({}) by {}\n", adopted.index, adopted.at, adopted.by);
@@ -137,7 +142,9 @@ fn human_list(policies: &Policies) -> String {
         text.push_str(&format!("  {part}: {restricted} of {limit} within {period}{state}\n"));
     }
     if *held > 0 {
-        text.push_str(&format!("the circuit breaker is holding {held} steps: `muster operation held` lists them\n"));
+        text.push_str(&format!(
+            "the circuit breaker is holding {held} steps: `muster operation held` lists them\n"
+        ));
     }
     text.trim_end().to_owned()
 }

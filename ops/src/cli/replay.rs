@@ -129,8 +129,7 @@ pub(crate) fn run(global: &Global, arguments: ReplayArguments) -> Result<()> {
     let ReplayArguments { files, window, command } = arguments;
     let Some(command) = command else { return fold(global, &files, &window) };
     if window.until.is_some() || window.since.is_some() || window.device.is_some() {
-        let what =
-            "--until, --since and --device must come after the subcommand, if it accepts them";
+        let what = "--until, --since and --device must come after the subcommand, if it accepts them";
         return Err(coded(USAGE, what));
     }
     match command {

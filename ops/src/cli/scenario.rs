@@ -231,7 +231,9 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
         let lines: String = tested.cases.iter().map(line).collect();
         let not_shown = match tested.not_shown.is_empty() {
             true => String::new(),
-            false => format!("; no case triggers {} (cases are in NAME.cases.toml)", tested.not_shown.join(", ")),
+            false => {
+                format!("; no case triggers {} (cases are in NAME.cases.toml)", tested.not_shown.join(", "))
+            }
         };
         let cases = if tested.cases.len() == 1 { "case" } else { "cases" };
         format!("{lines}{} {cases}{not_shown}", tested.cases.len())

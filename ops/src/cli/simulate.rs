@@ -74,7 +74,10 @@ pub(super) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
     }
     let harmed = report.stories.len();
     let cause = if is_shipped { "this is a bug in muster" } else { "these rules are too strict" };
-    Err(exit::answered(exit::CHECK_FAILED, format!("legitimate terminals were affected {harmed} times: {cause}")))
+    Err(exit::answered(
+        exit::CHECK_FAILED,
+        format!("legitimate terminals were affected {harmed} times: {cause}"),
+    ))
 }
 
 fn in_words(report: &Report, seconds: f64) -> String {

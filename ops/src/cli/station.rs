@@ -267,14 +267,19 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
     // An interrupted unit keeps the manifest entry of its first attempt.
     let hardware_key = hardware_key.filter(|_| !resumed);
     let bound = if hardware_key.is_some() { "; it is bound to its hardware key" } else { "" };
-    let text =
-        format!("unit {unit} is {device}, provisioned at {at}{before}, verified and recorded in the journal{bound}");
+    let text = format!(
+        "unit {unit} is {device}, provisioned at {at}{before}, verified and recorded in the journal{bound}"
+    );
     global.answer(fields! { unit, device, record, at, resumed, hardware_key }, &text)
 }
 
 fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
     let VerifiedUnit { unit, device, record, station, passes, mismatched, .. } = arguments.verify()?;
-    let result = if passes { "its boot check will pass" } else { "its boot check will FAIL, and it will be restricted" };
+    let result = if passes {
+        "its boot check will pass"
+    } else {
+        "its boot check will FAIL, and it will be restricted"
+    };
     let (given, missing): (Vec<_>, Vec<_>) =
         mismatched.iter().copied().partition(|kind| arguments.names(*kind));
     let list = |kinds: &[ComponentKind], what: &str| match kinds {
@@ -284,7 +289,11 @@ fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
     let why = list(&given, "differ") + &list(&missing, "not given (--component)");
     let text = format!("unit {unit} of {station} is {device}: {result}{why}");
     global.answer(fields! { unit, device, record, station, passes, mismatched }, &text)?;
-    if passes { Ok(()) } else { Err(answered(CHECK_FAILED, "the terminal will fail its boot check and be restricted")) }
+    if passes {
+        Ok(())
+    } else {
+        Err(answered(CHECK_FAILED, "the terminal will fail its boot check and be restricted"))
+    }
 }
 
 fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result<()> {

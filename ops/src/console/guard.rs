@@ -99,7 +99,9 @@ pub(super) fn foreign_origin(method: &Method, headers: &HeaderMap, own: &str) ->
     match headers.get(ORIGIN) {
         Some(origin) if origin != own => Some("cross-site requests are not allowed"),
         // Browsers send the origin with every form.
-        None if method != Method::GET && method != Method::HEAD => Some("a form submission must have an Origin header"),
+        None if method != Method::GET && method != Method::HEAD => {
+            Some("a form submission must have an Origin header")
+        }
         Some(_) | None => None,
     }
 }
@@ -165,8 +167,7 @@ async fn answer(console: &Console, guard: &Guard, request: Request, next: Next) 
     if request.uri().path() == "/enter" {
         let knows = guard.knows(request.headers());
         if !knows && !guard.take(request.uri().query().unwrap_or_default()) {
-            let why =
-                "this link was already used, or is from an earlier run; start `muster console` again";
+            let why = "this link was already used, or is from an earlier run; start `muster console` again";
             return refused(StatusCode::UNAUTHORIZED, why);
         }
         *console.identity.lock() = console.api.identity().await.ok();

@@ -45,15 +45,21 @@ pub(super) async fn ask_first(State(console): Shared, request: Request, next: Ne
         (_, Some(Stop::NeedsNumber(impact))) => {
             console.said.lock().take();
             if is_mistyped {
-                console.say(Err(anyhow::anyhow!("the number that you typed does not match; nothing was changed")));
+                console.say(Err(anyhow::anyhow!(
+                    "the number that you typed does not match; nothing was changed"
+                )));
             } else if covered > 0 {
-                console.say(Err(anyhow::anyhow!("the change now affects more than the number that you confirmed; nothing was changed")));
+                console.say(Err(anyhow::anyhow!(
+                    "the change now affects more than the number that you confirmed; nothing was changed"
+                )));
             }
             question(&console, &impact, &path, &BASE64URL_NOPAD.encode(&packed)).into_response()
         }
         (_, Some(Stop::Waits(change))) => {
-            console
-                .say(Ok("Nothing has been changed yet. Ask a second approver to confirm the change on this page.".to_owned()));
+            console.say(Ok(
+                "Nothing has been changed yet. Ask a second approver to confirm the change on this page."
+                    .to_owned(),
+            ));
             Redirect::to(&format!("/large-change/{}", change.id)).into_response()
         }
         (response, Some(Stop::DryRun(_)) | None) => response,

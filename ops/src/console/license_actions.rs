@@ -42,7 +42,8 @@ pub(super) async fn change(console: &Console, form: &Form, what: &str) -> Result
         }
         "top-up" => (body["code"], body["code_id"]) = (json!(given("code")), json!(given("code_id"))),
         "undo" => {
-            body["change"] = json!(form.get("change").parse::<u64>().context("the form does not identify a change")?)
+            body["change"] =
+                json!(form.get("change").parse::<u64>().context("the form does not identify a change")?)
         }
         _ => {}
     }
@@ -88,7 +89,9 @@ pub(super) async fn change_binding(console: &Console, form: &Form, is_bound: boo
             body["key"] = json!(form.get("key"));
             ("bind", "The device is bound to its hardware key.")
         }
-        false => ("unbind", "The device was unbound. A terminal that is waiting regains service within a minute."),
+        false => {
+            ("unbind", "The device was unbound. A terminal that is waiting regains service within a minute.")
+        }
     };
     let _: Done = console.api.post(&format!("/v1/devices/{}/{verb}", device(form)?), &body).await?;
     Ok(text.to_owned().into())
@@ -116,8 +119,11 @@ async fn post(console: &Console, license: LicenseId, what: &str, body: &Value) -
         )
     });
     let LicenseView { plan, expires, device, .. } = &done.license;
-    let end =
-        if *expires == Timestamp::ZERO { "It does not expire.".to_owned() } else { format!("It expires at {expires}.") };
+    let end = if *expires == Timestamp::ZERO {
+        "It does not expire.".to_owned()
+    } else {
+        format!("It expires at {expires}.")
+    };
     let text = match (what, &done.license.next_plan, done.license.paused_until) {
         ("reissue", ..) => format!("The old code is no longer valid. {NEW_CODE}"),
         ("convert-to-code", ..) => {

@@ -101,7 +101,11 @@ fn name_sku(scope: &UpdateScope, refused: Error) -> Error {
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let time = times::time(text, now(), TimeRole::Since).map_err(|error| error.to_string())?;
     let is_past = now().millis_since(time) > 60_000;
-    if is_past { Err(format!("{time} is in the past; for three hours from now, write `in 3h`")) } else { Ok(time) }
+    if is_past {
+        Err(format!("{time} is in the past; for three hours from now, write `in 3h`"))
+    } else {
+        Ok(time)
+    }
 }
 
 /// As [`standing`], but `complete` once every terminal has installed it.

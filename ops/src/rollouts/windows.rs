@@ -51,7 +51,9 @@ fn windows(mut tokens: &[Token]) -> Result<Vec<UpdateWindow>, String> {
             }
             [Token::Clock(from_minute), Token::To, Token::Clock(until_minute), ..] => {
                 if from_minute == until_minute || from_minute == MINUTES_OF_A_DAY {
-                    return Err("a window needs a start time and an end time; a whole day is 00:00-24:00".to_owned());
+                    return Err(
+                        "a window needs a start time and an end time; a whole day is 00:00-24:00".to_owned()
+                    );
                 }
                 if days == 0 && windows.iter().any(|window| window.days != EVERY_DAY) {
                     return Err("write the days before each window, or `daily`".to_owned());
@@ -62,9 +64,7 @@ fn windows(mut tokens: &[Token]) -> Result<Vec<UpdateWindow>, String> {
             }
             [] if days == 0 && !windows.is_empty() => return Ok(windows),
             _ => {
-                return Err(
-                    "write a window as its days, then its start time and end time".to_owned()
-                );
+                return Err("write a window as its days, then its start time and end time".to_owned());
             }
         };
     }

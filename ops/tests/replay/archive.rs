@@ -109,7 +109,7 @@ fn a_log_whose_beginning_is_archived_is_not_called_damaged() {
         assert_eq!(ran.code != 0, ran.stdout.contains("DAMAGED"), "{}", ran.stdout);
         ran.code
     };
-    assert_eq!(verify(None, "are archived. No signed head"), 0);
+    assert_eq!(verify(None, "are archived. Signed checkpoints"), 0);
     let (oldest, cold) = (archive.join("segment-0000000000000001.log"), dir.path().join("cold"));
     std::fs::rename(oldest, cold).unwrap();
     assert_eq!(verify(Some(&archive), "lacks segment-0000000000000001.log"), 0);

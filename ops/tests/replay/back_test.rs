@@ -49,7 +49,7 @@ fn with_a_policy_that_only_notifies_people_the_clone_would_not_have_been_restric
     let checked = muster(&["policy", "check", path(&policy), data, folder, keyring, key]);
     assert_eq!(checked.code, 0, "{}", checked.stderr);
     assert!(checked.stdout.contains("notify") && checked.stdout.contains("restrict"), "{}", checked.stdout);
-    assert!(checked.stdout.contains("not known from a log"), "{}", checked.stdout);
+    assert!(checked.stdout.contains("cannot be determined from a log"), "{}", checked.stdout);
 }
 
 #[test]

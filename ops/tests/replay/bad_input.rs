@@ -197,7 +197,7 @@ fn what_came_in_a_snapshot_is_a_gap_that_another_nodes_folder_fills() {
     let two = late.data();
     let ran = muster(&["replay", data, path(&two), keyring, file]);
     assert_eq!(ran.code, 5);
-    assert!(ran.stderr.contains("came to this node in a snapshot"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("received them in a snapshot"), "{}", ran.stderr);
     let said = muster_json(&["replay", data, one, data, path(&two), keyring, file]);
     assert_eq!(said["digest"], late.digest(late.index()));
     assert!(said["damaged"].is_null(), "a gap is no damage: {said}");

@@ -48,7 +48,7 @@ fn a_moment_does_not_differ_from_itself_and_the_later_one_comes_second() {
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
     let same = muster(&["replay", "diff", "9", "9", data, folder, keyring, file]);
-    assert!(same.stdout.contains("No device and no flag differs"), "{}{}", same.stdout, same.stderr);
+    assert!(same.stdout.contains("No differences in devices or flags"), "{}{}", same.stdout, same.stderr);
     assert_eq!(muster(&["replay", "diff", "9", "8", data, folder, keyring, file]).code, 2);
     assert_eq!(muster(&["replay", "diff", "9", folder, data, folder, keyring, file]).code, 2);
 }
@@ -108,7 +108,7 @@ fn the_later_moment_is_refused_as_the_first_whatever_names_it() {
     for (from, to) in [("now", "9"), ("9", "2025-10-09"), ("2025-10-11", "9")] {
         let ran = muster(&["replay", "diff", from, to, data, folder, keyring, file]);
         assert_eq!(ran.code, 2, "{from} {to}: {}{}", ran.stdout, ran.stderr);
-        assert!(ran.stderr.contains("give the earlier moment first"), "{}", ran.stderr);
+        assert!(ran.stderr.contains("specify the earlier point first"), "{}", ran.stderr);
     }
     let end = fleet.author.index().to_string();
     let same = muster(&["replay", "diff", "now", &end, data, folder, keyring, file]);

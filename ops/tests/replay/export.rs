@@ -216,7 +216,7 @@ fn an_interrupted_export_to_stdout_does_not_say_that_nothing_was_written() {
     let ended = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(130), "{said}");
-    assert!(said.contains("interrupted; the rows end early"), "{said}");
+    assert!(said.contains("interrupted; the output is incomplete"), "{said}");
 
     // It ends also if nobody reads its rows any more.
     let mut child = command(&["replay", "export", "--table", "heartbeats", data, folder, keyring, file]);

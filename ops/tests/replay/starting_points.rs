@@ -148,7 +148,7 @@ fn no_point_is_made_of_entries_that_a_signed_checkpoint_contradicts() {
     });
     let [_, _, keyring, file] = &author.flags();
     let ran = muster(&["log", "index", "--before", "9999", "--data", path(&altered), keyring, file]);
-    assert!(ran.code == 5 && ran.stderr.contains("do not have the root"), "{}", ran.stderr);
+    assert!(ran.code == 5 && ran.stderr.contains("do not match the Merkle root"), "{}", ran.stderr);
     assert!(!altered.join("starting-points").exists());
 }
 

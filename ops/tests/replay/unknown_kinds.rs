@@ -134,7 +134,7 @@ fn a_sound_log_of_a_newer_version_is_sound_and_can_be_looked_at() {
     let verified = muster_json(&["log", "verify", data, folder, keyring, file]);
     assert_eq!((&verified["ok"], &verified["unknown"]), (&true.into(), &serde_json::json!({ "60000": 1 })));
     let human = muster(&["log", "verify", data, folder, keyring, file]).stdout;
-    assert!(human.contains("The log is sound") && human.contains("1 of kind 60000"), "{human}");
+    assert!(human.contains("The log is intact") && human.contains("1 of kind 60000"), "{human}");
 
     for verb in ["cat", "tail"] {
         let ran = muster(&["log", verb, data, folder, keyring, file, "--json"]);

@@ -82,7 +82,8 @@ impl Board {
 
     /// The lines that a command printed. They are the error if it failed.
     fn run(&self, command: &str) -> io::Result<Vec<Line>> {
-        let mut shell = self.shell.take().ok_or_else(|| io::Error::other("the connection to the board was lost"))?;
+        let mut shell =
+            self.shell.take().ok_or_else(|| io::Error::other("the connection to the board was lost"))?;
         let (code, lines) = shell.run(command)?;
         self.shell.replace(Some(shell));
         match code.as_str() {

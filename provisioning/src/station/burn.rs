@@ -54,7 +54,9 @@ pub struct BurnedUnit {
 pub enum BurnError {
     #[error("{place} is permanent: burning it can never be undone. Pass --burn-permanently to proceed")]
     NeedsConsent { place: String },
-    #[error("this station's certificate expired at {until}, and it is now {now}: ask the factory to certify a new station")]
+    #[error(
+        "this station's certificate expired at {until}, and it is now {now}: ask the factory to certify a new station"
+    )]
     TermOver { until: Timestamp, now: Timestamp },
     #[error("this station has used its quota of {quota} units: ask the factory to certify a new station")]
     QuotaUsed { quota: u32 },

@@ -45,7 +45,9 @@ pub enum SetupError {
     NotCertified { station: StationId, lot: LotId },
     #[error("this station belongs to {expected}, not to {got}: set up a separate directory for each lot")]
     OtherLot { expected: LotId, got: LotId },
-    #[error("this station encrypts for {expected}, not for {got}: set up a separate directory for each cluster")]
+    #[error(
+        "this station encrypts for {expected}, not for {got}: set up a separate directory for each cluster"
+    )]
     OtherCluster { expected: ClusterId, got: ClusterId },
     #[error("the certificate belongs to {got}, but this station is {expected}")]
     OtherStation { expected: StationId, got: StationId },

@@ -55,9 +55,7 @@ pub struct ListedBoard {
 pub enum BoardListError {
     #[error(transparent)]
     Table(#[from] TableError),
-    #[error(
-        "the lot requires `{0}`, but no column has that name: select one with --column {0}=NAME"
-    )]
+    #[error("the lot requires `{0}`, but no column has that name: select one with --column {0}=NAME")]
     NoColumn(ComponentKind),
     #[error("the columns `{1}` and `{2}` could both be `{0}`: select one with --column {0}=NAME")]
     SeveralColumns(ComponentKind, String, String),

@@ -7,13 +7,19 @@ use events::ids::DeviceId;
 use std::path::Path;
 
 /// `site` is the URL of the demo service, and `cloned` the device that `--demo` has cloned.
-pub(super) fn text(programs: &Programs, stage: &Stage, site: &str, cloned: Option<DeviceId>) -> Result<String> {
+pub(super) fn text(
+    programs: &Programs,
+    stage: &Stage,
+    site: &str,
+    cloned: Option<DeviceId>,
+) -> Result<String> {
     let (muster, agent) = (called("muster", &programs.muster), called("muster-agent", &programs.agent));
     let context = match stage.context_file == Path::new(control::context::DEFAULT_PATH) {
         true => String::new(),
         false => format!(" --context {}", argument(&stage.context_file)),
     };
-    let (home, _) = stage.agents.iter().find(|(home, _)| Some(home.device) != cloned).context("there is no agent")?;
+    let (home, _) =
+        stage.agents.iter().find(|(home, _)| Some(home.device) != cloned).context("there is no agent")?;
     let explained = cloned.unwrap_or(home.device);
     let cases = match cloned {
         Some(_) => format!("  {muster} case list{context}\n"),

@@ -11,12 +11,12 @@
 
 pub mod attacks;
 mod hints;
-mod sample_data;
 pub mod live;
 pub mod protection;
 pub mod ready;
 pub mod report;
 pub mod roles;
+mod sample_data;
 pub mod scene;
 mod site;
 pub mod stage;

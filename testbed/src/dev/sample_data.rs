@@ -3,7 +3,9 @@
 use super::attacks::{self, Attacks};
 use super::stage::Stage;
 use anyhow::Result;
-use nodes::api::shapes::{DeviceLabel, Done, LabelUnits, PlainCode, ROWS_MAX, ReferenceRow, RowsDone, SetReferences};
+use nodes::api::shapes::{
+    DeviceLabel, Done, LabelUnits, PlainCode, ROWS_MAX, ReferenceRow, RowsDone, SetReferences,
+};
 use std::time::Duration;
 
 /// All attacks start within a fifth of this time.
@@ -26,7 +28,8 @@ async fn label_devices(stage: &Stage) -> Result<()> {
     let label = |(device, number)| DeviceLabel { device, label: Some(format!("SN {number:04}")) };
     let labels: Vec<_> = stage.devices().zip(1_u32..).map(label).collect();
     for labels in labels.chunks(ROWS_MAX) {
-        let _: Done = stage.cluster.api.post("/v1/labels", &LabelUnits { labels: labels.to_vec(), by: None }).await?;
+        let _: Done =
+            stage.cluster.api.post("/v1/labels", &LabelUnits { labels: labels.to_vec(), by: None }).await?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::*;
 use std::collections::BTreeMap;
 
 const PROJECTOR_LAYERS: &[&str] =
-    &["parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
+    &["features", "parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
 
 /// The top-level modules of a crate: each may import those before it.
 const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [

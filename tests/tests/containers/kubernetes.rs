@@ -81,7 +81,7 @@ fn wait_until_ready(pod: &Pod, node: u8) {
 }
 
 fn wait_until_it_waits(pod: &Pod) {
-    until("an empty volume is named", || pod.running.messages().contains("no log and no birth file"));
+    until("an empty volume is named", || pod.running.messages().contains("no log and no bootstrap file"));
     assert_eq!(pod.running.exit_code(), None);
 }
 

@@ -145,14 +145,14 @@ async fn a_page_comes_from_another_node_if_one_hangs_and_says_which() {
     let name = cluster.context.apis[0].trim_start_matches("https://");
     let said = browser.text();
     assert!(
-        said.contains(&format!("Node {name} did not answer in time.")) && said.contains("History"),
+        said.contains(&format!("Node {name} did not respond in time.")) && said.contains("History"),
         "{said}"
     );
     browser.photograph(&picture("silent-node.png"));
     browser.ask("document.querySelector('#label').open = true");
     browser.type_into("form[action='/act/label'] input[name=label]", "SN 1");
     browser.click("form[action='/act/label'] button");
-    assert!(browser.text().contains("The label is saved."), "{}", browser.text());
+    assert!(browser.text().contains("The label was saved."), "{}", browser.text());
     browser.go(&format!("{origin}/"));
     assert!(browser.text().contains(&format!("{name} does not answer")), "{}", browser.text());
     hangs.go_on();
@@ -175,7 +175,7 @@ async fn many_pages_are_open_at_once_and_say_when_the_cluster_does_not_answer() 
     let nodes: Vec<_> = (1..=3).map(|node| cluster.process(node).unwrap()).collect();
     nodes.iter().for_each(|node| node.freeze());
     until_old(&mut browser, true);
-    assert!(browser.text().contains("This page is old"), "{}", browser.text());
+    assert!(browser.text().contains("This page is out of date"), "{}", browser.text());
     nodes.iter().for_each(|node| node.go_on());
     until_old(&mut browser, false);
 }
@@ -220,7 +220,7 @@ async fn a_step_that_the_breaker_holds_is_shown_among_the_cases_and_released_wit
     browser.let_scripts_run(false);
     browser.go(&format!("{origin}/cases?all=held"));
     let said = browser.text();
-    assert!(said.contains("Held by the breaker") && said.contains("step restrict"), "{said}");
+    assert!(said.contains("Held by the circuit breaker") && said.contains("step restrict"), "{said}");
     browser.photograph(&picture("held.png"));
     browser.tab_to("#held input[name=reason]");
     browser.type_in("sold on a market");
@@ -260,7 +260,7 @@ fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     browser.enter();
     let similar = browser.text();
     assert!(
-        similar.contains("differ by a typing error") && similar.contains(&clone.to_string()),
+        similar.contains("differ by one or two typos") && similar.contains(&clone.to_string()),
         "{similar}"
     );
 }

@@ -144,5 +144,8 @@ async fn people_log_in_at_glewlwyd_and_have_the_jobs_of_their_groups() {
     let back = provider.authorize(&mut browser, "kim").await;
     let mut copy = browser.clone();
     assert_eq!(browser.get(&back).await.unwrap().status, StatusCode::SEE_OTHER);
-    assert!(copy.get(&back).await.unwrap().text.contains("did not accept the code"), "a code works once");
+    assert!(
+        copy.get(&back).await.unwrap().text.contains("did not accept the authorization code"),
+        "a code works once"
+    );
 }

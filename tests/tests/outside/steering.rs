@@ -148,7 +148,7 @@ async fn challenge(browser: &mut Browser, device: &str) {
     browser.ask("document.querySelector('#challenge').open = true");
     browser.type_into("#challenge input[name=reason]", "a strange complaint");
     browser.click("#challenge button");
-    assert!(browser.text().contains("is asked for proof"), "{}", browser.text());
+    assert!(browser.text().contains("will be challenged"), "{}", browser.text());
     until_it_says(browser, device, "a terminal proved its identity").await;
     assert_eq!(browser.ask("document.querySelector('[title$=\" proved otp, signature\"]') !== null"), true);
 }
@@ -164,7 +164,7 @@ fn adopt_scenarios(browser: &mut Browser, origin: &str, count: u32) {
     browser.type_into("form[action='/act/scenarios'] input[name=reason]", "fewer false alarms");
     browser.click("form[action='/act/scenarios'] button");
     let done = browser.text();
-    assert!(done.contains("The scenarios are active") && done.contains("fewer false alarms"), "{done}");
+    assert!(done.contains("The rules are active") && done.contains("fewer false alarms"), "{done}");
 }
 
 /// Serves `bytes` under any path.

@@ -47,7 +47,7 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
         dir,
         "cluster restore --config nodes/1/node.toml --from backups/node-1/unfinished",
         5,
-        "cut off",
+        "was interrupted",
     );
     let (second, shared_second, second_index) = back_up(dir);
     let [in_first, in_second] =
@@ -70,12 +70,12 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
         assert!(start.elapsed().as_secs() < 60, "the two others elect no leader");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
-    assert_refused(dir, &restore("backups"), 4, "the cluster works");
+    assert_refused(dir, &restore("backups"), 4, "the cluster is running");
     if cluster.leader().await != Some(3) {
         muster_json(dir, &["cluster", "transfer-leader", "--to", "3", "--context", "context.json"]);
     }
     cluster.kill(2).unwrap();
-    assert_refused(dir, &restore("backups"), 4, "node 3 still leads");
+    assert_refused(dir, &restore("backups"), 4, "node 3 is still the leader");
     let held = cluster.statuses().await[0].applied;
     cluster.kill(3).unwrap();
     assert_refused(dir, &restore("backups"), 2, "is not empty");
@@ -83,14 +83,14 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
         dir,
         "cluster restore --config nodes/2/node.toml --from backups/node-1",
         2,
-        "is of node 1",
+        "belongs to node 1",
     );
     muster_json(dir, &["cluster", "init", "--dir", "other", "--nats", "nats://127.0.0.1:1"]);
     assert_refused(
         dir,
         "cluster restore --config other/nodes/1/node.toml --from backups",
         2,
-        "is of cluster",
+        "belongs to cluster",
     );
 
     run(dir, "mv nodes/1/data lost-1");
@@ -98,10 +98,10 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
     let forge = "sed -i '/segment-0*2.log/d' SHA256SUMS; s=$(sha256sum SHA256SUMS | cut -c1-64); \
                  sed -i \"s/\\(digests_sha256...\\).*/\\1\\\"$s\\\"/\" backup.json";
     for (damage, cause) in [
-        (format!("rm {FIRST_SEGMENT}"), "it lacks data/log"),
-        ("rm backup.json".to_owned(), "it lacks backup.json"),
+        (format!("rm {FIRST_SEGMENT}"), "is incomplete: data/log"),
+        ("rm backup.json".to_owned(), "backup.json is missing"),
         (forge.to_owned(), "backup.json is damaged"),
-        (format!("truncate -s -1 {FIRST_SEGMENT}"), "0001.log is damaged or cut off"),
+        (format!("truncate -s -1 {FIRST_SEGMENT}"), "0001.log is damaged or truncated"),
     ] {
         run(dir, &format!("rm -rf copy; cp -r {} copy; cd copy; {damage}", second.display()));
         assert_refused(dir, &restore("copy --check"), 5, cause);

@@ -238,7 +238,7 @@ fn a_second_cluster_is_never_laid_out_over_a_first() {
     let keyring = std::fs::read(dir.path().join("c/keyring.json")).unwrap();
     let ran = muster(dir.path(), &["cluster", "init", "--dir", "c", "--nats", "nats://127.0.0.1:4222"]);
     assert_eq!(ran.code, 1);
-    assert!(ran.stderr.contains("already holds a cluster"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("already contains a cluster"), "{}", ran.stderr);
     assert_eq!(std::fs::read(dir.path().join("c/keyring.json")).unwrap(), keyring);
 }
 

@@ -143,7 +143,9 @@ fn the_demo_needs_only_one_binary_and_shows_orders_an_attack_and_a_case() {
     let (programs, alone) = (tests::programs(), dir.path().join("muster"));
     std::fs::copy(&programs.muster, &alone).unwrap();
     let mut command = Command::new(alone);
-    command.args(["dev", "--demo", "--devices", "10", "--nodes", "1", "--dir", "run"]).current_dir(dir.path());
+    command
+        .args(["dev", "--demo", "--devices", "10", "--nodes", "1", "--dir", "run"])
+        .current_dir(dir.path());
     command.env("PATH", "").env("MUSTER_NATS_SERVER", programs.nats_server);
     let (mut child, hints) = wait_until_up(command);
     let show = |line: &str| {

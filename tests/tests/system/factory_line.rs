@@ -51,7 +51,7 @@ fn a_unit_is_burned_once_verified_and_exported_offline() {
 
     let again = muster(dir, &terminal("burn", "otp-1"));
     assert_eq!(again.code, 1, "{}", again.stdout);
-    assert!(again.stderr.contains("never burned again"), "{}", again.stderr);
+    assert!(again.stderr.contains("cannot be provisioned again"), "{}", again.stderr);
 
     let verified = muster_json(dir, &terminal("verify", "otp-1"));
     assert_eq!((&verified["device"], &verified["passes"]), (&burned["device"], &true.into()));
@@ -110,7 +110,7 @@ fn a_spelling_that_a_station_burned_before_goes_on_and_is_verified_and_another_i
     let verified = run("verify", "3", "02:00:5E:10:00:03", &[]);
     assert_eq!((verified.code, verified.stderr.as_str()), (0, ""));
     let differs = run("verify", "1", "02:00:5E:10:00:01", &[]);
-    assert!(differs.code == 0 && differs.stderr.contains("small letters"), "{}", differs.stderr);
+    assert!(differs.code == 0 && differs.stderr.contains("in lowercase"), "{}", differs.stderr);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_station_burns_no_more_than_its_quota() {
     hardware(dir, "0003");
     let third = muster(dir, &terminal("burn", "otp-3"));
     assert_eq!(third.code, 1);
-    assert!(third.stderr.contains("all 2 units"), "{}", third.stderr);
+    assert!(third.stderr.contains("quota of 2 units"), "{}", third.stderr);
 }
 
 /// A board's files, and the words that burn or verify it through `shell`.
@@ -153,7 +153,7 @@ fn a_board_is_burned_through_its_shell_and_a_link_that_ends_after_the_burn_loses
 
     let cut =
         burn(r#"cd board; while read -r line; do eval "$line"; case $line in *seek=*) exit; esac; done"#);
-    assert!(cut.code == 1 && cut.stderr.contains("link to the board"), "{}", cut.stderr);
+    assert!(cut.code == 1 && cut.stderr.contains("connection to the board"), "{}", cut.stderr);
     let burned = fuses();
     assert!(burned[512] == 1 && burned[..512].iter().chain(&burned[752..]).all(|byte| *byte == 0));
     let again = burn("cd board; sh");
@@ -194,12 +194,14 @@ fn sold_boards_get_one_record_each_from_a_list_and_a_list_with_a_fault_gets_none
     };
     let rounded = records(&[1], &row(2).replace("a002", "4,2E+15"), "records");
     assert!(rounded.code == 2 && rounded.stderr.contains("line 3, soc-serial"), "{}", rounded.stderr);
-    assert!(records(&[1, 2, 3, 4], "", "records").stderr.contains("quota leaves 3"));
+    assert!(records(&[1, 2, 3, 4], "", "records").stderr.contains("only 3 remain in the station's quota"));
     assert!(!dir.join("records").exists());
 
     assert!(records(&[1, 2], "", "records").stdout.starts_with("2 new records"));
     assert!(records(&[1, 2, 3], "", "records").stdout.starts_with("1 new record"));
-    assert!(records(&[1, 2], "", "other").stderr.contains("lines 2-3: this station made the record before"));
+    assert!(
+        records(&[1, 2], "", "other").stderr.contains("lines 2-3: this station already created the record")
+    );
 
     for (file, value) in [("soc", "a002"), ("mac", "02:00:5e:10:00:02"), ("emmc", &cid(2))] {
         std::fs::write(dir.join(file), format!("{value}\n")).unwrap();

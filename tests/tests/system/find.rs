@@ -53,7 +53,7 @@ async fn a_box_is_found_by_what_a_customer_reads_out_until_that_is_erased() {
     let wrong = if code.starts_with('7') { "8" } else { "7" };
     assert_eq!(similar(&format!("{wrong}{}", &code[1..]))[0]["license"]["license"], license.as_str());
     let half = muster(dir, &["--context", &context, "find", &code[..11]]).stderr;
-    assert!(half.contains("10 letters and digits of 21") || half.contains("nothing has this name"), "{half}");
+    assert!(half.contains("10 of 21 letters and digits") || half.contains("no match found"), "{half}");
     let _ = with(&["device", "label", &devices[0], "--erase"]);
     let _ = with(&["license", "reference", &license, "--erase"]);
     assert_eq!((nothing("0070-11"), nothing("4711")), (5, 5));

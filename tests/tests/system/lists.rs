@@ -62,7 +62,7 @@ async fn a_list_changes_the_devices_that_it_is_about_and_unknown_ones_leave_noth
     let revoke = [&context[..], &["device", "revoke", "--list", "list.csv", "--reason", "stolen"]].concat();
     save(&format!("{},{}\n", ids[0], ids[1]));
     let two = muster(dir, &revoke);
-    assert!(two.code == 2 && two.stderr.contains("line 1 names several devices"), "{}", two.stderr);
+    assert!(two.code == 2 && two.stderr.contains("line 1 contains several devices"), "{}", two.stderr);
     save(&format!(
         "ticket,replacement,device,note\n#4711,{},{},\"lost\nin May\"\n7,,{},\n",
         ids[0], ids[1], ids[2]
@@ -87,7 +87,7 @@ async fn a_list_changes_the_devices_that_it_is_about_and_unknown_ones_leave_noth
     let labels = run(&["device", "label", "--list", "list.csv"]);
     let refused = "\nlines 2-1201: the device is unknown\nline 1203: it has more than 64 characters\n";
     assert!(
-        labels.stdout.starts_with("1 unit named") && labels.stdout.ends_with(refused),
+        labels.stdout.starts_with("1 unit updated") && labels.stdout.ends_with(refused),
         "{}",
         labels.stdout
     );

@@ -57,7 +57,7 @@ async fn a_node_whose_disk_is_gone_is_replaced_the_new_one_moves_and_then_anothe
     until("three that vote", || members(dir, context) == [votes(1), votes(2), votes(4)]).await;
     staged.stage.cluster.wait_until_ready().await.unwrap();
     let again = muster(dir, &["cluster", "extend", "--dir", ".", "--host", "127.0.0.1", "--node", "3"]);
-    assert!(again.code == 2 && again.stderr.contains("no two ever have one id"), "{}", again.stderr);
+    assert!(again.code == 2 && again.stderr.contains("IDs are never reused"), "{}", again.stderr);
 
     // It moves, as the guide says: the others have no entry for it yet.
     let address = testbed::ports::free(1).unwrap()[0].to_string();

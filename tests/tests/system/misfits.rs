@@ -30,7 +30,7 @@ async fn run_once(dir: &Path) -> String {
     command.args(["node", "--config", CONFIG]).current_dir(dir);
     let mut node: Child = children::spawn("node", command, &log).unwrap();
     let said = || std::fs::read_to_string(&log).unwrap();
-    until("the start", || said().contains("the node runs").then_some(())).await;
+    until("the start", || said().contains("the node is running").then_some(())).await;
     node.stop(Duration::from_secs(30)).await.unwrap();
     said()
 }
@@ -63,7 +63,7 @@ fn a_certificate_of_another_node_cluster_or_authority_is_refused() {
     let _others = lay_out(dir, "c");
     lay_out(dir, "other");
     for (from, cause) in
-        [("c/nodes/2", "it is that of node 2"), ("other/nodes/1", "names no node of cluster")]
+        [("c/nodes/2", "it belongs to node 2"), ("other/nodes/1", "does not name a node of cluster")]
     {
         for file in ["node.pem", "node.key"] {
             copy(dir, &format!("{from}/{file}"), &format!("c/nodes/1/{file}"));
@@ -76,7 +76,7 @@ fn a_certificate_of_another_node_cluster_or_authority_is_refused() {
     );
     assert_eq!(muster_json(dir, &["node", "--check", "--config", CONFIG])["warnings"], serde_json::json!([]));
     copy(dir, "other/ca.pem", "c/ca.pem");
-    is_refused(dir, "no authority in", "the cluster's ca.pem");
+    is_refused(dir, "not signed by any CA in", "the cluster's ca.pem");
 }
 
 #[tokio::test]
@@ -98,16 +98,16 @@ async fn an_old_keyring_regions_that_do_not_fit_and_a_wiped_folder_are_named() {
     for said in [check.stdout, start] {
         for words in [
             "`region` is us",
-            "Write `region = \"eu\"`",
-            "names europe, where no member is",
+            "Set `region = \"eu\"`",
+            "lists europe, which has no member",
             "Correct the list",
         ] {
-            assert!(said.contains(words) && !said.contains("names later"), "{words}: {said}");
+            assert!(said.contains(words) && !said.contains("lists later"), "{words}: {said}");
         }
     }
 
     copy(dir, "old.json", "c/keyring.json");
-    let said = is_refused(dir, "from before a rotation", "Copy the keyring from a node that runs");
+    let said = is_refused(dir, "predates a key rotation", "Copy the keyring from a running node");
     assert!(!said.contains("is damaged"), "{said}");
 
     std::fs::remove_dir_all(dir.join("c/nodes/1/data")).unwrap();

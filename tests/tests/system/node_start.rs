@@ -28,7 +28,10 @@ async fn a_node_that_waits_during_its_start_can_be_stopped() {
     let ended = node.stop(PATIENCE).await.unwrap();
     let log = std::fs::read_to_string(node.log()).unwrap();
     assert_eq!(ended.code(), Some(0), "{ended}: {log}");
-    assert!(log.contains("stopping before the start is done") && !log.contains("the node runs"), "{log}");
+    assert!(
+        log.contains("stopping before startup has finished") && !log.contains("the node is running"),
+        "{log}"
+    );
 }
 
 /// A node that nobody runs NATS for, in a folder of its own.
@@ -69,7 +72,11 @@ async fn a_node_is_alive_with_a_wildcard_certificate_of_any_authority_and_anothe
     until_held(dir.path(), &["node", "health", "--live", "--config", "c/nodes/1/wildcard.toml"]).await;
     until_held(dir.path(), &["node", "health", "--api", "--config", "c/nodes/1/wildcard.toml"]).await;
     let other = muster(dir.path(), &["node", "health", "--live", "--config", "c/nodes/1/node.toml"]);
-    assert!(other.code == 3 && other.stderr.contains("other hosts"), "{}", other.stderr);
+    assert!(
+        other.code == 3 && other.stderr.contains("certificate that is not valid for"),
+        "{}",
+        other.stderr
+    );
 }
 
 #[tokio::test]
@@ -172,7 +179,7 @@ async fn a_log_in_json_is_one_document_a_line_from_the_first_to_the_last() {
         .collect();
     let message = |line: &serde_json::Value| line["message"].as_str().map(str::to_owned);
     let messages: Vec<_> = lines.iter().filter_map(message).collect();
-    for expected in ["the node runs", "stopping"] {
+    for expected in ["the node is running", "stopping"] {
         assert!(messages.iter().any(|message| message == expected), "{expected}: {messages:?}");
     }
     for line in &lines {

@@ -99,12 +99,12 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     let before = desk.done(&["license", "show", id])["expires"].clone();
     let done = desk.license(&["renew", id, "--days", "30"]);
     assert_ne!(done["license"]["expires"], before, "{done}");
-    desk.refused(&["renew", id, "--until", "2027-01-01T00:00:00Z"], "not before the present one");
+    desk.refused(&["renew", id, "--until", "2027-01-01T00:00:00Z"], "not before the current one");
 
     let done = desk.license(&["reissue", id, "--out", "again.csv"]);
     assert_eq!(done["duplicate"], false, "{done}");
     assert_eq!(desk.license(&["reissue", id, "--out", "again.csv"])["duplicate"], true, "the same code");
-    desk.refused(&["reissue", id, "--out", "late.csv"], "look at the present state");
+    desk.refused(&["reissue", id, "--out", "late.csv"], "check the current state");
 
     // Twice a terminal was told to delete the token of a license that it lost.
     let orders = desk.done(&["operation", "list"]);

@@ -108,7 +108,11 @@ fn short_ids(person: &Person<'_>, (device, other): (&str, &str), license: &Value
     assert!(person.gets(&format!("device list --lot {}", &lot[4..9]))[0].is_object());
 
     for unclear in [few, "Büro~Süd"] {
-        person.sees(&format!("device revoke {unclear} --reason test"), 2, &["does not guess", device]);
+        person.sees(
+            &format!("device revoke {unclear} --reason test"),
+            2,
+            &["requires an exact match", device],
+        );
     }
     // One device has the beginning of another's id as its label.
     let _ = person.gets(&format!("device label {other} {many}"));
@@ -171,7 +175,11 @@ fn bans(person: &Person<'_>, in_shop: &str, shop: &str) {
         &["30min for minutes, or 30months"],
     );
     person.sees(&format!("source ban {shop}x --for 30m --reason test"), 0, &[&meant, "for 30 minutes"]);
-    person.sees(&format!("source ban mars.{name} --reason test"), 0, &["cannot work", &meant, "without end"]);
+    person.sees(
+        &format!("source ban mars.{name} --reason test"),
+        0,
+        &["can have no effect", &meant, "indefinitely"],
+    );
     person.sees(&format!("source ban {name} --reason test"), 4, &[&meant]);
     person.sees(&format!("source unban {shop}y --reason test"), 0, &[&format!("did you mean `{shop}x`")]);
     person.sees(&format!("source ban {in_shop} --reason test"), 0, &["does not stop it"]);

@@ -34,7 +34,7 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     assert!(reversed.stdout.starts_with(&format!("{taken} cases reversed")), "{}", reversed.stdout);
     assert_eq!((reversed.code, restricted()), (0, 0));
     let again = run(&[&reverse[..], &of_clones[..]].concat());
-    assert_eq!((again.code, again.stdout.as_str()), (0, "no such case waits for a decision\n"));
+    assert_eq!((again.code, again.stdout.as_str()), (0, "no matching case is awaiting a decision\n"));
 
     let open = count(&["flag", "list", "--kind", "clone"]);
     let clear = ["flag", "clear", "--kind", "clone", "--reason", "a wrong rule"];
@@ -52,7 +52,7 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     let ordered = run(&[&["device", "restrict"], &list[..]].concat());
     assert_eq!(
         (ordered.code, ordered.stdout.as_str()),
-        (0, "restrict ordered for 20 devices\n"),
+        (0, "restrict issued for 20 devices\n"),
         "{}",
         ordered.stderr
     );
@@ -60,14 +60,14 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     let back = run(&[&["device", "reinstate"], &list[..]].concat());
     assert_eq!((back.code, restricted()), (0, 0), "{}", back.stderr);
     let again = run(&[&["device", "reinstate"], &list[..]].concat());
-    let unchanged = "reinstate was done before for 20 devices, so nothing changed\n";
+    let unchanged = "reinstate was already applied to 20 devices, so nothing changed\n";
     assert_eq!((again.code, again.stdout.as_str()), (0, unchanged), "{}", again.stderr);
 
     let report = run(&["flag", "report"]).stdout;
     for line in [
-        "found         clone: 30 findings on 30 devices, ".to_owned(),
-        format!("  muster did  restrict in {taken} cases: 0 in force, {taken} reversed by people"),
-        "ordered       restrict for 20 devices, ".to_owned(),
+        "found         clone: 30 flags on 30 devices, ".to_owned(),
+        format!("  muster did  restrict in {taken} cases: 0 in force, {taken} reversed by operators"),
+        "command       restrict for 20 devices, ".to_owned(),
     ] {
         assert!(report.contains(&line), "{line}\n{report}");
     }

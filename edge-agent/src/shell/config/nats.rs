@@ -120,7 +120,9 @@ fn server(text: &str) -> Result<ServerAddr, String> {
         |why: &str| format!("`[nats] url`: expected nats://host:port, tls://host:port or wss://host: {why}");
     let server: ServerAddr = text.parse().map_err(|error: std::io::Error| refused(&error.to_string()))?;
     if server.has_user_pass() || server.password().is_some() {
-        return Err("`[nats] url`: URLs are logged, so put the credentials in `user` and `password_file`".to_owned());
+        return Err(
+            "`[nats] url`: URLs are logged, so put the credentials in `user` and `password_file`".to_owned()
+        );
     }
     if server.scheme() == "ws" {
         return Err(refused("a WebSocket must be encrypted"));

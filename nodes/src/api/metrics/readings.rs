@@ -68,7 +68,11 @@ fn present(found: &[Finding], page: &mut Page, registry: &mut Registry) {
             .get_or_create(&vec![("code", *code), ("severity", severity.as_str()), ("next_step", *next_step)])
             .set(1);
     }
-    registry.register("trouble_advice", "1 for each health issue on this node, labeled with the recommended next step", advice);
+    registry.register(
+        "trouble_advice",
+        "1 for each health issue on this node, labeled with the recommended next step",
+        advice,
+    );
 }
 
 fn measured(measures: &Measures) -> Registry {
@@ -146,7 +150,12 @@ fn raft(deps: &ApiDeps, page: &mut Page) {
         let matched = matched.map_or(0, |log_id| log_id.index);
         (peer.to_string(), last.saturating_sub(matched))
     });
-    page.gauges("raft_peer_lag_entries", "Replication lag of a peer in entries, reported by the leader", "peer", lags);
+    page.gauges(
+        "raft_peer_lag_entries",
+        "Replication lag of a peer in entries, reported by the leader",
+        "peer",
+        lags,
+    );
 }
 
 fn fold(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
@@ -219,13 +228,25 @@ fn webhooks(deps: &ApiDeps, page: &mut Page) {
     page.gauges("webhook_waiting_entries", help, "webhook", of(|one| one.waiting));
     let now = deps.projector.read(projector::Projector::stamp);
     let age = |one: &WebhookReading| one.oldest_waiting.map_or(0, |since| now.millis_since(since) / 1_000);
-    let (help, ages) =
-        ("Age of the oldest event that is waiting for delivery", webhooks.iter().map(|one| (&one.name, age(one))));
+    let (help, ages) = (
+        "Age of the oldest event that is waiting for delivery",
+        webhooks.iter().map(|one| (&one.name, age(one))),
+    );
     page.gauges("webhook_oldest_waiting_seconds", help, "webhook", ages);
     page.counters("webhook_delivered", "Events accepted by the receiver", "webhook", of(|one| one.delivered));
-    page.counters("webhook_refused", "Events permanently rejected by the receiver", "webhook", of(|one| one.refused));
+    page.counters(
+        "webhook_refused",
+        "Events permanently rejected by the receiver",
+        "webhook",
+        of(|one| one.refused),
+    );
     page.counters("webhook_failed", "Failed delivery attempts", "webhook", of(|one| one.failed));
-    page.counters("webhook_gaps", "Log ranges whose changes were no longer available and were not delivered", "webhook", of(|one| one.gaps));
+    page.counters(
+        "webhook_gaps",
+        "Log ranges whose changes were no longer available and were not delivered",
+        "webhook",
+        of(|one| one.gaps),
+    );
 }
 
 /// Refusals under one name with their reasons; every other counter under its own.
@@ -234,7 +255,9 @@ fn counters(state: &ApiState, page: &mut Page) {
     for (name, count) in state.counters_by_name() {
         match name.strip_prefix("ingress_refused_") {
             Some(reason) => refused.push((reason.to_lowercase(), count)),
-            None => page.counters(&name, "Total since startup; see docs/metrics.md", UNLABELLED, [("", count)]),
+            None => {
+                page.counters(&name, "Total since startup; see docs/metrics.md", UNLABELLED, [("", count)])
+            }
         }
     }
     page.counters("ingress_refused", "Messages rejected since startup", "reason", refused);

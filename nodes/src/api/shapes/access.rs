@@ -50,7 +50,8 @@ impl std::str::FromStr for Person {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, jobs) = text.split_once(' ').ok_or("expected a name, a space and a list of jobs")?;
-        let jobs = jobs.split(',').map(|job| Job::named(job).ok_or_else(|| format!("`{job}` is not a valid job")));
+        let jobs =
+            jobs.split(',').map(|job| Job::named(job).ok_or_else(|| format!("`{job}` is not a valid job")));
         Person::new(name, jobs.collect::<Result<_, _>>()?)
     }
 }

@@ -21,8 +21,10 @@ pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> 
     let mut found = Vec::new();
     let free_bytes = deps.disk_space.borrow().free_bytes;
     if free_bytes < DISK_LOW_BYTES {
-        found
-            .push(troubles::DISK_LOW.because(format!("{} MB of disk space is left for its data", free_bytes / 1_000_000)));
+        found.push(
+            troubles::DISK_LOW
+                .because(format!("{} MB of disk space is left for its data", free_bytes / 1_000_000)),
+        );
     }
     let log = deps.config.data_directory.join(LOG_FOLDER);
     let stuck = deps.measures.disk_calls.stuck(FOLDER_HANGS_AFTER, |path| !path.starts_with(&log));

@@ -74,7 +74,9 @@ fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<F
         }
         Leadership::Elsewhere(leader) if answers(state, leader.node) => is_behind = true,
         Leadership::Elsewhere(leader) => {
-            found.push(troubles::NO_QUORUM.because(format!("the leader (node {}) is not responding", leader.node)));
+            found.push(
+                troubles::NO_QUORUM.because(format!("the leader (node {}) is not responding", leader.node)),
+            );
         }
     }
     if is_behind {

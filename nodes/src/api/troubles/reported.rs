@@ -24,7 +24,9 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
         // A positive difference of the others means that this clock is behind.
         let way = if by_millis < 0 { "ahead of" } else { "behind" };
         let time = humantime::format_duration(Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000));
-        found.push(troubles::CLOCK_OFF.because(format!("its clock is {time} {way} those of the other members")));
+        found.push(
+            troubles::CLOCK_OFF.because(format!("its clock is {time} {way} those of the other members")),
+        );
     }
     for member in status.members.iter().filter(|member| !member.reachable) {
         let lost = |why| troubles::PEER_LOST.because(format!("it cannot reach {}: {why}", member.name));

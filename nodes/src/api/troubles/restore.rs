@@ -22,7 +22,8 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
             "the cluster was restored at {restored_at}; {not_returned} of {all} terminals have not \
              reconnected, and {awaiting_code} are waiting for their activation code"
         );
-        (not_returned * 100 > all || *awaiting_code > 0).then(|| (status.stamp.millis_since(*restored_at), what))
+        (not_returned * 100 > all || *awaiting_code > 0)
+            .then(|| (status.stamp.millis_since(*restored_at), what))
     });
     let since = returning.as_ref().map(|(since, _)| *since).or(is_waiting.then_some(0)).unwrap_or(u64::MAX);
     found.retain(|finding| {

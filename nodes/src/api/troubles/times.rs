@@ -41,14 +41,16 @@ pub(super) fn others(state: &ApiState) -> Vec<Finding> {
     }
     if let Some(ClockJump { by_millis, believed_in_millis }) = clock.doubted_jump(log_time) {
         let (by, left) = (rounded(by_millis), rounded(believed_in_millis));
-        let what =
-            format!("the clocks jumped forward by {by}; log time will follow in {left}, and cannot be moved back");
+        let what = format!(
+            "the clocks jumped forward by {by}; log time will follow in {left}, and cannot be moved back"
+        );
         found.push(troubles::CLOCKS_JUMPED.because(what));
     }
     let ahead = clock.log_ahead_millis(log_time);
     if ahead > LOG_AHEAD_MILLIS_MAX {
         let (by, left) = (rounded(ahead), rounded(catch_up_millis(ahead)));
-        let what = format!("log time is {by} ahead of the clocks; it runs slower until they catch up in {left}");
+        let what =
+            format!("log time is {by} ahead of the clocks; it runs slower until they catch up in {left}");
         found.push(troubles::LOG_TIME_AHEAD.because(what));
     }
     found

@@ -83,7 +83,9 @@ impl Trends {
 
     fn stands_still(&self, now: &Sample) -> Option<String> {
         let applied = now.applied.filter(|_| self.still_looks >= STILL_LOOKS_MAX)?;
-        Some(format!("the leader and a quorum are responding, but nothing was committed after entry {applied}"))
+        Some(format!(
+            "the leader and a quorum are responding, but nothing was committed after entry {applied}"
+        ))
     }
 
     /// Refusals alone raise nothing, since anybody can cause them. They only tell why a fleet is silent.
@@ -105,8 +107,9 @@ impl Trends {
 
     fn fell(&self, now: &Sample) -> Option<String> {
         let before = *self.hour.front().filter(|_| self.hour.len() == HOUR)?;
-        (2 * now.heard < before && before - now.heard >= FLEET_MIN)
-            .then(|| format!("{} terminals are sending heartbeats, down from {before} an hour ago", now.heard))
+        (2 * now.heard < before && before - now.heard >= FLEET_MIN).then(|| {
+            format!("{} terminals are sending heartbeats, down from {before} an hour ago", now.heard)
+        })
     }
 
     fn slow(&self, now: &Sample) -> Option<String> {

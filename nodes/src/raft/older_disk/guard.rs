@@ -280,7 +280,10 @@ impl GuardedTransport {
     async fn admit(&self, to: &PeerAddress, request: &PeerRequest) -> Result<(), PeerError> {
         match self.0.may_send(to, request).await {
             true => Ok(()),
-            false => Err(PeerError::Unreachable { node: to.node, why: "this node is not participating in the cluster".to_owned() }),
+            false => Err(PeerError::Unreachable {
+                node: to.node,
+                why: "this node is not participating in the cluster".to_owned(),
+            }),
         }
     }
 }

@@ -55,7 +55,9 @@ pub enum BackupError {
          owner of the directory"
     )]
     ForeignFiles { path: PathBuf },
-    #[error("the node changed its files during every attempt to copy them; run the backup again to resume it")]
+    #[error(
+        "the node changed its files during every attempt to copy them; run the backup again to resume it"
+    )]
     KeepsChanging,
     #[error("no backup was made, because the copy failed verification: {0}")]
     FailedCheck(StorageError),

@@ -51,7 +51,9 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
     };
     let (nodes, context) = (replace(&wanted, &OsEntropy, this_year())?, arguments.out.join("context.json"));
     let mut lines = Vec::from_iter(even(nodes.len()));
-    lines.push("Copy each node's directory and the shared files to its host, and restore it there:".to_owned());
+    lines.push(
+        "Copy each node's directory and the shared files to its host, and restore it there:".to_owned(),
+    );
     let restore = |config: &PathBuf| {
         format!("  muster cluster restore --config {} --from BACKUPS --until latest", shell_word(config))
     };

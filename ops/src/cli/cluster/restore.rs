@@ -244,8 +244,10 @@ impl Preview {
             )
         }));
         notes.extend(plan.backup.keys_missing_from(keyring).iter().map(|(purpose, key)| {
-            format!("the keyring is older than the backup: it lacks {purpose} key {key}, so terminals will be \
-             refused. Use the newest copy of the keyring")
+            format!(
+                "the keyring is older than the backup: it lacks {purpose} key {key}, so terminals will be \
+             refused. Use the newest copy of the keyring"
+            )
         }));
         match target {
             RestoreTarget::BackupFiles if plan.left_out.is_some() => notes.push(

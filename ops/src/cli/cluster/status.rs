@@ -96,7 +96,8 @@ fn human_status(cluster: &ClusterStatus) -> String {
     };
     let (nodes, regions) = (human_nodes(&reached), human_regions(&cluster.regions));
     let archives: String = reached.iter().copied().map(human_archive).collect();
-    let troubles = if troubles.is_empty() { "health issues: none\n".to_owned() } else { format!("\n{troubles}") };
+    let troubles =
+        if troubles.is_empty() { "health issues: none\n".to_owned() } else { format!("\n{troubles}") };
     format!(
         "{head}{leader}{nodes}{regions}{}{archives}{}{}{troubles}",
         human_upgrade(&reached),

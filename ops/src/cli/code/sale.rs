@@ -101,7 +101,10 @@ pub(super) async fn replace(global: &Global, arguments: ReplaceArguments) -> Res
     let request = ReplaceCode { license, code: Some(code), by: Some(by), reason };
     let done = api.post("/v1/codes/replace", &request).await;
     let CodeReplacement { index, duplicate, license, .. } = done.with_context(|| {
-        format!("the code in {} may not be valid yet; run the command again with the same --out", file.display())
+        format!(
+            "the code in {} may not be valid yet; run the command again with the same --out",
+            file.display()
+        )
     })?;
     let text = match duplicate {
         true => format!("the code in {} was already valid, so nothing changed", file.display()),

@@ -70,7 +70,9 @@ pub(super) async fn timed(
 ) -> Result<()> {
     let TimedOrderArguments { order, for_seconds } = arguments;
     if for_seconds == Some(0) {
-        return Err(usage("--for: expected at least one second; omit --for if the command should not expire"));
+        return Err(usage(
+            "--for: expected at least one second; omit --for if the command should not expire",
+        ));
     }
     give(global, kind, order, for_seconds, Vec::new()).await
 }
@@ -165,10 +167,14 @@ fn in_one_line(
             format!("{kind} was already issued, so nothing changed{standing}")
         }
         (false, OperationKind::Challenge) => {
-            format!("challenge issued at log index {index}; `muster device explain {device}` shows the response")
+            format!(
+                "challenge issued at log index {index}; `muster device explain {device}` shows the response"
+            )
         }
         (false, _) if ordered.directive.is_none() => format!("{kind} done at log index {index}"),
-        (false, _) => format!("{kind} issued at log index {index}; the device applies it with its next verdict"),
+        (false, _) => {
+            format!("{kind} issued at log index {index}; the device applies it with its next verdict")
+        }
     }
 }
 
@@ -217,7 +223,11 @@ pub(super) async fn for_list(
     let mut named = BTreeSet::new();
     let devices: Vec<ListedDevice> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
     let question = (is_harmful || devices.len() > ROWS_UNASKED_MAX).then(|| {
-        format!("{} lists {}. Apply `{name}` to all of them?", file.display(), counted(devices.len(), "device"))
+        format!(
+            "{} lists {}. Apply `{name}` to all of them?",
+            file.display(),
+            counted(devices.len(), "device")
+        )
     });
     let mut totals = OrderTotals::default();
     let send = async |some: &[ListedDevice]| send(&api, some, &mut totals).await;
@@ -284,11 +294,9 @@ fn in_lines(totals: &OrderTotals, kind: impl std::fmt::Display) -> String {
         (0, unchanged) => {
             format!("{kind} was already applied to {}, so nothing changed", devices(*unchanged))
         }
-        (ordered, unchanged) => format!(
-            "{kind} issued for {}; already applied to {}",
-            devices(*ordered),
-            thousands(*unchanged)
-        ),
+        (ordered, unchanged) => {
+            format!("{kind} issued for {}; already applied to {}", devices(*ordered), thousands(*unchanged))
+        }
     };
     let shown = refused.iter().take(REFUSED_SHOWN);
     let shown = shown.map(|RefusedLine { line, device, why }| format!("line {line}, {device}: {why}"));

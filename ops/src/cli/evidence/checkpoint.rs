@@ -44,9 +44,8 @@ pub(crate) async fn checkpoint(global: &Global, arguments: CheckpointArguments) 
         (true, true) => {
             let kept: CheckpointList = global.api()?.get("/v1/checkpoints").await?;
             let last = kept.checkpoints.into_iter().next();
-            let last = last.ok_or_else(|| {
-                coded(REFUSED, "the log has no checkpoint yet; omit --last to sign one")
-            })?;
+            let last =
+                last.ok_or_else(|| coded(REFUSED, "the log has no checkpoint yet; omit --last to sign one"))?;
             (last.note, last.size)
         }
     };

@@ -46,7 +46,8 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
     let named = match (named.is_empty(), filter.query().is_empty()) {
         (false, _) => named,
         (true, true) => {
-            let why = "no flags selected; specify flag IDs (fla_…), or --kind, --device, --source or --scenario";
+            let why =
+                "no flags selected; specify flag IDs (fla_…), or --kind, --device, --source or --scenario";
             return Err(usage(why));
         }
         (true, false) => {

@@ -93,7 +93,10 @@ fn in_words(report: &Report) -> String {
         found.taken.iter().for_each(|(step, taken)| say("  muster did", done(*step, taken)));
         if found.held > 0 {
             let steps = counted(found.held, "step");
-            say("  held", format!("{steps}, by the circuit breaker: `muster operation held --kind {}`", found.kind));
+            say(
+                "  held",
+                format!("{steps}, by the circuit breaker: `muster operation held --kind {}`", found.kind),
+            );
         }
         if found.asks > 0 {
             let cases = counted(found.asks, "case");

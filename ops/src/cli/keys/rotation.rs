@@ -88,12 +88,14 @@ impl From<Purpose> for KeyList {
 }
 
 pub(super) fn stage(global: &Global, arguments: &RotateArguments) -> Result<()> {
-    let next = "Install this file on every node and restart the nodes one at a time; then run: muster keys promote";
+    let next =
+        "Install this file on every node and restart the nodes one at a time; then run: muster keys promote";
     rotate(global, arguments, next, |keyring, list| keyring.stage(list, &mut EntropyRng(&OsEntropy)))
 }
 
 pub(super) fn promote(global: &Global, arguments: &RotateArguments) -> Result<()> {
-    let next = "Install this file on every node and restart the nodes one at a time; later, run: muster keys retire";
+    let next =
+        "Install this file on every node and restart the nodes one at a time; later, run: muster keys retire";
     rotate(global, arguments, next, Keyring::promote)
 }
 
@@ -148,8 +150,7 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
         }
     }
     write_secret(&path, keyring.to_json().as_bytes())?;
-    let next =
-        "Install this file on every node and restart the nodes one at a time; then destroy all copies of \
+    let next = "Install this file on every node and restart the nodes one at a time; then destroy all copies of \
          the old file";
     let said = KeyChange { purpose: list.as_str(), key, keyring: path, next };
     global.print(&said, |said| {

@@ -2,8 +2,8 @@
 
 use crate::cli::Global;
 use crate::cli::interrupt::Interrupt;
+use crate::cli::moments::moment;
 use crate::cli::progress::Progress;
-use crate::cli::replay::moment;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, coded};
@@ -87,7 +87,8 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     let asked = Arc::new(());
     let log = &HistoryReader::new(&history, &asked).without_rest();
 
-    let interrupt = Interrupt::watch("completed replay snapshots are kept, and the next run continues from them")?;
+    let interrupt =
+        Interrupt::watch("completed replay snapshots are kept, and the next run continues from them")?;
     let mut progress = Progress::counting(global, arguments.progress, through);
     let explain = |error| match (interrupt.check(), error) {
         (Err(interrupted), _) => interrupted,

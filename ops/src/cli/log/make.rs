@@ -57,7 +57,7 @@ pub(crate) struct MakeArguments {
     copied: u32,
     /// Log time of the first entry. If you start a node on this log, the time since the last entry counts as
     /// silence
-    #[arg(long, value_name = "TIME", value_parser = crate::cli::replay::past_time)]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::moments::past_time)]
     begin: Option<Timestamp>,
     /// Random seed, which determines what happens to each device
     #[arg(long, value_name = "N", default_value_t = 1)]

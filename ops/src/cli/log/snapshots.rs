@@ -39,7 +39,10 @@ pub(super) fn heads(
             Ok(fold) if fold.applied() == stored.index => {}
             Ok(fold) => {
                 let applied = fold.applied();
-                faults.push(format!("{from} contains the state at index {applied}, but its file name says {}", stored.index));
+                faults.push(format!(
+                    "{from} contains the state at index {applied}, but its file name says {}",
+                    stored.index
+                ));
             }
             // An older or newer version wrote it. It is intact, but a node with other rules does not use it.
             Err(SnapshotError::OtherLevel(_)) => {}

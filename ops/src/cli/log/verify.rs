@@ -215,9 +215,8 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
 fn unchecked(through: LogIndex, folders: &[Folder]) -> String {
     let what_to_do = match folders.iter().find_map(|folder| folder.absent.as_ref()) {
         Some(absent) => format!("{absent}; restore any files that were moved to cold storage"),
-        None => {
-            "pass the archive as an additional --data (`node-<id>` in `retention.archive_directory`)".to_owned()
-        }
+        None => "pass the archive as an additional --data (`node-<id>` in `retention.archive_directory`)"
+            .to_owned(),
     };
     format!(
         "Entries 0 to {through} are archived. Signed checkpoints and digests cannot be verified without \
@@ -338,7 +337,10 @@ fn compare(
     let differs = both.iter().find(|(at, own)| at.digest.to_string() != **own);
     let differs_at = differs.map(|(at, _)| at.index);
     let why = differs.map(|(at, own)| {
-        format!("at log index {} its state digest is {}, but replaying the log gives {own}", at.index, at.digest)
+        format!(
+            "at log index {} its state digest is {}, but replaying the log gives {own}",
+            at.index, at.digest
+        )
     });
     NodeComparison { url, node: Some(status.node), compared: both.len() as u64, differs_at, why }
 }

@@ -101,7 +101,10 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
         known + &human_plan(planned)
     })?;
     match too_much {
-        true => Err(answered(CHECK_FAILED, "these policies would affect more devices at once than the circuit breaker allows")),
+        true => Err(answered(
+            CHECK_FAILED,
+            "these policies would affect more devices at once than the circuit breaker allows",
+        )),
         false => Ok(()),
     }
 }
@@ -218,7 +221,10 @@ fn human_plan(planned: &PolicyPlan) -> String {
         text.push_str(&format!("{same} policies are unchanged\n"));
     }
     if !unanswered.is_empty() {
-        text.push_str(&format!("no policy would respond any longer to these flags: {}\n", joined(unanswered, ", ")));
+        text.push_str(&format!(
+            "no policy would respond any longer to these flags: {}\n",
+            joined(unanswered, ", ")
+        ));
     }
     for name in on_trial {
         text.push_str(&format!(

@@ -127,9 +127,7 @@ fn comparison(arguments: &DiffArguments) -> Result<Comparison> {
         )),
         (false, false) => {
             if arguments.until.is_some() {
-                return Err(wrong(
-                    "--until applies only when comparing directories or settings".into(),
-                ));
+                return Err(wrong("--until applies only when comparing directories or settings".into()));
             }
             let (from, to) = (moment(&arguments.from).map_err(wrong)?, moment(&arguments.to).map_err(wrong)?);
             match (from, to) {

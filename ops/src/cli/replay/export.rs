@@ -151,7 +151,10 @@ fn format_of(arguments: &ExportArguments) -> Result<FileFormat> {
         _ => FileFormat::Jsonl,
     });
     if arguments.spreadsheet && format != FileFormat::Csv {
-        return Err(coded(USAGE, "--spreadsheet requires CSV; pass --format csv, or a file name that ends in .csv"));
+        return Err(coded(
+            USAGE,
+            "--spreadsheet requires CSV; pass --format csv, or a file name that ends in .csv",
+        ));
     }
     match (format, &arguments.out) {
         (FileFormat::Parquet, None) => Err(coded(USAGE, "Parquet needs a file; give --out FILE")),

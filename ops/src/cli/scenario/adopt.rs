@@ -219,7 +219,9 @@ fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) 
     }
     if let Some(tested @ BackTestReport { from, until, .. }) = back_test {
         let steps = steps_in_words(tested);
-        text.push_str(&format!("tested on history from {from} to {until}; --dry-run shows the full report\n{steps}\n"));
+        text.push_str(&format!(
+            "tested on history from {from} to {until}; --dry-run shows the full report\n{steps}\n"
+        ));
     }
     if let Some(why) = not_tested {
         text.push_str(&format!("not tested on history: {why}\n"));
@@ -258,7 +260,9 @@ fn human_change(
     if let Some(hits) = tested.filter(|hits| hits.raised == 0) {
         more(match hits.counted.signals {
             0 => "on history     no flags: no matching signals".to_owned(),
-            signals => format!("on history     no flags: {signals} signals; fullest bucket {}", fullest(hits)),
+            signals => {
+                format!("on history     no flags: {signals} signals; fullest bucket {}", fullest(hits))
+            }
         });
     }
     if let Some(hits) = tested.filter(|hits| hits.raised > 0) {

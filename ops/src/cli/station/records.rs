@@ -120,8 +120,8 @@ fn earlier_rows(file: &Path) -> Result<Vec<[String; 3]>> {
         return Ok(Vec::new());
     }
     let rows = table::read(&read_list(file)?, &INDEX_COLUMNS);
-    let rows =
-        rows.map_err(|why| usage(format!("{}: {why}; move it away, or choose another --out", file.display())))?;
+    let rows = rows
+        .map_err(|why| usage(format!("{}: {why}; move it away, or choose another --out", file.display())))?;
     Ok(rows.iter().map(|row| [0, 1, 2].map(|column| row.cell(column).to_owned())).collect())
 }
 

@@ -77,7 +77,9 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
     if let Some(count) =
         first_list.as_ref().map(|list| list.ids().count()).filter(|count| *count > ROWS_UNASKED_MAX)
     {
-        arguments.consent.ask(global, &format!("Offer the update to {count} devices at once in the first phase?"))?;
+        arguments
+            .consent
+            .ask(global, &format!("Offer the update to {count} devices at once in the first phase?"))?;
     }
     let body = CreateUpdate {
         plan: arguments.plan.plan(first_list.as_ref()),

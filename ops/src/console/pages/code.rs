@@ -22,8 +22,9 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
     let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
     let answer = search(&console.api, &id.to_string()).await?;
     let found = answer.found.iter().find(|found| found.by == FoundBy::LicenseId);
-    let (found, sold) =
-        found.and_then(|found| Some((found, found.license.as_ref()?))).context("no activation code has this ID")?;
+    let (found, sold) = found
+        .and_then(|found| Some((found, found.license.as_ref()?)))
+        .context("no activation code has this ID")?;
     Ok(page(&console, "/sales", "Code", &screen(&Forms::of(&console), found, sold, None)))
 }
 

@@ -311,7 +311,10 @@ mod tests {
         assert!(!shown(&forms, "clone").contains("value=\"reversed\""), "it would serve the copy too");
         assert!(!shown(&Forms::example(&[], ""), "tamper").contains("<form"));
         let open = shown(&forms, "tamper");
-        assert!(open.contains("This expires at <strong><time datetime=\"2026-09-22T14:13:20.000Z\""), "{open}");
+        assert!(
+            open.contains("This expires at <strong><time datetime=\"2026-09-22T14:13:20.000Z\""),
+            "{open}"
+        );
         assert!(open.contains("The device takes software updates") && open.contains(CONFIRM), "{open}");
         assert!(open.contains("value=\"reversed\"") && open.contains("value=\"upheld\""), "{open}");
 

@@ -11,8 +11,11 @@ use projector::view::{DeviceSummary, HardwareKeyView, ServiceReason};
 /// The kind in the form, the name, and what the customer notices.
 type Order = (&'static str, &'static str, &'static str);
 
-pub(super) const REINSTATE: Order =
-    ("reinstate", "Reinstate", "Restores service. Automation takes no action against the device for one hour.");
+pub(super) const REINSTATE: Order = (
+    "reinstate",
+    "Reinstate",
+    "Restores service. Automation takes no action against the device for one hour.",
+);
 pub(super) const REINSTATE_BOTH: Order = (
     "reinstate",
     "Reinstate both",

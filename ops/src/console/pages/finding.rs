@@ -256,7 +256,8 @@ mod tests {
         )
         .into_string();
         assert!(
-            shown.contains("Muster sent a notification.") && shown.contains("<strong>ban source</strong> for 1h"),
+            shown.contains("Muster sent a notification.")
+                && shown.contains("<strong>ban source</strong> for 1h"),
             "{shown}"
         );
         assert!(shown.contains("&lt;b&gt;shop&lt;/b&gt;") && !shown.contains("<b>shop"), "{shown}");

@@ -54,8 +54,7 @@ impl LicenseActs<'_> {
             label.short { "Start date (optional)" input type="date" name="starts" value=(fields.value("starts", "")); }
             (fields.reason())
         };
-        let effect =
-            html! { "The device receives the plan at its next heartbeat, unless you set a start date. The license expiry does not change." };
+        let effect = html! { "The device receives the plan at its next heartbeat, unless you set a start date. The license expiry does not change." };
         self.act("license-plan", "Change the plan", effect, &fields)
     }
 
@@ -155,8 +154,7 @@ impl LicenseActs<'_> {
     }
 
     fn suspend(&self) -> Act {
-        let effect =
-            html! { "Service stops at the next heartbeat, until someone resumes the license." };
+        let effect = html! { "Service stops at the next heartbeat, until someone resumes the license." };
         let fields = self.forms.fields("license-suspend").reason();
         Act { is_risky: true, ..self.act("license-suspend", "Suspend", effect, &fields) }
     }

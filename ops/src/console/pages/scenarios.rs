@@ -227,7 +227,9 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
 
 /// Without `fields` the reader may only test.
 fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -> Markup {
-    let Some(fields) = fields else { return html! { p.quiet { "An analyst or an operator can adopt these rules." } } };
+    let Some(fields) = fields else {
+        return html! { p.quiet { "An analyst or an operator can adopt these rules." } };
+    };
     html! {
         form method="post" action="/act/scenarios" {
             input type="hidden" name="text" value=(text);

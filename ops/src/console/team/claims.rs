@@ -40,7 +40,10 @@ impl Claims {
 
     pub fn person(&self, config: &OidcConfig) -> Result<Person> {
         let Some(name) = self.get(config.name_claim()).and_then(Value::as_str) else {
-            bail!("the identity provider did not send the claim `{}`; check `scopes` and `name_claim`", config.name_claim());
+            bail!(
+                "the identity provider did not send the claim `{}`; check `scopes` and `name_claim`",
+                config.name_claim()
+            );
         };
         ensure!(
             !config.needs_verified_email() || self.email_verified() == Some(true),

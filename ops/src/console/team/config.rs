@@ -92,10 +92,7 @@ impl TeamConfig {
             "no login method is configured: expected `tokens = true` or `[oidc]`"
         );
         if let Some(oidc) = &self.oidc {
-            ensure!(
-                oidc.issuer.url().scheme() == "https",
-                "`oidc.issuer`: expected an https:// URL"
-            );
+            ensure!(oidc.issuer.url().scheme() == "https", "`oidc.issuer`: expected an https:// URL");
             ensure!(
                 !oidc.groups.is_empty() || !oidc.people.is_empty(),
                 "no roles are assigned: expected `[oidc.groups]` or `[oidc.people]`"

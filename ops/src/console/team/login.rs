@@ -132,7 +132,11 @@ impl Team {
         let opened = async {
             let api = api?.for_pages();
             let identity = api.identity().await?;
-            ensure!(identity.may(Right::Support), "the role {} is not allowed to view devices", identity.role);
+            ensure!(
+                identity.may(Right::Support),
+                "the role {} is not allowed to view devices",
+                identity.role
+            );
             self.session(headers).inspect(|earlier| earlier.end());
             say(&format!("{} ({}) logged in", identity.name, identity.role));
             Ok(self.sessions.open(api, identity))

@@ -112,9 +112,12 @@ impl Calls {
     async fn my_code_is_refused(&self, desk: &mut impl Desk) {
         let code = self.sell("order 1", 1).await.remove(0);
         let mistyped = format!("{}{}", if code.starts_with('7') { '8' } else { '7' }, &code[1..]);
-        let page = finds(desk, &mistyped.to_lowercase(), "is valid, and nobody has used it").await;
+        let page = finds(desk, &mistyped.to_lowercase(), "is valid and has not been used").await;
         says(&page, &format!("group 1 is {}", &code[..5]));
-        says(&desk.find(&self.code_of(4)), &format!("This code is used: its license is on {}", label(4)));
+        says(
+            &desk.find(&self.code_of(4)),
+            &format!("This code has been used. Its license is on {}", label(4)),
+        );
     }
 
     async fn i_lost_the_card(&self, desk: &mut impl Desk) {
@@ -153,8 +156,8 @@ impl Calls {
         let source = events::ids::SourceId::of_terminal(self.boxes[2]);
         self.post(&format!("/v1/sources/{source}/ban"), json!({ "reason": "a strange place" })).await;
         finds(desk, &label(2), "This device is cut off").await;
-        assert_eq!(desk.next_buttons(), ["Let it in again"]);
-        says(&desk.press("Let it in again", &[("reason", "on holiday")]), &label(2));
+        assert_eq!(desk.next_buttons(), ["Lift the ban"]);
+        says(&desk.press("Lift the ban", &[("reason", "on holiday")]), &label(2));
         until("the end of the ban", async || self.may_play(2).await).await;
     }
 
@@ -180,7 +183,7 @@ impl Calls {
         )
         .await;
         finds(desk, "ORDER 4711", "This voids 2 unused codes, and ends 1 license now").await;
-        says(&desk.press("Void the order", &[("reason", "refunded")]), "2 codes and 1 license have ended");
+        says(&desk.press("Void the order", &[("reason", "refunded")]), "ended 2 codes and 1 license");
         until("the end of the license", async || self.license(6).await.state == LicenseState::Expired).await;
         for code in codes {
             until("a void code", async || self.fate(&code).await == Some(CodeFate::Void)).await;
@@ -193,10 +196,10 @@ impl Calls {
         desk.find(&label(7));
         says(
             &desk.press("Move the license", &[("to", "SN 0070"), ("reason", HOSTILE)]),
-            "No device has this name",
+            "No device matches this name",
         );
         assert_eq!(["to", "reason"].map(|field| desk.typed("Move the license", field)), ["SN 0070", HOSTILE]);
-        says(&desk.press("Move the license", &[("to", &label(6))]), "The license belongs to");
+        says(&desk.press("Move the license", &[("to", &label(6))]), "The license was moved to");
         until("the move", async || self.detail(6).await.summary.license == Some(license)).await;
         finds(desk, &label(7), "has no license").await;
         assert_eq!(desk.next_buttons(), ["Move the license"]);

@@ -130,7 +130,7 @@ impl Subscriptions {
         says(&desk.press("Change the plan", &[("plan", "sports"), REASON]), "tv, football");
         terminal.says(json!({ "play": true, "plan": "sports", "entitlements": ["tv", "football"] })).await;
         assert_eq!(self.calls.license(terminal.at).await.expires, end);
-        says(&desk.press("Undo the last change", &[REASON]), "The change is undone");
+        says(&desk.press("Undo the last change", &[REASON]), "The change was undone");
         terminal.says(json!({ "play": true, "plan": "basic", "entitlements": ["tv"] })).await;
     }
 
@@ -175,7 +175,7 @@ impl Subscriptions {
         desk.find(&stolen.label());
         says(
             &desk.press("Mark as stolen", &[("to", &spare.label()), REASON]),
-            "Your role may not use “Lift the stolen mark”",
+            "Your role is not allowed to use “Mark as found”",
         );
         spare.says(json!({ "play": true, "ask_code": false })).await;
         stolen
@@ -189,7 +189,7 @@ impl Subscriptions {
 
         desk.log_in("olu");
         desk.find(&stolen.label());
-        desk.press("Lift the stolen mark", &[REASON]);
+        desk.press("Mark as found", &[REASON]);
         stolen.says(json!({ "play": false, "reason": "no_license", "ask_code": true })).await;
         desk.log_in("kim");
     }
@@ -235,9 +235,9 @@ impl Subscriptions {
         desk.find("hotel adler");
         says(&desk.press("Apply", &renew(&far_off)), "73 years from now");
         terminal.plays_for(72).await;
-        says(&desk.open("Now"), "28 of 32 terminals got a later end of their license");
-        says(&desk.press("Undo", &[("reason", "the wrong year")]), "Type 28 to go on");
-        says(&desk.press("Do it now", &[("number", "28")]), "It is undone");
+        says(&desk.open("Overview"), "28 of 32 terminals got a later end of their license");
+        says(&desk.press("Undo", &[("reason", "the wrong year")]), "Type 28 to continue");
+        says(&desk.press("Apply the change", &[("number", "28")]), "The change was undone");
         terminal.plays_for(22).await;
 
         desk.find("hotel adler");

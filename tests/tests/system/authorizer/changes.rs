@@ -67,7 +67,7 @@ async fn keys_rotate_without_a_refusal_and_a_stolen_login_is_revoked() {
     assert!(as_admin.code == 4 && as_admin.stderr.contains("role authorizer"), "{}", as_admin.stderr);
     let file = site.staged.dir.path().join("context.json");
     let below_file = site.try_run(&format!("authorizer --check --state-dir {}/state", file.display()));
-    assert!(below_file.code == 2 && below_file.stderr.contains("not a folder"), "{}", below_file.stderr);
+    assert!(below_file.code == 2 && below_file.stderr.contains("not a directory"), "{}", below_file.stderr);
     site.run("access revoke dev-authorizer --reason stolen");
     let health = site.expect_health(0, false).await;
     assert!(health["ready"] == true && health["problem"].as_str().unwrap().contains("revoked"), "{health}");

@@ -34,7 +34,7 @@ async fn operators_lose_no_change_and_take_no_old_state_for_new() {
     let ran = kim.run(restricted);
     assert!(ran.code == 0 && !is_restricted(&ran.stdout), "{}{}", ran.stdout, ran.stderr);
     assert!(ran.stderr.contains("no node with a quorum") && ran.stderr.contains("s old"), "{}", ran.stderr);
-    wait_until("a page that says its age", || browser.get("/device").contains("may lack changes"));
+    wait_until("a page that says its age", || browser.get("/device").contains("may be missing changes"));
     let top = office.operator("alone", &[1]).json("top");
     assert!(
         top["troubles"].as_array().unwrap().iter().any(|it| text(&it["what"]).contains("s old")),

@@ -66,8 +66,8 @@ impl Browser {
         assert!(other.run("scenario show").stdout.contains("[scenario.meanwhile]"));
 
         let page = self.send("POST", "/scenarios", &old);
-        assert!(page.contains("you undo that change") && page.contains("[scenario.edited]"), "{page}");
-        assert!(page.contains("simulated honest terminals"), "{page}");
+        assert!(page.contains("you overwrite that change") && page.contains("[scenario.edited]"), "{page}");
+        assert!(page.contains("simulated legitimate terminals"), "{page}");
         self.send("POST", "/act/scenarios", &form(&page));
         assert!(other.run("scenario show").stdout.contains("[scenario.edited]"), "now the person wants it");
     }

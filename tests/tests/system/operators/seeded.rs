@@ -144,7 +144,7 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
         let done = (ran.code == 0).then(|| serde_json::from_str(&ran.stdout).unwrap());
         if let (Some(_), ChangeKind::Renewal { license, .. }) = (&done, &what) {
             let read = who.run(&format!("license show {license}"));
-            let is_told = read.code != 0 || read.stderr.contains("may lack changes");
+            let is_told = read.code != 0 || read.stderr.contains("may be missing changes");
             assert!(
                 read.stdout.contains(&name) || is_told,
                 "{name} is missing without a word:\n{}",

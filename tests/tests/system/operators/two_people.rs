@@ -70,8 +70,8 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
     let at_kims = Browser::behind_a_forwarded_port(&kim).await;
     let question =
         at_kims.send("POST", "/act/source", &format!("source={SOURCE}&do=ban&reason=%3Cb%3Eflood"));
-    assert!(question.contains(SAYS) && question.contains("second person"), "{question}");
-    assert!(answer(&at_kims, "/act/source", &question, "12").contains("not the number"));
+    assert!(question.contains(SAYS) && question.contains("Request approval"), "{question}");
+    assert!(answer(&at_kims, "/act/source", &question, "12").contains("does not match"));
     assert!(!program.run("large-change list").stdout.contains(SOURCE));
     let asked = answer(&at_kims, "/act/source", &question, "13");
     let path = between(&asked, "location: ", '\r');
@@ -88,7 +88,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
 
     let at_alis = Browser::behind_a_forwarded_port(&ali).await;
     let now = at_alis.get("/");
-    assert!(now.contains("waits for a second person") && now.contains("&lt;b&gt;flood"), "{now}");
+    assert!(now.contains("needs a second approver") && now.contains("&lt;b&gt;flood"), "{now}");
     let question = at_alis.send("POST", path, "do=confirm&reason=seen");
     answer(&at_alis, path, &question, "13");
     assert_eq!(bans(), 1);
@@ -115,7 +115,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
     let (code, shown) = in_a_terminal(&program.dir, &restrict, "y");
     assert!(code == Some(1) && shown.contains("12 of 16 terminals lose their service now"), "{shown}");
     let (code, shown) = in_a_terminal(&program.dir, &restrict, "12");
-    assert!(code == Some(0) && shown.contains("restrict ordered for 12 devices"), "{shown}");
+    assert!(code == Some(0) && shown.contains("restrict issued for 12 devices"), "{shown}");
     assert_eq!((program.run(&ban).code, bans()), (0, 1));
 }
 

@@ -146,7 +146,7 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
     }
     cluster.json("cluster init --dir other --nodes 1 --nats nats://127.0.0.1:1");
     let foreign = "cluster restore --config other/nodes/1/node.toml --from backups --until latest --dry-run";
-    cluster.assert_refused(foreign, 2, "is of cluster");
+    cluster.assert_refused(foreign, 2, "belongs to cluster");
 
     cluster.json(&restore(1, " --until latest"));
     cluster.staged.stage.cluster.launch().await.unwrap();

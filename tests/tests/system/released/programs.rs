@@ -213,7 +213,10 @@ impl Cluster {
     async fn ends_whole(mut self) {
         self.until("the level rises", |all| all.len() == 3 && all.iter().all(has_newest_level)).await;
         for node in 1..=3 {
-            assert!(!self.has_logged(node, "of another level"), "node {node} could not use a snapshot");
+            // The first wording is that of released versions.
+            for words in ["of another level", "of a different feature level"] {
+                assert!(!self.has_logged(node, words), "node {node} could not use a snapshot");
+            }
         }
         self.serves().await;
         let now = self.applied().await;

@@ -57,7 +57,7 @@ async fn two_people_work_at_once_and_the_log_tells_them_apart() {
         for round in 0..3 {
             let page = label(&mut person, device, &format!("{name}-{round}")).await;
             assert!(
-                page.contains("The label is saved") && page.contains(&format!("<bdi>{name}</bdi>")),
+                page.contains("The label was saved") && page.contains(&format!("<bdi>{name}</bdi>")),
                 "{page}"
             );
         }
@@ -71,7 +71,9 @@ async fn two_people_work_at_once_and_the_log_tells_them_apart() {
 
     let mut reader = console.logged_in("sam").await.unwrap();
     assert!(
-        label(&mut reader, one, "by a reader").await.contains("has the job reader, which may not do this")
+        label(&mut reader, one, "by a reader")
+            .await
+            .contains("has the job reader, which does not permit this request")
     );
     let page = reader.get("/changes?device=kim-2").await.unwrap().text;
     assert!(
@@ -166,10 +168,10 @@ fn a_configuration_that_is_unsafe_or_lets_nobody_in_is_refused_with_its_field() 
     for (url, rest, named) in [
         ("http://127.0.0.1", String::new(), "`url`"),
         ("https://127.0.0.1/console", String::new(), "`url`"),
-        ("https://127.0.0.1", "tokens = false".to_owned(), "nobody can log in"),
+        ("https://127.0.0.1", "tokens = false".to_owned(), "no login method is configured"),
         ("https://127.0.0.1", "idle_seconds = 0".to_owned(), "`idle_seconds`"),
         ("https://127.0.0.1", format!("{provider} \"http://127.0.0.1\""), "`oidc.issuer`"),
-        ("https://127.0.0.1", format!("{provider} \"https://127.0.0.1\""), "nobody has a job"),
+        ("https://127.0.0.1", format!("{provider} \"https://127.0.0.1\""), "no roles are assigned"),
         (
             "https://127.0.0.1",
             format!("{provider} \"https://127.0.0.1\"\npeople.kim = [\"boss\"]"),

@@ -164,7 +164,7 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
     let (own, foreign) = (|| Signer::Key(&provider.key), KeyPair::generate_for(&PKCS_ED25519).unwrap());
     let mut browser = console.visitor().unwrap();
     let with_token = browser.post("/login", &[("token", &token_of("ada"))]).await.unwrap();
-    assert!(with_token.text.contains("takes no tokens"), "{with_token:?}");
+    assert!(with_token.text.contains("login is disabled"), "{with_token:?}");
 
     provider.prepared.lock().user_info = json!({ "sub": "8", "realm": { "roles": ["desk"] } });
     for (changes, signer, why) in [
@@ -176,12 +176,12 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
         (json!({ "exp": 1_000 }), own(), "is not valid"),
         (json!({ "nonce": "of an earlier login" }), own(), "is not valid"),
         (json!({ "nonce": null }), own(), "is not valid"),
-        (json!({ "email_verified": false }), own(), "is verified"),
-        (json!({ "email_verified": null }), own(), "about somebody else"),
-        (json!({ "email": "kim admin" }), own(), "without blanks"),
+        (json!({ "email_verified": false }), own(), "as verified"),
+        (json!({ "email_verified": null }), own(), "for a different subject"),
+        (json!({ "email": "kim admin" }), own(), "without spaces"),
         (json!({ "email": "\u{212a}im@example.com" }), own(), "ASCII"),
         (json!({ "realm": { "roles": ["admin"] } }), own(), "has no job"),
-        (json!({ "realm": null }), own(), "about somebody else"),
+        (json!({ "realm": null }), own(), "for a different subject"),
     ] {
         let answer = provider.log_in(&mut browser, changes.clone(), signer).await;
         assert!(answer.text.contains(why) && !browser.is_logged_in().await.unwrap(), "{changes}: {answer:?}");
@@ -191,8 +191,8 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
     let mut thief = console.visitor().unwrap();
     let with_own_state = provider.begin(&mut thief, json!({}), own()).await;
     let back = provider.begin(&mut browser, json!({}), own()).await;
-    assert!(thief.get(&back).await.unwrap().text.contains("not begun in this browser"));
-    assert!(thief.get(&with_own_state).await.unwrap().text.contains("did not accept the code"));
+    assert!(thief.get(&back).await.unwrap().text.contains("started in another browser"));
+    assert!(thief.get(&with_own_state).await.unwrap().text.contains("did not accept the authorization code"));
     assert_eq!(browser.get(&back).await.unwrap().location(), format!("{}/orders", console.url));
     assert!(browser.get("/changes").await.unwrap().text.contains("<bdi>kim@example.com</bdi>"));
 
@@ -209,7 +209,7 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
 
     std::fs::write(console.dir.join("token"), token_of("ada")).unwrap();
     let refused = console.start(&provider.settings()).await.unwrap_err();
-    assert!(format!("{refused:#}").contains("needs a context with the role console"), "{refused:#}");
+    assert!(format!("{refused:#}").contains("requires a context with the role console"), "{refused:#}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -230,13 +230,13 @@ async fn the_ways_of_common_providers_are_understood() {
             "another address",
             json!({ "email_verified": null }),
             json!({ "sub": "7", "email": ada, "email_verified": true }),
-            "is verified",
+            "as verified",
         ),
         (
             "a verification alone",
             json!({ "email": null }),
             json!({ "sub": "7", "email": ada }),
-            "is verified",
+            "as verified",
         ),
         (
             "Cognito",
@@ -272,7 +272,12 @@ async fn the_ways_of_common_providers_are_understood() {
             "group overage",
         ),
         ("listed, no user info", json!({ "sub": "9", "email": ada, "realm": null }), Value::Null, ""),
-        ("not listed, no user info", json!({ "realm": null }), Value::Null, "user info cannot be read"),
+        (
+            "not listed, no user info",
+            json!({ "realm": null }),
+            Value::Null,
+            "read the identity provider's user info",
+        ),
     ] {
         provider.prepared.lock().user_info = user_info;
         let mut browser = console.visitor().unwrap();

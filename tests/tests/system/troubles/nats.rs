@@ -204,7 +204,7 @@ async fn wrong_settings_of_terminals_and_of_the_server_are_named_everywhere() {
     );
     site.restart_server(&[(&site.gate.xkey.clone(), &GatePublic::of(&other).xkey)]);
     site.mend_fleet().await;
-    assert!(observer.sees(&GATE_FAILS, ALL, 5).await.contains("another `xkey`"));
+    assert!(observer.sees(&GATE_FAILS, ALL, 5).await.contains("does not match this keyring"));
     site.restart_server(&[("user: \"nodes\", password: \"", "user: \"nodes\", password: \"new")]);
     observer.sees(&NATS_REFUSES, ALL, 5).await;
     site.mend_server();

@@ -141,7 +141,7 @@ impl Observer {
             for trouble in &self.seen {
                 until(&format!("the log of node {node}"), async || {
                     let line = self.last_line(node, trouble);
-                    check(line.is_empty() || line.contains("the trouble is over"), &line)
+                    check(line.is_empty() || line.contains("the health issue is resolved"), &line)
                 })
                 .await;
             }
@@ -180,7 +180,7 @@ impl Observer {
     /// Of the node's present process.
     fn last_line(&self, node: NodeId, trouble: &Trouble) -> String {
         let (log, field) = (self.log(node), format!("trouble=\"{}\"", trouble.code));
-        let mut lines = log.lines().rev().take_while(|line| !line.contains("the node runs"));
+        let mut lines = log.lines().rev().take_while(|line| !line.contains("the node is running"));
         lines.find(|line| line.contains(&field)).unwrap_or_default().to_owned()
     }
 

@@ -54,7 +54,7 @@ async fn an_older_disk_is_named_everywhere_while_it_waits_and_no_heartbeat_is_lo
     std::fs::rename(&copy, &data).unwrap();
     stage.cluster.start(older).unwrap();
     let status = observer.sees(&OLDER_DISK, &[older], 3).await;
-    assert!(status.contains(&format!("waits for node {third}")), "{status}");
+    assert!(status.contains(&format!("is waiting for node {third}")), "{status}");
 
     stage.cluster.start(third).unwrap();
     observer.sees_all_clear().await;
