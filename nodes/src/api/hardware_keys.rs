@@ -9,6 +9,7 @@ use super::write::{author_and_reason, commit};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
 use events::vocabulary::{HardwareKeyBound, HardwareKeyUnbound};
+use projector::features;
 
 /// Binds a device to the hardware key that signed its latest session request. The device then cannot open a
 /// session without that key.
@@ -66,5 +67,5 @@ fn known_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey> {
 /// Also waits until this node is up to date, so that it knows the latest keys.
 pub(super) async fn require_level(state: &ApiState) -> Result<(), Refused> {
     super::freshness::require_current(state).await?;
-    super::levels::require(state, 12, "a hardware key")
+    super::levels::require(state, features::HARDWARE_KEYS, "a hardware key")
 }

@@ -8,6 +8,7 @@ use super::write::{author_and_reason, commit};
 use crate::config::HEARTBEAT_MS;
 use events::span::in_words;
 use events::vocabulary::HeartbeatIntervalSet;
+use projector::features;
 use projector::{Decline, Projector};
 
 /// Sets the heartbeat interval. Each terminal receives it with its next verdict.
@@ -24,7 +25,7 @@ pub(super) async fn set(
             "`heartbeat_ms`: expected {shortest} to {longest} milliseconds"
         )));
     }
-    super::levels::require(&state, 12, "changing the heartbeat interval")?;
+    super::levels::require(&state, features::HEARTBEAT_INTERVAL, "changing the heartbeat interval")?;
     let event = HeartbeatIntervalSet { heartbeat_millis: body.heartbeat_ms, by, reason };
     commit(&state, key, event.into()).await.map_err(|refused| name_longest_interval(&state, refused))
 }

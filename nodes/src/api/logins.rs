@@ -12,6 +12,7 @@ use crate::config::{AccessRole, CallerRole, Right};
 use axum::{Extension, Json};
 use events::text::bare;
 use events::vocabulary::{AccountNamed, LoginRestored, LoginRevoked};
+use projector::features;
 use projector::view::AuditFilter;
 use projector::{Projector, names};
 
@@ -40,7 +41,7 @@ pub(super) async fn name_account(
         return Err(Refused::new(RefusalCode::Forbidden, why, "log in at the console"));
     }
     let (account, name) = (words("account", account)?, words("name", name)?);
-    if state.read(|fold| fold.has_level(12) && fold.is_new_name(&account, &name)) {
+    if state.read(|fold| fold.has_level(features::ACCOUNT_NAMES) && fold.is_new_name(&account, &name)) {
         let _recorded =
             commit(&state, None, AccountNamed { account: account.clone(), name: name.clone() }.into())
                 .await?;

@@ -15,6 +15,7 @@ use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::update::SignedOffer;
 use events::vocabulary::{Event, WriteGuarded};
+use projector::features;
 use projector::large_change::FEW;
 use projector::view::Impact;
 use projector::{Decline, Outcome};
@@ -42,7 +43,7 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
     let mut what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
     let only_gives = what.is_empty();
     // Without a list id, parts are joined by their words, which a renewal among cancellations must not change.
-    if (only_gives || list.is_some()) && state.read(|fold| fold.has_level(12)) {
+    if (only_gives || list.is_some()) && state.read(|fold| fold.has_level(features::BULK_LISTS)) {
         what.extend(events.iter().filter_map(gift_in_words).map(ToOwned::to_owned));
     }
     // A part of a list that takes nothing away may have to wait with the other parts.
@@ -51,7 +52,8 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     };
     let write = guarded(state, caller, events.len(), Vec::from_iter(what).join(", "), first);
-    let (impact, has_level) = state.read(|fold| (fold.impact_of(&write, list, events), fold.has_level(11)));
+    let (impact, has_level) =
+        state.read(|fold| (fold.impact_of(&write, list, events), fold.has_level(features::BULK_CHANGES)));
     stop_if_dry_run(state, &impact)?;
     if impact.count > FEW && (caller.is_person() || confirmed(state).is_some()) {
         require_number(state, &impact, 0)?;
@@ -71,7 +73,7 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
 
 /// The id of the list that this request is a part of. Older members cannot record it.
 pub(super) fn list(state: &ApiState) -> Option<&str> {
-    state.write_request()?.list.as_deref().filter(|_| state.read(|fold| fold.has_level(12)))
+    state.write_request()?.list.as_deref().filter(|_| state.read(|fold| fold.has_level(features::BULK_LISTS)))
 }
 
 pub(super) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Result<(), Refused> {

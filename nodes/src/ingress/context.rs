@@ -35,6 +35,7 @@ use events::vocabulary::signal::RefusedCode;
 use events::vocabulary::{ConnectionSeen, Event, RejectionSummary, Tick};
 use parking_lot::Mutex;
 use projector::Projector;
+use projector::features;
 use projector::view::CodeState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -213,7 +214,11 @@ impl IngressContext {
     /// summary. Before, an existing code is recorded besides, once adopted scenarios show that all members know that event.
     pub fn charge_code(&self, code: CodeDigest, device: DeviceId, source: SourceId) {
         let (exists, is_apart, is_besides) = self.projector.read(|fold| {
-            (fold.code(&code) != CodeState::Unknown, fold.has_level(11), fold.scenarios().is_some())
+            (
+                fold.code(&code) != CodeState::Unknown,
+                fold.has_level(features::REFUSED_CODES),
+                fold.scenarios().is_some(),
+            )
         });
         if exists && (is_apart || is_besides) {
             self.reused.lock().note(RefusedCode { code, device, source: source.clone(), count: 1 });

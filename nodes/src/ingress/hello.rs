@@ -11,6 +11,7 @@ use events::envelope::{DeviceStatus, RestoreNotice, Ticket};
 use events::ids::{DeviceId, Generation, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
+use projector::features;
 use std::sync::Arc;
 
 /// Gives tickets. A ticket is equal for everybody, so one ticket answers all hellos until the log moves on.
@@ -43,8 +44,8 @@ impl Hellos {
         } else {
             ticket
         };
-        let announces =
-            is_support_requested(&header) && self.context.projector.read(|fold| fold.has_level(12));
+        let announces = is_support_requested(&header)
+            && self.context.projector.read(|fold| fold.has_level(features::AGENT_EXTENSIONS));
         Some(Outgoing::to(received.inbox, if announces { announce_support(&answer).into() } else { answer }))
     }
 

@@ -37,6 +37,7 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::{AbilitiesSeen, Event, SessionResumed};
 use projector::Projector;
+use projector::features;
 use projector::outcome::{Grant, Outcome};
 use std::sync::Arc;
 
@@ -325,7 +326,7 @@ impl ResumeWaiter {
         context.projector.read(|fold| {
             let (abilities, key) = logged_about(fold, &self.received, (self.slot, boot), head.offered);
             let known = fold.device(self.slot).and_then(|device| device.epoch_view(head.from_epoch));
-            let is_news = (fold.policies().is_some() || fold.has_level(12))
+            let is_news = (fold.policies().is_some() || fold.has_level(features::AGENT_EXTENSIONS))
                 && known.is_some_and(|known| known.abilities != abilities);
             let seen = is_news.then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
             key.into_iter().chain(seen).collect()

@@ -9,7 +9,8 @@ pub(super) use log_budget::LogBudgets;
 
 use super::ApiState;
 use super::refusal::Refused;
+use projector::features;
 
 fn require_level(state: &ApiState) -> Result<(), Refused> {
-    super::levels::require(state, 12, "an authorizer")
+    super::levels::require(state, features::AUTHORIZERS, "an authorizer")
 }

@@ -38,6 +38,7 @@ use events::vocabulary::shared::{ComponentKind, Suite};
 use events::vocabulary::{AbilitiesSeen, DeviceActivated, Event};
 use gates::Gates;
 use projector::Projector;
+use projector::features;
 use projector::outcome::{Grant, Outcome};
 use std::sync::Arc;
 
@@ -123,7 +124,11 @@ impl ActivationWaiter {
             context.projector.read(|fold| logged_about(fold, &self.received, (self.slot, boot), *offered));
         let signed_ticket = body.is_signed_over(ticket);
         let says_something = abilities != 0 || signed_ticket;
-        let is_known = || context.projector.read(|fold| fold.policies().is_some() || fold.has_level(12));
+        let is_known = || {
+            context
+                .projector
+                .read(|fold| fold.policies().is_some() || fold.has_level(features::AGENT_EXTENSIONS))
+        };
         let seen = (says_something && is_known())
             .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
         key.into_iter().chain(seen).collect()
