@@ -15,13 +15,13 @@
 use crate::output::say;
 use events::span::{self, SpanError};
 use events::text::{is_dash, trim};
+pub use events::time::DAY_MILLIS;
 use events::time::Timestamp;
 use nodes::api::shapes::calendar::{self, DayOrMoment};
 use nodes::clock::{Clock, SystemClock};
 
 pub use events::span::{Unit, in_words, read as lasting};
 
-pub const DAY_MILLIS: u64 = 86_400_000;
 /// The last moment that RFC 3339 can express.
 const LAST_MILLIS: u64 = 253_402_300_799_999;
 /// An end further away than this is probably a typing mistake, and gets a warning.

@@ -2,13 +2,12 @@
 
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode as _, Reader as _, SliceReader, Tagged as _};
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 /// An operator's certificate that was not used for so long may be renewed, or its owner gone.
 const REMEMBERED_FOR: Duration = Duration::from_millis(7 * DAY_MILLIS);
 const OPERATORS_MAX: usize = 1_000;

@@ -8,7 +8,7 @@ use crate::exit::usage;
 use crate::files::{create_dir, read_pem, read_text, write_public, write_secret};
 use anyhow::{Context as _, Result};
 use events::ids::{NodeId, RegionName};
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, Timestamp};
 use nodes::config::AccessRole;
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 const OF_MEMBERS: &str = "ca";
 const OF_NATS: &str = "nats-ca";
 
-const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 /// 9999-12-31
 const LAST_DAY: Timestamp = Timestamp::from_millis(253_402_214_400_000);
 

@@ -1,12 +1,11 @@
 //! The series for charts: one value per hour or day, also for gaps, divided into parts.
 
 use super::overview::region_name;
+pub use events::time::DAY_MILLIS;
+pub use events::time::HOUR_MILLIS;
 use events::time::Timestamp;
 use projector::view::{ChartBar, Charts, SessionStart};
 use std::collections::BTreeMap;
-
-pub const HOUR_MILLIS: u64 = 3_600_000;
-pub const DAY_MILLIS: u64 = 24 * HOUR_MILLIS;
 
 /// The most separate parts. The others are combined into the last one.
 const PARTS_MAX: usize = 5;

@@ -90,7 +90,7 @@ struct Sent {
 }
 
 /// The head of an answer.
-enum Answer {
+enum ResponseHead {
     Here(Response),
     Elsewhere(String),
 }
@@ -142,8 +142,8 @@ impl HttpClient {
             }
             let (sent, reached) = self.send(&place, reach, request, Bytes::new()).await?;
             let to = match self.answer(sent, from)? {
-                Answer::Here(response) => return Ok(response),
-                Answer::Elsewhere(to) => to,
+                ResponseHead::Here(response) => return Ok(response),
+                ResponseHead::Elsewhere(to) => to,
             };
             let next = place_beside(&place.uri, &to).and_then(|uri| place_of(&uri));
             // A redirect from HTTPS to HTTP is not followed.
@@ -180,7 +180,7 @@ impl HttpClient {
     }
 
     /// Interprets the response to a GET request for the bytes from `from` on.
-    fn answer(&self, sent: Sent, from: u64) -> Result<Answer, HttpError> {
+    fn answer(&self, sent: Sent, from: u64) -> Result<ResponseHead, HttpError> {
         let Sent { response, connection, proxy } = sent;
         let headers = response.headers();
         // In the server's place, a proxy answers 403 for a forbidden host, and some answer 401 for a wrong login.
@@ -200,7 +200,7 @@ impl HttpClient {
             other => {
                 let status = other.as_u16();
                 return match (status, text(headers, LOCATION)) {
-                    (301 | 302 | 303 | 307 | 308, Some(to)) => Ok(Answer::Elsewhere(to.to_owned())),
+                    (301 | 302 | 303 | 307 | 308, Some(to)) => Ok(ResponseHead::Elsewhere(to.to_owned())),
                     (408 | 425 | 429 | 500..=599, _) => {
                         Err(HttpError::Later { status, after: self.retry_after(headers) })
                     }
@@ -209,7 +209,7 @@ impl HttpClient {
             }
         };
         let body = response.into_body();
-        Ok(Answer::Here(Response { from: starts, total, body, _connection: connection }))
+        Ok(ResponseHead::Here(Response { from: starts, total, body, _connection: connection }))
     }
 
     /// The header has seconds or a date. The date is compared with the server's own, because this terminal's clock

@@ -21,7 +21,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use events::ids::{ClusterId, LogIndex};
-use events::time::Timestamp;
+use events::time::{HOUR_MILLIS, Timestamp};
 use events::vocabulary::{Event, LicenseResumed, LicenseSuspended, WriteAttributed};
 use futures::StreamExt as _;
 use projector::view::LoginView;
@@ -37,7 +37,6 @@ const TOKEN_BYTES_MAX: usize = 512;
 /// Without the right `many`: the devices of one request, and of all requests in an hour.
 pub const FEW_DEVICES_AT_ONCE: usize = 25;
 pub const FEW_DEVICES_AN_HOUR: usize = 200;
-const HOUR_MILLIS: u64 = 3_600_000;
 /// How often an open stream looks whether its caller was revoked.
 const STREAM_CHECKED_EVERY: Duration = Duration::from_millis(200);
 

@@ -5,6 +5,7 @@ use super::shapes::KeyUse;
 use events::ids::SourceId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
+use events::time::DAY_MILLIS;
 use projector::view::{Charts, RestoreProgress};
 use projector::{FrozenState, RegionTerminals, WrappedCounts};
 use std::collections::BTreeMap;
@@ -15,7 +16,6 @@ use tokio::sync::Mutex;
 const TERMINALS: Reuse = Reuse { per_device: Duration::from_micros(100), longest: Duration::from_secs(10) };
 /// Counting keys costs four times as much, and its result changes only with a key rotation.
 const KEYS: Reuse = Reuse { per_device: Duration::from_micros(600), longest: Duration::from_secs(60) };
-const DAY_MILLIS: u64 = 86_400_000;
 
 /// How long the result of a count is used.
 struct Reuse {

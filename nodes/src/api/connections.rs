@@ -49,7 +49,7 @@ struct Connection {
 }
 
 /// A connection's place; dropping it frees the place.
-pub(super) struct Place {
+pub(super) struct ConnectionSlot {
     connections: ApiConnections,
     number: u64,
     connection: Arc<Connection>,
@@ -66,7 +66,7 @@ impl ApiConnections {
     }
 
     /// Takes a place, if need be that of another connection.
-    pub fn enter(&self, address: IpAddr) -> Arc<Place> {
+    pub fn enter(&self, address: IpAddr) -> Arc<ConnectionSlot> {
         let (gone, used) = (CancellationToken::new(), AtomicU64::new(self.next_use()));
         let connection = Arc::new(Connection { gone, under_way: AtomicUsize::new(0), used });
         let address = network_of(address);
@@ -82,7 +82,7 @@ impl ApiConnections {
             own = number;
             connection.clone()
         });
-        Arc::new(Place { connections: self.clone(), number: own, connection })
+        Arc::new(ConnectionSlot { connections: self.clone(), number: own, connection })
     }
 
     fn next_use(&self) -> u64 {
@@ -90,7 +90,7 @@ impl ApiConnections {
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Wraps the connection's stream, which ends once another connection took the place.
     pub fn guard<I>(&self, stream: I) -> GuardedStream<I> {
         GuardedStream {
@@ -102,18 +102,18 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.connections.0.limiter.lock().leave(self.number);
     }
 }
 
 /// A request in progress; it ends with the last byte of its answer.
-struct ActiveRequest(Arc<Place>);
+struct ActiveRequest(Arc<ConnectionSlot>);
 
 impl ActiveRequest {
     fn begin(extensions: &Extensions) -> Option<ActiveRequest> {
-        let place = extensions.get::<Arc<Place>>()?.clone();
+        let place = extensions.get::<Arc<ConnectionSlot>>()?.clone();
         place.connection.under_way.fetch_add(1, Ordering::Relaxed);
         Some(ActiveRequest(place))
     }
@@ -121,7 +121,7 @@ impl ActiveRequest {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        let Place { connections, connection, .. } = &*self.0;
+        let ConnectionSlot { connections, connection, .. } = &*self.0;
         connection.used.store(connections.next_use(), Ordering::Relaxed);
         connection.under_way.fetch_sub(1, Ordering::Relaxed);
     }
@@ -255,7 +255,7 @@ mod tests {
         IpAddr::from([10, 0, 0, last])
     }
 
-    fn request_of(place: &Arc<Place>) -> ActiveRequest {
+    fn request_of(place: &Arc<ConnectionSlot>) -> ActiveRequest {
         let mut extensions = Extensions::new();
         extensions.insert(place.clone());
         ActiveRequest::begin(&extensions).unwrap()

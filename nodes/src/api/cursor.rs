@@ -70,14 +70,14 @@ impl PageRequest<String> {
 
 /// A position in a list that has several orders.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Place {
+pub(super) struct ListPosition {
     /// What the list is ordered by, and the item's number.
     pub(super) rank: (u64, u32),
     /// The oldest state that an earlier page came from; zero if nobody asked.
     pub(super) as_of: Timestamp,
 }
 
-impl PageRequest<Place> {
+impl PageRequest<ListPosition> {
     /// As [`PageRequest::new`], for a list that has several orders.
     pub(super) fn ordered(
         state: &ApiState,
@@ -89,21 +89,21 @@ impl PageRequest<Place> {
     }
 
     /// A place that has only a number is written as earlier versions do, whose nodes may get the next request.
-    pub(super) fn next(&self, Place { rank: (key, at), as_of }: Place) -> Cursor {
+    pub(super) fn next(&self, ListPosition { rank: (key, at), as_of }: ListPosition) -> Cursor {
         let parts = [at.into(), key, as_of.as_millis()];
         let parts = if parts[1..] == [0, 0] { &parts[..1] } else { &parts[..] };
         cursor(&self.query, &parts.iter().flat_map(|part| part.to_be_bytes()).collect::<Vec<_>>())
     }
 }
 
-fn place(position: &[u8]) -> Option<Place> {
+fn place(position: &[u8]) -> Option<ListPosition> {
     let parts: Vec<u64> = position.chunks(8).map(number).collect::<Option<_>>()?;
     let (at, key, as_of) = match parts[..] {
         [at] => (at, 0, 0),
         [at, key, as_of] => (at, key, as_of),
         _ => return None,
     };
-    Some(Place { rank: (key, u32::try_from(at).ok()?), as_of: Timestamp::from_millis(as_of) })
+    Some(ListPosition { rank: (key, u32::try_from(at).ok()?), as_of: Timestamp::from_millis(as_of) })
 }
 
 impl<P: Default> PageRequest<P> {

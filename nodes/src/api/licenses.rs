@@ -15,7 +15,7 @@ use super::write::{author_and_reason, commit_unless_changed, commit_with};
 use crate::config::Right;
 use axum::Json;
 use events::ids::LicenseId;
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, Timestamp};
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
     CodeVoided, Event, LicenseCancelled, LicensePaused, LicenseReissued, LicenseRenewed, LicenseResumed,
@@ -24,7 +24,6 @@ use events::vocabulary::{
 use projector::view::{LicenseState, LicenseView};
 use projector::{Decline, Order};
 
-const DAY_MILLIS: u64 = 86_400_000;
 /// The advice for a license that has ended, and whose device has redeemed another code since.
 const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
     the new license with that code";

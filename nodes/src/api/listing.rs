@@ -4,7 +4,7 @@
 //! In any other order each page looks at all items, and keeps the first ones after its cursor.
 
 use super::ApiState;
-use super::cursor::{PageRequest, Place};
+use super::cursor::{ListPosition, PageRequest};
 use super::shapes::Cursor;
 use events::time::Timestamp;
 use projector::Projector;
@@ -19,7 +19,7 @@ const PARTS_OF_A_PAGE: usize = 64;
 pub(super) type Of<T> = fn(&Projector, u32) -> T;
 
 pub(super) struct Listing {
-    pub(super) ask: PageRequest<Place>,
+    pub(super) ask: PageRequest<ListPosition>,
     /// The time of the fold when `count` and `among` were read.
     pub(super) stamp: Timestamp,
     /// How many items there are.
@@ -78,7 +78,8 @@ impl Listing {
             false => numbers.peek().map(|at| (0, self.turned(*at))),
         };
         let as_of = self.as_of();
-        let next = next.map(|rank| self.ask.next(Place { rank, as_of: as_of.unwrap_or(Timestamp::ZERO) }));
+        let next =
+            next.map(|rank| self.ask.next(ListPosition { rank, as_of: as_of.unwrap_or(Timestamp::ZERO) }));
         ListedPage { items: found.into_values().collect(), next, as_of }
     }
 

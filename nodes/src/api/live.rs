@@ -272,14 +272,14 @@ mod tests {
     }
 
     /// Tells the test when it is dropped.
-    struct Place(#[expect(dead_code, reason = "its end is what is waited for")] oneshot::Sender<()>);
+    struct DropSignal(#[expect(dead_code, reason = "its end is what is waited for")] oneshot::Sender<()>);
 
     #[tokio::test(start_paused = true)]
     async fn a_watcher_that_never_reads_loses_its_place_with_events_and_without() {
         let feed = ChangeFeed::default();
         for events in [0, 100] {
             let (place, left) = oneshot::channel();
-            let _unread = watching(&feed, None, Place(place));
+            let _unread = watching(&feed, None, DropSignal(place));
             (0..events).for_each(|index| feed.tell(index + 1, Timestamp::ZERO, vec![change()]));
             let within = READ_WITHIN + KEEP_ALIVE * (UNREAD_MAX as u32 + 2);
             assert!(tokio::time::timeout(within, left).await.is_ok(), "it still holds its place");
@@ -293,7 +293,7 @@ mod tests {
         stopping.cancel();
         assert!(watcher.next().await.is_none());
         let (place, left) = oneshot::channel();
-        drop(watching(&feed, None, Place(place)));
+        drop(watching(&feed, None, DropSignal(place)));
         assert!(left.await.is_err());
     }
 

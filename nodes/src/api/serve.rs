@@ -3,7 +3,7 @@
 
 use super::ApiError;
 use super::access::ClientCertificate;
-use super::connections::{ApiConnections, GuardedStream, Place, visit};
+use super::connections::{ApiConnections, ConnectionSlot, GuardedStream, visit};
 use crate::config::ApiConfig;
 use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
@@ -121,7 +121,7 @@ type TlsService<S> = <RustlsAcceptor as Accept<GuardedStream<TcpStream>, S>>::Se
 
 impl<S: Send + 'static> Accept<TcpStream, S> for ApiAcceptor {
     type Stream = TlsStream<GuardedStream<TcpStream>>;
-    type Service = AddExtension<AddExtension<TlsService<S>, ClientCertificate>, Arc<Place>>;
+    type Service = AddExtension<AddExtension<TlsService<S>, ClientCertificate>, Arc<ConnectionSlot>>;
     type Future = BoxFuture<'static, io::Result<(Self::Stream, Self::Service)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {

@@ -4,7 +4,7 @@
 use super::shapes::{ScenarioStanding, ScenariosInForce};
 use events::case_notice::reason;
 use events::ids::DeviceId;
-use events::time::Timestamp;
+use events::time::{DAY_MILLIS, Timestamp};
 use events::vocabulary::shared::FlagKind;
 use projector::policy::PROVEN;
 use projector::scenario::{Scenario, ScenarioSet, Status};
@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Findings are counted for so long, however often the set changed meanwhile.
 const COUNTED_MILLIS: u64 = 30 * DAY_MILLIS;
-const DAY_MILLIS: u64 = 86_400_000;
 /// What answers a clone before the first adoption of policies. No policy can have this name.
 const BUILT_IN: &str = "built in";
 

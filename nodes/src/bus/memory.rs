@@ -16,14 +16,14 @@ pub struct MemBus {
 }
 
 struct Shared {
-    places: Mutex<Vec<Place>>,
+    places: Mutex<Vec<Subscriber>>,
     /// Counts joins and leaves.
     changes: watch::Sender<u64>,
     health: watch::Sender<BusHealth>,
 }
 
 /// One member of a queue group, or (without a group) a plain listener.
-struct Place {
+struct Subscriber {
     pattern: Vec<String>,
     group: Option<String>,
     deliver: mpsc::UnboundedSender<Message>,
@@ -81,7 +81,7 @@ impl Shared {
     fn join(&self, pattern: &str, group: Option<&str>) -> mpsc::UnboundedReceiver<Message> {
         let (deliver, received) = mpsc::unbounded_channel();
         let pattern = pattern.split('.').map(str::to_owned).collect();
-        self.places.lock().push(Place { pattern, group: group.map(str::to_owned), deliver });
+        self.places.lock().push(Subscriber { pattern, group: group.map(str::to_owned), deliver });
         self.changes.send_modify(|changes| *changes += 1);
         received
     }
@@ -105,7 +105,7 @@ impl Shared {
     }
 }
 
-impl Place {
+impl Subscriber {
     fn matches(&self, subject: &str) -> bool {
         let mut tokens = subject.split('.');
         for expected in &self.pattern {

@@ -40,7 +40,7 @@ pub struct Cutter {
 }
 
 #[derive(Deserialize)]
-struct Answer {
+struct ConnzResponse {
     server: Server,
     data: Connections,
 }
@@ -133,7 +133,7 @@ impl Cutter {
 
     /// Without a reply subject the server ignores a kick.
     async fn cut(&self, answer: &Message, inbox: &str) {
-        let Ok(Answer { server, data }) = serde_json::from_slice(&answer.payload) else { return };
+        let Ok(ConnzResponse { server, data }) = serde_json::from_slice(&answer.payload) else { return };
         let region = answer.subject.rsplit('.').next().and_then(|last| last.strip_prefix(USERS_OF));
         // A user of this name in another region is another source.
         if region.is_some_and(|region| !server.is_of(region)) {

@@ -16,13 +16,13 @@ const WAITS_MILLIS_MAX: u64 = 1_000;
 const WAITING_MAX: usize = 8_192;
 
 pub(super) struct LoginQueue<T> {
-    line: Mutex<Line<T>>,
+    line: Mutex<WaitingLogins<T>>,
     changed: Notify,
     clock: Arc<dyn Clock>,
     counters: Arc<GateCounters>,
 }
 
-struct Line<T> {
+struct WaitingLogins<T> {
     /// With their times of arrival, the oldest first.
     logins: VecDeque<(u64, T)>,
     closed: bool,
@@ -30,7 +30,7 @@ struct Line<T> {
 
 impl<T> LoginQueue<T> {
     pub fn new(clock: Arc<dyn Clock>, counters: Arc<GateCounters>) -> Self {
-        let line = Mutex::new(Line { logins: VecDeque::new(), closed: false });
+        let line = Mutex::new(WaitingLogins { logins: VecDeque::new(), closed: false });
         LoginQueue { line, changed: Notify::new(), clock, counters }
     }
 
@@ -75,7 +75,7 @@ impl<T> LoginQueue<T> {
         }
     }
 
-    fn drop_late(&self, line: &mut Line<T>) {
+    fn drop_late(&self, line: &mut WaitingLogins<T>) {
         let oldest = self.clock.monotonic_millis().saturating_sub(WAITS_MILLIS_MAX);
         while line.logins.front().is_some_and(|(arrived, _)| *arrived < oldest) {
             line.logins.pop_front();

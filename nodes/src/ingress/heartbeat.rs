@@ -24,7 +24,7 @@ use super::verified_heartbeat::VerifiedHeartbeat;
 use super::{AdmissionOutput, Patience};
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
-use decision::{Decision, Place, decide};
+use decision::{BatchPlacement, Decision, decide};
 use events::batch::EncodedEvent;
 use events::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody, VerdictTrailer};
 use events::ids::{DeviceId, LogIndex, Slot};
@@ -260,7 +260,7 @@ impl Heartbeats {
         &mut self,
         queue: &mut Queue<VerifiedHeartbeat, EventWaiter>,
         mut heartbeat: VerifiedHeartbeat,
-        Place { routine, evidence, beside, favour, rate, budget }: Place,
+        BatchPlacement { routine, evidence, beside, favour, rate, budget }: BatchPlacement,
         now: u64,
         admitted: &mut AdmissionOutput,
     ) {

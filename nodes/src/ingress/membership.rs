@@ -14,10 +14,10 @@ const OTHERS_MAX: usize = 64;
 
 pub(super) struct Membership {
     bus: Arc<dyn Bus>,
-    places: Vec<Place>,
+    places: Vec<QueueMembership>,
 }
 
-struct Place {
+struct QueueMembership {
     kind: UpKind,
     subscription: Box<dyn Subscription>,
     /// It left the group; what was delivered before still comes.
@@ -49,7 +49,7 @@ impl Membership {
                 continue;
             }
             let subscription = self.bus.subscribe(&kind.pattern(), QUEUE_GROUP).await?;
-            self.places.push(Place { kind, subscription, left: false });
+            self.places.push(QueueMembership { kind, subscription, left: false });
         }
         tracing::info!("joined the queue group");
         Ok(())

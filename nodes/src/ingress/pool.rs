@@ -42,26 +42,26 @@ struct Shared {
 
 #[derive(Default)]
 struct JobQueues {
-    answers: Line,
-    opens: Line,
+    answers: JobQueue,
+    opens: JobQueue,
     running: usize,
     closed: bool,
 }
 
 #[derive(Default)]
-struct Line {
+struct JobQueue {
     jobs: VecDeque<Job>,
     reserved: usize,
 }
 
-impl Line {
+impl JobQueue {
     fn len(&self) -> usize {
         self.jobs.len() + self.reserved
     }
 }
 
 impl JobQueues {
-    fn line(&mut self, work: Work) -> &mut Line {
+    fn line(&mut self, work: Work) -> &mut JobQueue {
         match work {
             Work::Answer => &mut self.answers,
             Work::Open => &mut self.opens,
@@ -79,19 +79,19 @@ impl JobQueues {
 
 /// A place for one job; given back if it is dropped without one.
 #[must_use]
-pub struct Place<'a> {
+pub struct JobSlot<'a> {
     shared: &'a Shared,
     work: Work,
 }
 
-impl Place<'_> {
+impl JobSlot<'_> {
     pub fn submit(self, job: impl FnOnce() + Send + 'static) {
         // Dropping the place wakes a thread.
         self.shared.waiting.lock().line(self.work).jobs.push_back(Box::new(job));
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for JobSlot<'_> {
     fn drop(&mut self) {
         self.shared.waiting.lock().line(self.work).reserved -= 1;
         // A pool that closes waits for the places that were given.
@@ -121,13 +121,13 @@ impl Pool {
     }
 
     /// Reserves a place before the job is made, since a refused job would be dropped with everything that it owns.
-    pub fn reserve(&self, work: Work) -> Result<Place<'_>, PoolFull> {
+    pub fn reserve(&self, work: Work) -> Result<JobSlot<'_>, PoolFull> {
         let mut waiting = self.shared.waiting.lock();
         if waiting.closed || waiting.line(work).len() >= self.shared.waiting_max {
             return Err(PoolFull);
         }
         waiting.line(work).reserved += 1;
-        Ok(Place { shared: &self.shared, work })
+        Ok(JobSlot { shared: &self.shared, work })
     }
 
     /// Jobs that were begun since the node started.

@@ -20,7 +20,7 @@ const WAITING_MAX: Bounds = Bounds { all: 256, share: 32 };
 pub(super) struct PendingHandshakes(Arc<Mutex<ConnectionLimiter<IpAddr, AbortHandle>>>);
 
 /// A place for one handshake; dropping it frees the place.
-pub(super) struct Place {
+pub(super) struct HandshakeSlot {
     handshakes: PendingHandshakes,
     number: u64,
 }
@@ -34,13 +34,17 @@ impl Default for PendingHandshakes {
 impl PendingHandshakes {
     /// Takes a place; true if another connection was closed for it. `handshake` starts the handshake, which holds the
     /// place until it is over.
-    pub(super) fn enter(&self, address: IpAddr, handshake: impl FnOnce(Place) -> AbortHandle) -> bool {
+    pub(super) fn enter(
+        &self,
+        address: IpAddr,
+        handshake: impl FnOnce(HandshakeSlot) -> AbortHandle,
+    ) -> bool {
         let address = network_of(address);
         let mut limiter = self.0.lock();
         // The connection that waits longest is replaced.
         let pushed_out = limiter.make_room(address, |_| ());
         // The handshake may be over before it is added here. Then it waits for this lock before it is removed.
-        limiter.enter(address, |number| handshake(Place { handshakes: self.clone(), number }));
+        limiter.enter(address, |number| handshake(HandshakeSlot { handshakes: self.clone(), number }));
         drop(limiter);
         // Dropped outside of the lock, since an aborted handshake frees its place, which needs the lock.
         let is_full = pushed_out.is_some();
@@ -51,7 +55,7 @@ impl PendingHandshakes {
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         self.handshakes.0.lock().leave(self.number);
     }

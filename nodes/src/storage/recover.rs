@@ -24,7 +24,7 @@ use super::files::length_of;
 use super::newest_segment::NewestSegment;
 use super::outline::{Outline, check_begins, check_follows, first_needed};
 use super::retention::RetiredSegments;
-use super::segment_file::{Owner, Place, SegmentFile, numbers_of_segments, segment_path};
+use super::segment_file::{FrameLocation, Owner, SegmentFile, numbers_of_segments, segment_path};
 use super::segment_writer::NextSegment;
 use super::stream::{SegmentStream, StreamItem};
 use super::view::LogView;
@@ -282,8 +282,11 @@ impl Recovery<'_> {
         loop {
             match stream.step()? {
                 StreamItem::Record(record, offset) => {
-                    let place =
-                        Place { segment: Arc::clone(&segment), offset, length: stream.offset - offset };
+                    let place = FrameLocation {
+                        segment: Arc::clone(&segment),
+                        offset,
+                        length: stream.offset - offset,
+                    };
                     take(view, &record, place).map_err(|error| segment.corrupt(offset, error))?;
                 }
                 StreamItem::End => break,
@@ -337,7 +340,7 @@ fn may_be_missing(last: Option<LogIndex>) -> String {
     )
 }
 
-fn take(view: &mut LogView, record: &Record<Bytes>, place: Place) -> Result<(), StandingError> {
+fn take(view: &mut LogView, record: &Record<Bytes>, place: FrameLocation) -> Result<(), StandingError> {
     match *record {
         Record::Vote(vote) => view.save_vote(vote),
         Record::Entry { at, .. } => view.recover(at, place),

@@ -25,7 +25,7 @@ pub(super) struct SegmentFile {
 
 /// Where an entry's frame lies.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct FrameLocation {
     pub(super) segment: Arc<SegmentFile>,
     pub(super) offset: u32,
     pub(super) length: u32,
@@ -152,7 +152,7 @@ impl SegmentFile {
     }
 }
 
-impl Place {
+impl FrameLocation {
     /// Reads the entry that lies here.
     pub(super) fn read(&self, expected: LogPosition) -> Result<LogEntry, StorageError> {
         let segment = &self.segment;

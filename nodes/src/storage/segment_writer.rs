@@ -8,7 +8,7 @@ use super::disk::Disk;
 use super::error::StorageError;
 use super::log::LogOptions;
 use super::newest_segment::NewestSegment;
-use super::segment_file::{Place, SegmentFile, segment_path};
+use super::segment_file::{FrameLocation, SegmentFile, segment_path};
 use crate::entropy::Entropy;
 use bytes::Bytes;
 use events::log::frame::FramePlace;
@@ -70,7 +70,7 @@ impl SegmentWriter {
     }
 
     /// Seals a record. [`Self::write`] passes it to the operating system, and [`Self::sync`] makes it durable.
-    pub(super) fn push(&mut self, record: &Record<Bytes>) -> Result<Place, StorageError> {
+    pub(super) fn push(&mut self, record: &Record<Bytes>) -> Result<FrameLocation, StorageError> {
         let is_full = u64::from(self.end()) >= self.options.log.segment_bytes_target;
         if matches!(record, Record::Truncation { .. }) {
             self.begin_next(self.current.cipher.identity().generation + 1)?;
@@ -83,7 +83,7 @@ impl SegmentWriter {
         let place = FramePlace { offset: self.end(), counter: self.counter, durable: self.durable };
         let length = self.current.cipher.seal(place, record, &mut self.buffer)?;
         self.counter += 1;
-        Ok(Place { segment: Arc::clone(&self.current), offset: place.offset, length })
+        Ok(FrameLocation { segment: Arc::clone(&self.current), offset: place.offset, length })
     }
 
     /// Passes everything sealed to the operating system.

@@ -5,7 +5,7 @@
 
 use super::error::StorageError;
 use super::gaps::Gap;
-use super::segment_file::Place;
+use super::segment_file::FrameLocation;
 use bytes::Bytes;
 use events::batch::split_stamp;
 use events::ids::LogIndex;
@@ -47,14 +47,14 @@ pub(super) struct LogView {
 struct Slot {
     term: u64,
     ticket: Ticket,
-    place: Option<Place>,
+    place: Option<FrameLocation>,
     body: Option<EntryBody<Bytes>>,
 }
 
 /// An entry in memory or on disk.
 pub(super) enum EntrySource {
     Cached(LogEntry),
-    OnDisk(LogPosition, Place),
+    OnDisk(LogPosition, FrameLocation),
 }
 
 /// The approximate memory of a cached entry besides its bytes.
@@ -115,7 +115,7 @@ impl LogView {
     }
 
     /// Takes an entry that was found on disk.
-    pub(super) fn recover(&mut self, at: LogPosition, place: Place) -> Result<(), StandingError> {
+    pub(super) fn recover(&mut self, at: LogPosition, place: FrameLocation) -> Result<(), StandingError> {
         self.standing.follow(&Record::<Bytes>::Entry { at, body: EntryBody::Blank })?;
         self.push(at, Slot { term: at.term, ticket: 0, place: Some(place), body: None });
         self.cached_from = self.end();
@@ -200,7 +200,7 @@ impl LogView {
     }
 
     /// Notes where entry `index` was written, and forgets old bodies if there are too many.
-    pub(super) fn placed(&mut self, index: u64, ticket: Ticket, place: Place) {
+    pub(super) fn placed(&mut self, index: u64, ticket: Ticket, place: FrameLocation) {
         if let Some(slot) = self.slot_mut(index)
             && slot.ticket == ticket
         {

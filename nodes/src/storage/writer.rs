@@ -7,7 +7,7 @@
 
 use super::error::{PoisonError, StorageError};
 use super::poison::Poison;
-use super::segment_file::Place;
+use super::segment_file::FrameLocation;
 use super::segment_writer::SegmentWriter;
 use super::view::{LogView, Ticket};
 use bytes::Bytes;
@@ -86,7 +86,7 @@ impl Writer {
         Ok(())
     }
 
-    fn place(&self, placed: Vec<(u64, Ticket, Place)>) {
+    fn place(&self, placed: Vec<(u64, Ticket, FrameLocation)>) {
         let mut view = self.view.write();
         placed.into_iter().for_each(|(index, ticket, place)| view.placed(index, ticket, place));
     }

@@ -27,7 +27,7 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// The exit code by which a command says that its file does not exist.
 const NOT_FOUND: &str = "44";
 
-type Line = Zeroizing<String>;
+type ShellLine = Zeroizing<String>;
 
 /// A shell on a board. Paths may have a `*`, if exactly one file matches.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub struct Board {
 struct Shell {
     link: Child,
     input: ChildStdin,
-    output: Receiver<Line>,
+    output: Receiver<ShellLine>,
 }
 
 impl Board {
@@ -72,7 +72,7 @@ impl Board {
     }
 
     /// Runs `command` with the one file that matches `file` as `$1`.
-    fn run_on(&self, file: &Path, command: &str) -> io::Result<Vec<Line>> {
+    fn run_on(&self, file: &Path, command: &str) -> io::Result<Vec<ShellLine>> {
         let pattern = quoted(file).replace('*', "'*'");
         let found = format!(
             "[ -e \"$1\" ] || exit {NOT_FOUND}; [ $# = 1 ] || {{ echo \"$# files match\"; exit 1; }}"
@@ -81,7 +81,7 @@ impl Board {
     }
 
     /// The lines that a command printed. They are the error if it failed.
-    fn run(&self, command: &str) -> io::Result<Vec<Line>> {
+    fn run(&self, command: &str) -> io::Result<Vec<ShellLine>> {
         let mut shell =
             self.shell.take().ok_or_else(|| io::Error::other("the connection to the board was lost"))?;
         let (code, lines) = shell.run(command)?;
@@ -100,7 +100,7 @@ impl Board {
 
 impl Shell {
     /// The exit status and the output. Markers separate them from a login banner, a prompt and the echoed command.
-    fn run(&mut self, command: &str) -> io::Result<(String, Vec<Line>)> {
+    fn run(&mut self, command: &str) -> io::Result<(String, Vec<ShellLine>)> {
         let ended = || io::Error::other("the connection to the board was closed");
         let line = Zeroizing::new(format!(
             "echo muster-'begin'; ( {command} ) </dev/null 2>&1; echo \"muster-\"\"end $?\"\n"
@@ -190,7 +190,7 @@ impl Host for Board {
     }
 }
 
-fn pass_lines(said: ChildStdout, lines: &Sender<Line>) {
+fn pass_lines(said: ChildStdout, lines: &Sender<ShellLine>) {
     for line in BufReader::new(said.take(OUTPUT_BYTES_MAX)).split(b'\n').map_while(Result::ok) {
         let line = Zeroizing::new(line);
         if lines.send(Zeroizing::new(String::from_utf8_lossy(&line).trim_end().to_owned())).is_err() {
@@ -214,7 +214,7 @@ fn octal(bytes: &[u8]) -> Zeroizing<String> {
 }
 
 /// Reads what `od -v -b` prints. Each line begins with its offset, which shows a lost or a foreign line.
-fn bytes_of(dump: &[Line]) -> io::Result<Zeroizing<Vec<u8>>> {
+fn bytes_of(dump: &[ShellLine]) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(dump.len() * 16));
     for line in dump {
         let mut words = line.split_whitespace();

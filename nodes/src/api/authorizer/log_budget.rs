@@ -1,7 +1,7 @@
 //! Bounds what usage reports add to the log: less than 1 MB an hour for each authorizer, at this node.
 
 use events::limits::USAGE_ENTRIES_MAX;
-use events::time::Timestamp;
+use events::time::{HOUR_MILLIS, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -10,7 +10,6 @@ const ENTRY_BYTES: u64 = 36;
 const REPORT_BYTES: u64 = 700;
 const BURST_BYTES: u64 = 60_000;
 const BYTES_AN_HOUR: u64 = 900_000;
-const HOUR_MILLIS: u64 = 3_600_000;
 /// Further instances of one login share one budget.
 const INSTANCES_MAX: usize = 32;
 

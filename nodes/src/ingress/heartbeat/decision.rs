@@ -19,7 +19,7 @@ const BUDGETS_PER_INTERVAL: u64 = 120;
 
 /// What becomes of an authentic heartbeat.
 pub(super) enum Decision {
-    Propose(Place),
+    Propose(BatchPlacement),
     Answer(VerdictBody),
     /// It was answered long ago. A copy that lags must hear that too, so it gets a verdict.
     AnswerAndCharge {
@@ -41,7 +41,7 @@ pub(super) enum Decision {
 
 /// How it goes into the batch.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct BatchPlacement {
     pub routine: bool,
     /// It proves that two terminals hold one secret.
     pub evidence: bool,
@@ -79,7 +79,14 @@ pub(super) fn decide(
         // A person may wait for a command or a challenge to arrive.
         let is_awaited = device.directive().is_some() || !device.asks(epoch).is_empty();
         let budget = Duration::from_millis(if is_awaited { 0 } else { interval / BUDGETS_PER_INTERVAL });
-        Decision::Propose(Place { routine, evidence, beside: device.is_beside(epoch), favour, rate, budget })
+        Decision::Propose(BatchPlacement {
+            routine,
+            evidence,
+            beside: device.is_beside(epoch),
+            favour,
+            rate,
+            budget,
+        })
     };
     match judgement {
         Judgement::Routine => propose(says_nothing_new(&device, heartbeat), false),

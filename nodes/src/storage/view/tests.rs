@@ -125,7 +125,7 @@ impl DiskFile for Nowhere {
     }
 }
 
-fn place(offset: u32) -> Place {
+fn place(offset: u32) -> FrameLocation {
     let identity =
         SegmentIdentity { cluster: ClusterId::from_bytes([1; 16]), node: 1, segment: 1, generation: 1 };
     let header = SegmentHeader {
@@ -138,7 +138,7 @@ fn place(offset: u32) -> Place {
     };
     let (_, cipher) = header.seal(&KeyEncryptionKey::new(1, [1; 32]));
     let segment = SegmentFile { path: PathBuf::from("nowhere"), file: Arc::new(Nowhere), cipher };
-    Place { segment: Arc::new(segment), offset, length: 100 }
+    FrameLocation { segment: Arc::new(segment), offset, length: 100 }
 }
 
 #[test]

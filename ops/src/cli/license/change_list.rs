@@ -53,7 +53,7 @@ pub(crate) struct ChangeArguments {
 }
 
 /// A row, with its line if it is from a file.
-type Line = (Option<usize>, LicenseRow);
+type NumberedRow = (Option<usize>, LicenseRow);
 
 #[derive(Serialize)]
 struct LineResult {
@@ -101,7 +101,7 @@ pub(in crate::cli) async fn void_codes(
 }
 
 /// `change` for each code of the sale that it applies to.
-async fn lines_of(api: &Api, sale: &Sale, change: &LicenseRow) -> Result<Vec<Line>> {
+async fn lines_of(api: &Api, sale: &Sale, change: &LicenseRow) -> Result<Vec<NumberedRow>> {
     let codes = sale.codes(api).await?;
     if codes.is_empty() {
         return Err(coded(REFUSED, format!("{sale} has no codes")));
@@ -119,14 +119,14 @@ async fn lines_of(api: &Api, sale: &Sale, change: &LicenseRow) -> Result<Vec<Lin
 async fn send(
     global: &Global,
     api: &Api,
-    (lines, noun): (&[Line], &str),
+    (lines, noun): (&[NumberedRow], &str),
     consent: Consent,
     Signature { reason, by }: Signature,
 ) -> Result<()> {
     let (verb, result) = if noun == "code" { ("Void", "voided") } else { ("Change", "changed") };
     let question = (!lines.is_empty()).then(|| format!("{verb} {}?", counted(lines.len(), noun)));
     let (mut results, by) = (Vec::new(), Some(by).filter(|by| !by.is_empty()));
-    let send = async |some: &[Line]| {
+    let send = async |some: &[NumberedRow]| {
         let changes = some.iter().map(|(_, row)| row.clone()).collect();
         let request = ChangeLicenses { changes, by: by.clone(), reason: reason.clone() };
         let done: RowsDone = api.post("/v1/license-changes", &request).await?;
@@ -154,7 +154,7 @@ async fn send(
     fail_if_refused(refused().count(), results.len(), if is_file { "line" } else { noun })
 }
 
-fn read_list(list: &Path) -> Result<Vec<Line>> {
+fn read_list(list: &Path) -> Result<Vec<NumberedRow>> {
     let text = control::files::read_list(list)?;
     let has_plan = table::has_column(&text, "plan");
     let rows = table::read(&text, &["license", "action", "ends", "plan"][..3 + usize::from(has_plan)]);

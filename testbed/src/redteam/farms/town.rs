@@ -6,6 +6,7 @@ use crate::generated::factory::{self, LOT_UNITS};
 use crate::generated::{BEGIN, LogPlan};
 use anyhow::{Result, ensure};
 use events::ids::{GATE, SourceId};
+use events::time::DAY_MILLIS;
 use events::vocabulary::{Event, PoliciesAdopted, ScenariosAdopted};
 use projector::{Outcome, policy, scenario};
 use simulation::Chance;
@@ -30,7 +31,6 @@ const OTHER_NETWORK_OF_A_MILLION: usize = 10_000;
 const REWORKED_OF_A_MILLION: usize = 500;
 /// For how long all lived like this before the world begins.
 const LIVED_FOR_DAYS: u32 = 30;
-const DAY_MILLIS: u64 = 24 * 3_600_000;
 /// All terminals come from so many lots.
 const LOTS: u32 = 4;
 /// The most terminals of one farm.
