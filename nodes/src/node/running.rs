@@ -15,10 +15,12 @@ use crate::entropy::{Entropy, OsEntropy};
 use crate::gate::{self, Gate, GateDeps, Networks};
 use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
 use crate::peers::tls::PeerTls;
-use crate::peers::{PeerCounters, PeerServer, PeerService, PeerTransport, Roster, TonicTransport};
+use crate::peers::{PeerCounters, PeerServer, PeerService, Roster, TonicTransport};
+use crate::reloadable::Reloadable;
 use crate::storage::disk::{Disk, OsDisk};
 use crate::storage::retention::{ArchiveGuard, ArchiveIdentity};
 use crate::telemetry::measures::{MeasuredDisk, Measures};
+use events::keyring::Keyring;
 use events::spread::LOGINS_PER_SECOND;
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
@@ -93,44 +95,15 @@ impl Node {
         let api_address = api_listener.local_addr().map_err(NodeError::io)?;
         let early = EarlyHealth::start(api_listener.try_clone().map_err(NodeError::io)?, &config.api)?;
 
-        let connect_within = Duration::from_millis(config.raft.election_ms_max);
-        let transport: Arc<dyn PeerTransport> =
-            Arc::new(TonicTransport::new(config.cluster, config.node, tls.client, connect_within));
-        let measures = Arc::new(Measures::default());
         let (bus_health, bus_server) = (deps.bus.health(), deps.bus.server());
-        let mut disk: Arc<dyn Disk> =
-            Arc::new(MeasuredDisk { disk: deps.disk.clone(), measures: measures.clone() });
-        if let Some(archive) = ArchiveIdentity::of(&config, disk.clone()) {
-            disk = Arc::new(ArchiveGuard::new(archive, deps.entropy.clone()));
-        }
-        let core_deps = CoreDeps {
-            roster: roster.clone(),
-            config: config.clone(),
-            keyring: keyring.clone(),
-            clock: deps.clock.clone(),
-            entropy: deps.entropy.clone(),
-            disk,
-            measures: measures.clone(),
-            transport,
-        };
         let peer_counters = Arc::new(PeerCounters::default());
+        let core_deps = core_deps(&config, &keyring, &deps, roster.clone(), tls.client);
+        let measures = core_deps.measures.clone();
         let serve_peers = |service| {
-            PeerServer::start(
-                peers_listener,
-                tls.server,
-                (config.cluster, config.node),
-                roster.clone(),
-                peer_counters.clone(),
-                service,
-            )
+            let ids = (config.cluster, config.node);
+            PeerServer::start(peers_listener, tls.server, ids, roster, peer_counters.clone(), service)
         };
-        let (core, peers) = match Core::open(core_deps.clone()).await {
-            Ok(core) => {
-                let peers = serve_peers(core.receiver());
-                (core, peers)
-            }
-            Err(failed) => open_repaired(failed, core_deps, serve_peers).await?,
-        };
+        let (core, peers) = open_core(core_deps, serve_peers).await?;
         let changes = blocking({
             let (config, keyring, deps) = (config.clone(), keyring.clone(), deps.clone());
             let projector = core.projector().clone();
@@ -144,36 +117,7 @@ impl Node {
         core.run();
         let keeping = tokio::spawn(changes.clone().run(core.raft().clone()));
 
-        let networks = Networks::new(core.projector().clone(), core.checkpoint_signer().levels.clone());
-        let gate = Gate::start(GateDeps {
-            networks: networks.clone(),
-            config: config.clone(),
-            keyring: keyring.clone(),
-            projector: core.projector().clone(),
-            clock: deps.clock.clone(),
-            entropy: deps.entropy.clone(),
-            serving: core.serving(),
-        });
-        let parts = IngressParts {
-            networks: gate.is_some().then(|| networks.clone()),
-            projector: core.projector().clone(),
-            keyring: keyring.clone(),
-            clock: deps.clock.clone(),
-            entropy: deps.entropy.clone(),
-            node: config.node,
-            limits: IngressLimits {
-                gate: config.nats.gate,
-                logins_per_second: (config.limits.logins_per_second)
-                    .unwrap_or(LOGINS_PER_SECOND * config.nats.urls.len() as u32),
-                ..IngressLimits::from(&config.limits)
-            },
-        };
-        let ingress = Ingress::start(IngressDeps {
-            parts,
-            bus: deps.bus.clone(),
-            log: Arc::new(core.proposer().clone()),
-            serving: core.serving(),
-        });
+        let (networks, gate, ingress) = serve_terminals(&config, &keyring, &deps, &core);
         let (counters, levels) = (ingress.counters_reader(), ingress.levels_reader());
         let at_gate = gate.as_ref().map(Gate::counters);
         early.stop().await;
@@ -186,7 +130,7 @@ impl Node {
                 projector: core.projector().clone(),
                 proposer: core.proposer().clone(),
                 keyring,
-                entropy: deps.entropy,
+                entropy: deps.entropy.clone(),
                 transport: core.transport(),
                 reports: core.reports(),
                 automation: core.automation().clone(),
@@ -214,13 +158,7 @@ impl Node {
                 ingress_levels: Arc::new(levels),
             },
         )?;
-        let certificates = certificate_watch::run(config.clone(), deps.clock.clone(), measures.clone());
-        let disks = disk_forecast::run(config.clone(), deps.disk.clone(), measures.clone());
-        let backups = backup_watch::run(config.clone(), deps.disk.clone(), deps.clock, measures.clone());
-        let archive = archive_watch::run(ArchiveIdentity::of(&config, deps.disk), measures.clone());
-        let probing = tokio::spawn(async move {
-            tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks, backups, archive);
-        });
+        let probing = spawn_health_checks(&config, deps, measures);
         let hand_over_within = Duration::from_millis(2 * config.raft.election_ms_max);
         tracing::info!(node = config.node, cluster = %config.cluster, %api_address, "the node is running");
         if config.limits.danger_explain_refusals {
@@ -282,13 +220,96 @@ impl Node {
     }
 }
 
-/// Repairs the log if that is what keeps the core from opening, and opens it; the peers' wire serves what is intact
-/// meanwhile, and the core afterwards.
-async fn open_repaired(
-    failed: NodeError,
+fn core_deps(
+    config: &Arc<NodeConfig>,
+    keyring: &Arc<Keyring>,
+    deps: &NodeDeps,
+    roster: Arc<Roster>,
+    tls: Reloadable<Arc<rustls::ClientConfig>>,
+) -> CoreDeps {
+    let connect_within = Duration::from_millis(config.raft.election_ms_max);
+    let transport = Arc::new(TonicTransport::new(config.cluster, config.node, tls, connect_within));
+    let measures = Arc::new(Measures::default());
+    let mut disk: Arc<dyn Disk> =
+        Arc::new(MeasuredDisk { disk: deps.disk.clone(), measures: measures.clone() });
+    if let Some(archive) = ArchiveIdentity::of(config, disk.clone()) {
+        disk = Arc::new(ArchiveGuard::new(archive, deps.entropy.clone()));
+    }
+    CoreDeps {
+        roster,
+        config: config.clone(),
+        keyring: keyring.clone(),
+        clock: deps.clock.clone(),
+        entropy: deps.entropy.clone(),
+        disk,
+        measures,
+        transport,
+    }
+}
+
+/// Starts the NATS auth callout, if it is configured, and the handling of terminals' messages.
+fn serve_terminals(
+    config: &Arc<NodeConfig>,
+    keyring: &Arc<Keyring>,
+    deps: &NodeDeps,
+    core: &Core,
+) -> (Networks, Option<Gate>, Ingress) {
+    let networks = Networks::new(core.projector().clone(), core.checkpoint_signer().levels.clone());
+    let gate = Gate::start(GateDeps {
+        networks: networks.clone(),
+        config: config.clone(),
+        keyring: keyring.clone(),
+        projector: core.projector().clone(),
+        clock: deps.clock.clone(),
+        entropy: deps.entropy.clone(),
+        serving: core.serving(),
+    });
+    let parts = IngressParts {
+        networks: gate.is_some().then(|| networks.clone()),
+        projector: core.projector().clone(),
+        keyring: keyring.clone(),
+        clock: deps.clock.clone(),
+        entropy: deps.entropy.clone(),
+        node: config.node,
+        limits: IngressLimits {
+            gate: config.nats.gate,
+            logins_per_second: (config.limits.logins_per_second)
+                .unwrap_or(LOGINS_PER_SECOND * config.nats.urls.len() as u32),
+            ..IngressLimits::from(&config.limits)
+        },
+    };
+    let ingress = Ingress::start(IngressDeps {
+        parts,
+        bus: deps.bus.clone(),
+        log: Arc::new(core.proposer().clone()),
+        serving: core.serving(),
+    });
+    (networks, gate, ingress)
+}
+
+/// Watches NATS, certificates, disk space, backups and the archive.
+fn spawn_health_checks(config: &Arc<NodeConfig>, deps: NodeDeps, measures: Arc<Measures>) -> JoinHandle<()> {
+    let certificates = certificate_watch::run(config.clone(), deps.clock.clone(), measures.clone());
+    let disks = disk_forecast::run(config.clone(), deps.disk.clone(), measures.clone());
+    let backups = backup_watch::run(config.clone(), deps.disk.clone(), deps.clock, measures.clone());
+    let archive = archive_watch::run(ArchiveIdentity::of(config, deps.disk), measures.clone());
+    tokio::spawn(async move {
+        tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks, backups, archive);
+    })
+}
+
+/// Opens the core, after repairing the log if necessary. During a repair, peers are served the intact part of the log.
+async fn open_core(
     deps: CoreDeps,
     serve_peers: impl FnOnce(Arc<dyn PeerService>) -> PeerServer,
 ) -> Result<(Core, PeerServer), NodeError> {
+    let failed = match Core::open(deps.clone()).await {
+        Ok(core) => {
+            let peers = serve_peers(core.receiver());
+            return Ok((core, peers));
+        }
+        Err(failed) => failed,
+    };
     let Some(repair) = Repair::after(failed, &deps).await? else {
         // An earlier process had finished all but the last step.
         let core = Core::open(deps).await?;
