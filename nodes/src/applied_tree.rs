@@ -1,6 +1,6 @@
 //! The Merkle tree of the entries that this node applied. It is compared with the checkpoints in the log.
 //!
-//! It is kept outside of the fold, so that a replay, which only folds, does not hash. In a snapshot its frontier
+//! It is kept outside of the projector, so that a replay, which only folds, does not hash. In a snapshot its frontier
 //! stands after the state:
 //!
 //! ```text

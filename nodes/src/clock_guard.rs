@@ -20,7 +20,7 @@ pub const CLOCK_APART_MILLIS_MAX: u64 = 5_000;
 /// A jump forward is doubted for its own length, and at most this long. Machines that were paused see a true jump, and their
 /// log is behind for this time.
 pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
-/// Log time that is ahead loses one of so many milliseconds. A slower one would make honest terminals look busy.
+/// Log time that is ahead loses one of so many milliseconds. A slower one would make legitimate terminals look busy.
 const LOSES_ONE_IN: u64 = 4;
 
 /// After how long the clocks reach a log time that is this far ahead.

@@ -1,4 +1,4 @@
-//! Changes of the state, for live watchers. The fold publishes them and never waits. The last ones are kept, so that
+//! Changes of the state, for live watchers. The projector publishes them and never waits. The last ones are kept, so that
 //! a watcher whose connection broke can continue where it was.
 
 mod changed_devices;

@@ -73,7 +73,7 @@ impl HistoryReader {
         HistoryReader { rests: false, ..self }
     }
 
-    /// The newest starting point whose index and log time are early enough, or the beginning. If its segment is in cold
+    /// The newest replay snapshot whose index and log time are early enough, or the beginning. If its segment is in cold
     /// storage, the error names all files up to `through`.
     pub fn start(
         &self,

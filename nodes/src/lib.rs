@@ -23,12 +23,12 @@
 //! | [`telemetry`] | logs, traces, measures |
 //! | [`clock_guard`] | whether this node's clock may stamp the log |
 //! | [`applied_tree`] | the Merkle tree of the applied entries |
-//! | [`shared_projector`] | the fold, shared by who reads it |
+//! | [`shared_projector`] | the projector, shared by who reads it |
 //! | [`peers`] | the wire between members: gRPC over mutual TLS, refused by identity first |
 //! | [`raft_types`], [`raft_format`], [`raft`] | openraft: types, their serialized form, log, state machine, network |
 //! | [`history`] | this node's log, read again for what its state does not contain |
 //! | [`proposer`] | the one way into the log: stamp and propose, or forward to who leads |
-//! | [`leader`] | what only a leader does: tick, order what the fold wants, watch clocks and digests |
+//! | [`leader`] | what only a leader does: tick, order what the projector wants, watch clocks and digests |
 //! | [`webhooks`] | sends what changed to other systems |
 //! | [`bus`], [`egress`], [`ingress`] | NATS: messages in, verdicts and directives out |
 //! | [`gate`] | who may connect to NATS |

@@ -5,7 +5,7 @@
 //!                     └─ another node leads ─▶ peers' wire ─▶ its propose_here ───────────▲
 //! ```
 //!
-//! A batch that was perhaps proposed may be proposed again: its [`BatchId`] makes the fold drop the second one and
+//! A batch that was perhaps proposed may be proposed again: its [`BatchId`] makes the projector drop the second one and
 //! answer from what it kept. So the proposer tries again during a change of leader, until the time for a proposal is
 //! over.
 //!
@@ -14,7 +14,7 @@
 //! - Only a node whose clock a majority agrees with stamps (protocol.md rule 10).
 //! - No event is committed before its level is in force, whatever proposed it: older members would halt at it.
 //! - `Unavailable` means that the batch was certainly not proposed, `Unknown` that it may have been.
-//! - Batches of one numbering are proposed one after the other, since the fold takes a lower number for a
+//! - Batches of one numbering are proposed one after the other, since the projector takes a lower number for a
 //!   repetition.
 
 use crate::clock_guard::ClockGuard;
@@ -41,9 +41,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
-/// Changes of operators that one node has in flight. The fold remembers the lanes of three processes.
+/// Changes of operators that one node has in flight. The projector remembers the lanes of three processes.
 const LANES: usize = 128;
-/// Before this level the fold remembers too few lanes.
+/// Before this level the projector remembers too few lanes.
 const LEVEL_OF_LANES: u16 = 11;
 
 /// What a proposer needs.
@@ -222,7 +222,7 @@ impl Proposer {
     }
 
     /// A batch with a trace continues it: span `commit` lasts from the stamp until the entry is applied, span `apply`
-    /// is in the fold.
+    /// is in the projector.
     async fn stamp_and_write(&self, batch: &[u8]) -> Result<Bytes, ProposeError> {
         if traceparent_of(&Span::current()).is_none() {
             return self.stamp_and_write_plain(batch).await;
@@ -236,7 +236,7 @@ impl Proposer {
 
     async fn stamp_and_write_plain(&self, batch: &[u8]) -> Result<Bytes, ProposeError> {
         let deps = &self.0.deps;
-        // An event that the fold cannot read must not be committed: it would halt every node, again at each start.
+        // An event that the projector cannot read must not be committed: it would halt every node, again at each start.
         let level = batch::validate(batch).map_err(|e| ProposeError::Malformed { why: e.to_string() })?;
         let Leadership::Here { leader } = Leadership::now(&deps.raft) else {
             return Err(ProposeError::NotLeader);

@@ -1,4 +1,4 @@
-//! The fold of this node, shared by one writer (the state machine) and many readers.
+//! The projector of this node, shared by one writer (the state machine) and many readers.
 
 use crate::applied_tree::AppliedTree;
 use crate::clock::Clock;
@@ -36,7 +36,7 @@ pub struct LevelDigest {
     pub digest: StateDigest,
 }
 
-/// A handle to the fold; clones share it.
+/// A handle to the projector; clones share it.
 #[derive(Clone)]
 pub struct SharedProjector(Arc<Inner>);
 

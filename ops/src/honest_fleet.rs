@@ -1,4 +1,4 @@
-//! Judges rules on the honest fleet before they are adopted, and words the result for the terminal and the console.
+//! Judges rules on the legitimate fleet before they are adopted, and words the result for the terminal and the console.
 
 use anyhow::{Context as _, Result};
 use control::output::{Table, counted, joined};
@@ -7,7 +7,7 @@ use simulation::{Report, RuleHits, Rules};
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
 
-/// Whom some rules hit among honest terminals.
+/// Whom some rules hit among legitimate terminals.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct HonestFleet {
     pub terminals: u64,

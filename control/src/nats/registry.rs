@@ -260,7 +260,7 @@ impl Registry {
     }
 
     /// Removes a source from the list; false if it was not there. For a static user a reload of the server ends its
-    /// connections; for a user of the gate a ban does.
+    /// connections; for a user of the auth callout a ban does.
     pub fn remove(&mut self, name: &SourceName) -> Result<bool> {
         let was = self.sources.remove(name).is_some();
         if was {

@@ -1,7 +1,7 @@
 //! Decides who may ask what, and how often. Pure: client and time are arguments.
 //!
 //! Invariants:
-//! - The gate stores nothing for a user id that the config does not list, so the config bounds its memory.
+//! - The auth callout stores nothing for a user id that the config does not list, so the config bounds its memory.
 //! - A process that hangs cannot take all connections of its user, and a user takes nothing from another one.
 //! - A user gets at most its buckets' worth of signatures and of codes.
 

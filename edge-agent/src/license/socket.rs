@@ -39,7 +39,7 @@ pub struct LicenseSocketError {
     source: io::Error,
 }
 
-/// A question that passed the gate, and the channel for its answer.
+/// A question that passed the auth callout, and the channel for its answer.
 pub enum LicenseRequest {
     Token {
         app: AppName,
@@ -93,7 +93,7 @@ impl Drop for LicenseSocket {
     }
 }
 
-/// Every user may connect. The kernel reports the user id, and the gate decides what that user may ask.
+/// Every user may connect. The kernel reports the user id, and the auth callout decides what that user may ask.
 fn bind(path: &Path) -> io::Result<UnixListener> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -112,7 +112,7 @@ struct ConnectionHandler {
     clock: Clock,
 }
 
-/// The gate decides before the next connection is accepted, so it bounds the open files and the tasks.
+/// The auth callout decides before the next connection is accepted, so it bounds the open files and the tasks.
 async fn accept(listener: UnixListener, handler: ConnectionHandler) {
     loop {
         let stream = match listener.accept().await {

@@ -10,7 +10,7 @@
 //!   newest;
 //! - the older one, once, if all is refused and a failed boot check forbids the re-key: the cluster may suspect the
 //!   terminal then, but otherwise it would be lost. The agent deletes the newest epoch first. If it used both in
-//!   turn, an attacker on the network who drops answers and sends `NOT_AUTHENTIC` could make an honest terminal look
+//!   turn, an attacker on the network who drops answers and sends `NOT_AUTHENTIC` could make a legitimate terminal look
 //!   like both branches of a fork.
 
 use super::beating::{Beating, SessionGrant};

@@ -286,7 +286,7 @@ fn handle_events(
         let says = |error: &ServerError, words| error.to_string().to_ascii_lowercase().contains(words);
         match &event {
             Event::Connected => connected.notify_one(),
-            // The gate lets each login end at a time of its own.
+            // The auth callout lets each login end at a time of its own.
             Event::ServerError(error) if says(error, "authentication expired") => order.skip_wait(),
             Event::ServerError(error) if says(error, "permissions violation") => {
                 unheard.store(true, Ordering::Relaxed)

@@ -98,7 +98,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQue
     Ok(Json(BanPage { bans, next, warning }))
 }
 
-/// Refuses, with a reason, what the fold would refuse without one.
+/// Refuses, with a reason, what the projector would refuse without one.
 fn check(state: &ApiState, source: &SourceId) -> Result<(), Refused> {
     if source.is_gate() {
         return Err(Refused::malformed(format!(

@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 
 /// The most codes that a node makes for one request.
 const MADE_MAX: u32 = 1_000;
-/// The fold declines longer names of plans, entitlements and resellers, in bytes, and more entitlements.
+/// The projector declines longer names of plans, entitlements and resellers, in bytes, and more entitlements.
 const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
 
@@ -234,7 +234,7 @@ pub(super) fn digest(
     Ok(state.deps.keyring.code_digest(&code))
 }
 
-/// A name within the bounds of the fold, which would decline it without saying which one is wrong.
+/// A name within the bounds of the projector, which would decline it without saying which one is wrong.
 fn short(field: &'static str, text: String) -> Result<String, Refused> {
     let text = words(field, text)?;
     match text.len() {
@@ -245,7 +245,7 @@ fn short(field: &'static str, text: String) -> Result<String, Refused> {
     }
 }
 
-/// Refuses a plan that the fold would decline, and one that does not fit into a license token, which it would accept.
+/// Refuses a plan that the projector would decline, and one that does not fit into a license token, which it would accept.
 fn checked(plan: Plan) -> Result<Plan, Refused> {
     if plan.lease_seconds == 0 {
         return Err(Refused::out_of_bounds("`plan.lease_seconds` is 0, expected at least 1"));

@@ -1,4 +1,4 @@
-//! Lots, and the stations that may burn them, as the factory registers them. Signatures are checked here; the fold
+//! Lots, and the stations that may burn them, as the factory registers them. Signatures are checked here; the projector
 //! judges what depends on state.
 
 use super::ApiState;

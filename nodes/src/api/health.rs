@@ -66,7 +66,7 @@ fn judge(state: &ApiState, counts: fn(NotReadyCode) -> bool) -> Readiness {
     }
 }
 
-/// The readiness of a node that has these troubles, and knows nothing of the log.
+/// The readiness of a node that has these health issues, and knows nothing of the log.
 pub(super) fn with_troubles(found: Vec<Finding>) -> Readiness {
     let reason = |Finding { trouble, what }: &Finding| {
         let what_to_do = trouble.next_step.to_owned();

@@ -1,4 +1,4 @@
-//! Large changes: people list them, confirm or reject those that wait, and undo those that were made. Each needs the right
+//! Bulk changes: people list them, confirm or reject those that wait, and undo those that were made. Each needs the right
 //! that the change itself needed.
 
 use super::ApiState;
@@ -19,7 +19,7 @@ use projector::{Decline, Outcome};
 
 /// A change that was made is current for this time.
 const CURRENT_MILLIS: u64 = 86_400_000;
-/// Terminals of one entry of an undo. Heartbeats wait while the fold applies it.
+/// Terminals of one entry of an undo. Heartbeats wait while the projector applies it.
 const UNDONE_AT_ONCE: usize = 250;
 
 /// Lists recent bulk changes, newest first. A bulk change is a write that affects more than a few terminals.

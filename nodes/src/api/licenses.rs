@@ -202,7 +202,7 @@ pub(super) async fn suspend(
 ) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let event = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
-    // For an unknown license the fold's refusal is the answer.
+    // For an unknown license the projector's refusal is the answer.
     let Ok(LicenseView { device, .. }) = read(&state, &license) else {
         return commit(&state, key, license, event).await;
     };

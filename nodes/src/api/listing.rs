@@ -1,6 +1,6 @@
 //! Pages of the long lists, devices and licenses: narrowed, ordered, and only what changed.
 //!
-//! The fold is read in parts, and apply runs in between. In the order of their numbers a page begins where the last one ended.
+//! The projector is read in parts, and apply runs in between. In the order of their numbers a page begins where the last one ended.
 //! In any other order each page looks at all items, and keeps the first ones after its cursor.
 
 use super::ApiState;
@@ -10,9 +10,9 @@ use events::time::Timestamp;
 use projector::Projector;
 use std::collections::BTreeMap;
 
-/// Items that are looked at, matching or not, in one read of the fold.
+/// Items that are looked at, matching or not, in one read of the projector.
 pub(super) const LOOKED_AT_MAX: usize = 4_000;
-/// A page in the order of numbers reads the fold at most this often. So a rare condition is found among a quarter of a million.
+/// A page in the order of numbers reads the projector at most this often. So a rare condition is found among a quarter of a million.
 const PARTS_OF_A_PAGE: usize = 64;
 
 /// Something of the item with this number.
@@ -20,7 +20,7 @@ pub(super) type Of<T> = fn(&Projector, u32) -> T;
 
 pub(super) struct Listing {
     pub(super) ask: PageRequest<ListPosition>,
-    /// The time of the fold when `count` and `among` were read.
+    /// The time of the projector when `count` and `among` were read.
     pub(super) stamp: Timestamp,
     /// How many items there are.
     pub(super) count: u32,

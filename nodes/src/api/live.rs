@@ -1,4 +1,4 @@
-//! Live changes as server-sent events. Each watcher reads from a ring that the fold writes without waiting. A watcher
+//! Live changes as server-sent events. Each watcher reads from a ring that the projector writes without waiting. A watcher
 //! that is too slow is told so and disconnected; one that does not read at all loses its place.
 
 use super::ApiState;

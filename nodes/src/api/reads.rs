@@ -1,4 +1,4 @@
-//! Lists and details from this node's fold. Apply waits while the fold is read, so a page looks at a bounded number
+//! Lists and details from this node's fold. Apply waits while the projector is read, so a page looks at a bounded number
 //! of items, however few of them match.
 
 use super::ApiState;
@@ -23,7 +23,7 @@ use projector::view::{Charts, FlagSubject, LicenseView, OperationView, PLAYS, Se
 use projector::{DeviceView, Flag, Order, Projector};
 use std::collections::BTreeMap;
 
-/// Devices per read of the fold, where only their rows (what heartbeats touch) are looked at.
+/// Devices per read of the projector, where only their rows (what heartbeats touch) are looked at.
 const ROWS_AT_ONCE: u32 = 16_384;
 /// Orders of one device in its detail; the list of operations has them all.
 const OPERATIONS_SHOWN: usize = 100;

@@ -64,7 +64,7 @@ impl Refused {
         }
     }
 
-    /// The fold would decline a longer list too, without a number.
+    /// The projector would decline a longer list too, without a number.
     pub(super) fn unless_at_most(field: &str, count: usize, most: usize) -> Result<(), Self> {
         match count <= most {
             true => Ok(()),

@@ -21,7 +21,7 @@ use projector::find::{Hit, SearchWords};
 use projector::view::{CodeState, CodeUse, FlagSubject};
 use zeroize::Zeroizing;
 
-/// Items that are looked at in one read of the fold.
+/// Items that are looked at in one read of the projector.
 const LOOKED_AT_ONCE: u32 = 4_000;
 /// The most results of one answer, for whole matches and for partial matches each.
 const FOUND_MAX: usize = 50;

@@ -4,7 +4,7 @@
 //! which is made from the handlers.
 //!
 //! Any other answer than 2xx carries a [`Refusal`]. 503 and 504 mean that this node cannot say now; everything that
-//! is posted may be posted again, to any node: the fold drops what it has already. With an `Idempotency-Key` the log
+//! is posted may be posted again, to any node: the projector drops what it has already. With an `Idempotency-Key` the log
 //! itself remembers the key, so that a request that comes again is not done again even if the state moved on.
 
 mod access;

@@ -19,7 +19,7 @@ use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use projector::{Decline, names};
 use std::collections::BTreeSet;
 
-/// Devices that are looked at in one read of the fold.
+/// Devices that are looked at in one read of the projector.
 const SLOTS_AT_ONCE: u32 = 16_384;
 /// A page of groups ends once it lists so many devices.
 const GROUPED_DEVICES_TARGET: usize = 10_000;
@@ -152,7 +152,7 @@ pub(super) async fn change_group(
     done.map_err(|refused| name_unknown(&state, &joined, refused))
 }
 
-/// The fold would decline it too, without a number.
+/// The projector would decline it too, without a number.
 fn refuse_too_many(
     state: &ApiState,
     group: &str,

@@ -27,7 +27,7 @@ pub(super) fn device(fold: &Projector, device: Option<DeviceId>) -> Option<Strin
     fold.unknown_name(&FlagSubject::Device(device?))
 }
 
-/// The fold knows a region only after a terminal spoke there.
+/// The projector knows a region only after a terminal spoke there.
 pub(super) fn region(state: &ApiState, fold: &Projector, region: &RegionName) -> Option<String> {
     let has_node = state.deps.config.members.iter().any(|member| member.region == *region);
     fold.unknown_name(&FlagSubject::Region(region.clone())).filter(|_| !has_node)

@@ -32,7 +32,7 @@ pub(super) async fn whole_story(
     with_history(&state.deps.history, place, move |log| fold_story(log, id, through)).await.map(Json)
 }
 
-/// A second fold takes as much memory as the first.
+/// A second projector takes as much memory as the first.
 pub(super) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<(), Refused> {
     let devices = state.read(|fold| fold.counts().burned as usize);
     if devices > state.deps.config.api.limits.whole_story_devices {

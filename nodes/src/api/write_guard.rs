@@ -1,5 +1,5 @@
 //! Stands before the log for every write of the API, and knows no route. It answers a dry run, wants the number of a large
-//! change confirmed, and lets the fold decide whether a second person is needed.
+//! change confirmed, and lets the projector decide whether a second approver is needed.
 //!
 //! ```text
 //!   events ─▶ whom do they hit? ─▶ dry run ─▶ the impact, and nothing is written
@@ -65,7 +65,7 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
             "upgrade all members (`muster cluster status` lists the older ones), then retry the request",
         ));
     }
-    // This node's state may be old, so under a limit the fold counts also what seems to hit nobody.
+    // This node's state may be old, so under a limit the projector counts also what seems to hit nobody.
     let is_part = || list.is_some() || state.read(|fold| fold.continues_large_change(&write));
     let is_counted = write.alone_max.is_some() && !only_gives;
     Ok((has_level && (impact.total() > FEW || is_counted || is_part())).then_some(write))
@@ -99,7 +99,7 @@ pub(super) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> R
     Err(Refused(Refusal { impact: Some(Box::new(impact.clone())), ..refusal }))
 }
 
-/// Refuses a write that the fold did not let pass. `outcome` is that of its `WriteGuarded`.
+/// Refuses a write that the projector did not let pass. `outcome` is that of its `WriteGuarded`.
 pub(super) async fn require_passed(
     state: &ApiState,
     (write, events): (&WriteGuarded, &[Event]),
@@ -131,7 +131,7 @@ pub(super) fn note_hit_by_rules(state: &ApiState, count: u32) {
     state.write_request().into_iter().for_each(|request| request.noted.lock().hit_by_rules = count);
 }
 
-/// For a handler that writes in several entries: checks the number of all of them. If they need a second person, the first
+/// For a handler that writes in several entries: checks the number of all of them. If they need a second approver, the first
 /// one waits too.
 pub(super) fn check_all_parts(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
     let impact = state.read(|fold| fold.harmed_by(events));

@@ -28,7 +28,7 @@ const PAYLOAD_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1;
 /// `00-<32 hex>-<16 hex>-<2 hex>`.
 const TRACEPARENT_BYTES: usize = 55;
 const TRACEPARENT: &[u8] = b"traceparent";
-/// Messages of servers to the gate: login requests and lists of connections.
+/// Messages of servers to the auth callout: login requests and lists of connections.
 const SERVER_PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
 const SERVER_KEY: &[u8] = b"Nats-Server-Xkey";
 /// `X…`, an nkey.
@@ -39,7 +39,7 @@ const SERVER_KEY_BYTES: usize = 56;
 pub enum Writers {
     #[default]
     Terminals,
-    /// The servers themselves, on the gate's connection, where no client can publish. Their key header is kept too,
+    /// The servers themselves, on the auth callout's connection, where no client can publish. Their key header is kept too,
     /// and their messages are longer.
     Servers,
 }

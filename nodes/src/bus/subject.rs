@@ -121,7 +121,7 @@ impl<'a> UpSubject<'a> {
         (region, at..at + self.source.len())
     }
 
-    /// Where the sender stands, if the source is the gate.
+    /// Where the sender stands, if the source is the auth callout.
     #[must_use]
     pub fn terminal(&self) -> Option<Range<usize>> {
         let at = self.ranges().1.end + 1;
@@ -155,7 +155,7 @@ pub fn source_of(subject: &str) -> Option<SourceId> {
     source_id(region, tokens.nth(1)?)
 }
 
-/// The terminal that a subject names behind the gate, even if nothing else of it is right.
+/// The terminal that a subject names behind the auth callout, even if nothing else of it is right.
 #[must_use]
 pub fn terminal_of(subject: &str) -> Option<SourceId> {
     let mut tokens = subject.split('.');
@@ -197,7 +197,7 @@ fn is_name(token: &str, max: usize) -> bool {
 
 fn parse_sender(kind: UpKind, source: &str, token: &str) -> Option<Sender> {
     match kind {
-        // Behind the gate, a terminal with a key can publish only under its own id, tamper reports included.
+        // Behind the auth callout, a terminal with a key can publish only under its own id, tamper reports included.
         UpKind::Tamper if source == GATE => parse_any(token),
         UpKind::Tamper => parse_printed(LotId::PREFIX, token).map(Sender::Lot),
         UpKind::Hello | UpKind::Activation | UpKind::Resume | UpKind::Heartbeat => {

@@ -170,7 +170,7 @@ pub struct ApiLimits {
     pub request_ms_max: u64,
     /// A node whose applied index is further behind is not ready, in entries.
     pub ready_lag_entries: u64,
-    /// Terminals and codes that one caller may hit within an hour without a second person.
+    /// Terminals and codes that one caller may hit within an hour without a second approver.
     pub second_person_above: u32,
     /// Whether that holds for tokens with a role and for certificates too. For people it always does.
     pub second_person_for_tokens: bool,

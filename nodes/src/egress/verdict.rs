@@ -1,4 +1,4 @@
-//! Turns the fold's outcome of a heartbeat into the verdict of the protocol.
+//! Turns the projector's outcome of a heartbeat into the verdict of the protocol.
 
 use events::envelope::{Directive, HeartbeatStatus, VerdictBody};
 use events::ids::LogIndex;

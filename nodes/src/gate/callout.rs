@@ -198,7 +198,7 @@ impl Request {
     }
 }
 
-/// Signs claims as the gate's issuer.
+/// Signs claims as the auth callout's issuer.
 fn sign(keys: &GateKeys, mut claims: Value) -> String {
     claims["iss"] = keys.issuer_text().into();
     let id = Sha256::digest(claims.to_string().as_bytes());

@@ -1,4 +1,4 @@
-//! Counters of the gate since the node started.
+//! Counters of the auth callout since the node started.
 
 use super::judge::LoginRefusal;
 use prometheus_client::metrics::counter::Counter;

@@ -113,7 +113,7 @@ impl Cutter {
         })
     }
 
-    /// Asks all servers for the connections of a source that came through the gate.
+    /// Asks all servers for the connections of a source that came through the auth callout.
     async fn ask(&self, source: &SourceId, inbox: &str) {
         self.ask_for(source.at_gate().unwrap_or(source.as_str()), format!("{inbox}.who")).await;
     }

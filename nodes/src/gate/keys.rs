@@ -1,4 +1,4 @@
-//! Keys of the gate. They are derived from the keyring, so that every node has them without any distribution, also in
+//! Keys of the auth callout. They are derived from the keyring, so that every node has them without any distribution, also in
 //! older clusters.
 
 use crypto_box::SecretKey;

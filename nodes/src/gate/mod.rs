@@ -1,4 +1,4 @@
-//! The gate: who may connect to NATS, and as what. A node answers the servers' auth callout (ADR-26) from the state
+//! The auth callout: who may connect to NATS, and as what. A node answers the servers' auth callout (ADR-26) from the state
 //! of the log, so that a terminal can log in with the key that the factory burned.
 //!
 //! ```text
@@ -10,7 +10,7 @@
 //!
 //! | file | its one thing |
 //! |---|---|
-//! | `keys` | everything secret of the gate, derived from the keyring |
+//! | `keys` | everything secret of the auth callout, derived from the keyring |
 //! | `callout` | the server's request and the answer to it, as bytes |
 //! | `judge`, `permissions` | who is admitted, and what he may publish and subscribe to |
 //! | `source_password` | passwords that nodes check without a list |
@@ -67,7 +67,7 @@ use tokio::task::AbortHandle;
 
 const _: () = assert!(REGION_NAME_BYTES_MAX <= 64, "each authorization lists every region of the cluster");
 
-/// What the gate needs.
+/// What the auth callout needs.
 pub struct GateDeps {
     pub config: Arc<NodeConfig>,
     pub keyring: Arc<Keyring>,
@@ -148,7 +148,7 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     tokio::join!(service.run(), cutter.run(), exchange, report_link(&link, &measures.troubles));
 }
 
-/// The gate's connection can fail while the node's other one works.
+/// The auth callout's connection can fail while the node's other one works.
 async fn report_link(link: &NatsBus, troubles: &TroubleBoard) {
     const LOOK_EVERY: Duration = Duration::from_secs(1);
     loop {
@@ -162,7 +162,7 @@ async fn report_link(link: &NatsBus, troubles: &TroubleBoard) {
     }
 }
 
-/// How a node logs in: as its configuration says, and where that says nothing and the gate is on, by the keyring.
+/// How a node logs in: as its configuration says, and where that says nothing and the auth callout is on, by the keyring.
 #[must_use]
 pub fn with_login(config: &NatsConfig, keyring: &Keyring) -> NatsConfig {
     let has_login = config.urls.iter().any(|url| url.contains('@'));

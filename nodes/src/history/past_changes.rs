@@ -1,5 +1,5 @@
 //! What changed in a part of the log that the feed does not keep any more: found by folding the log again, from the
-//! newest snapshot or starting point before that part.
+//! newest snapshot or replay snapshot before that part.
 
 use super::{HistoryError, HistoryReader, apply};
 use crate::feed::{FeedContent, FeedEntry};
@@ -11,7 +11,7 @@ use projector::Projector;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Finds past changes, for one asker at a time, since a second fold takes as much memory as the state.
+/// Finds past changes, for one asker at a time, since a second projector takes as much memory as the state.
 #[derive(Clone)]
 pub struct PastChanges {
     archive: Arc<NodeHistory>,

@@ -1,4 +1,4 @@
-//! Keeps the starting points of a log complete: removes those that cannot be used, and folds the log where some are
+//! Keeps the replay snapshots of a log complete: removes those that cannot be used, and folds the log where some are
 //! missing. A node does this in the background, and `muster log index` for a folder.
 
 use super::{HistoryError, HistoryReader, apply};
@@ -25,7 +25,7 @@ pub struct PointUpkeep<'a> {
     pub goes_on: &'a mut dyn FnMut(LogIndex) -> bool,
 }
 
-/// A fold that compares its entries with the signed checkpoints among them, and writes points.
+/// A projector that compares its entries with the signed checkpoints among them, and writes points.
 struct PointFold<'a> {
     log: &'a HistoryReader,
     points: &'a StartingPoints,

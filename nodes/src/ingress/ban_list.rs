@@ -5,7 +5,7 @@ use super::inbound_message::InboundMessage;
 use crate::shared_projector::SharedProjector;
 use std::collections::HashSet;
 
-/// The bans of the fold, stored so that a subject's text can be looked up without an allocation.
+/// The bans of the projector, stored so that a subject's text can be looked up without an allocation.
 #[derive(Default)]
 pub(super) struct BanList {
     revision: u64,
@@ -13,7 +13,7 @@ pub(super) struct BanList {
 }
 
 impl BanList {
-    /// Updates them if the fold's bans changed.
+    /// Updates them if the projector's bans changed.
     pub fn look(&mut self, projector: &SharedProjector) {
         projector.read(|fold| {
             if fold.bans_revision() == self.revision {

@@ -161,7 +161,7 @@ pub struct LogAccess {
     pub propose: Arc<dyn Propose>,
     pub clock: Arc<dyn Clock>,
     pub node: NodeId,
-    /// A random boot number for each lane, new at every start. They must be unique, since the fold takes a batch for
+    /// A random boot number for each lane, new at every start. They must be unique, since the projector takes a batch for
     /// a repetition if its counter is not above the highest of its boot.
     pub boots: [u64; LANES],
 }

@@ -1,4 +1,4 @@
-//! What every part of ingress uses: the fold, the keys, the clock, the queue to the log, and the counts of refusals.
+//! What every part of ingress uses: the projector, the keys, the clock, the queue to the log, and the counts of refusals.
 
 use super::Patience;
 use super::batcher::Batcher;

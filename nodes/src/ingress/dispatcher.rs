@@ -9,7 +9,7 @@
 //! their own clock, so without that nearly every heartbeat would be a log entry of its own.
 //!
 //! Invariants: a lane has one proposal in flight at a time, and its batches are numbered one after the other under
-//! its own boot number, so that the fold recognises repetitions; a proposal whose end is unknown is answered with
+//! its own boot number, so that the projector recognises repetitions; a proposal whose end is unknown is answered with
 //! nothing, never with a failure.
 
 use super::batcher::{BatchResult, Inner, LogAccess, Settle};
@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-/// Proposals that one node has in flight at most. Each lane counts as a boot of the node in the fold's memory.
+/// Proposals that one node has in flight at most. Each lane counts as a boot of the node in the projector's memory.
 pub const LANES: usize = 4;
 /// Batches that are in flight or being answered.
 const UNDER_WAY_MAX: usize = 2 * LANES;

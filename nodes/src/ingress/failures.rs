@@ -1,7 +1,7 @@
 //! Counts, by source, messages that were decrypted in vain: not authentic, or repeated too often. They cost as much
 //! as good ones, and all messages wait for one task. If a source sends too many of them, only its sessions that were
 //! proven on this node are still served. Expired tickets do not count: they cost little, and after an outage the
-//! tickets of honest terminals expire in the queue.
+//! tickets of legitimate terminals expire in the queue.
 
 use super::buckets::{Buckets, Rate};
 use super::inbound_message::InboundMessage;

@@ -7,7 +7,7 @@
 //!                                                                                      └─▶ refusal, counted
 //! ```
 //!
-//! Invariants: the fold is locked twice a burst at most, and never while something is opened; nothing is counted
+//! Invariants: the projector is locked twice a burst at most, and never while something is opened; nothing is counted
 //! against a device but what its own tag proves; unknown devices and bad tags cost and say the same (rule 16).
 
 mod decision;
@@ -134,7 +134,7 @@ impl Heartbeats {
         }
     }
 
-    /// Makes the sessions that are not kept, from what the fold knows. What is not known costs as much (rule 16).
+    /// Makes the sessions that are not kept, from what the projector knows. What is not known costs as much (rule 16).
     fn find_sessions(&mut self, headed: &mut [ParsedHeartbeat]) {
         let mut unproven: Vec<&mut ParsedHeartbeat> =
             headed.iter_mut().filter(|headed| !headed.proven).collect();

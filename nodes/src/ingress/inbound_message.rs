@@ -27,7 +27,7 @@ pub struct InboundMessage {
     subject: Subject,
     region: Range<usize>,
     source: Range<usize>,
-    /// Where the sender's id stands in the subject, if it came through the gate, where a terminal can name only
+    /// Where the sender's id stands in the subject, if it came through the auth callout, where a terminal can name only
     /// itself.
     terminal: Option<Range<usize>>,
 }
@@ -62,7 +62,7 @@ pub struct RefusedMessage {
 }
 
 impl InboundMessage {
-    /// `gate`: whether terminals connect through the gate. `traced`: whether one more message of this source may be
+    /// `gate`: whether terminals connect through the auth callout. `traced`: whether one more message of this source may be
     /// traced.
     pub fn read(
         message: Message,
@@ -124,14 +124,14 @@ impl InboundMessage {
     }
 
     /// The part of the subject that the server confined the sender's connection to. It identifies a source of a
-    /// region, or a terminal that came through the gate, without an allocation.
+    /// region, or a terminal that came through the auth callout, without an allocation.
     #[must_use]
     pub fn source(&self) -> &str {
         let end = self.terminal.as_ref().map_or(self.source.end, |terminal| terminal.end);
         &self.subject.as_str()[self.region.start..end]
     }
 
-    /// The device or lot that came through the gate.
+    /// The device or lot that came through the auth callout.
     #[must_use]
     pub fn terminal(&self) -> Option<&str> {
         self.terminal.clone().map(|terminal| &self.subject.as_str()[terminal])
@@ -144,14 +144,14 @@ impl InboundMessage {
         source.is(&subject[self.region.clone()], &subject[self.source.clone()])
     }
 
-    /// The source that is charged for this message. Behind the gate, it is the single terminal.
+    /// The source that is charged for this message. Behind the auth callout, it is the single terminal.
     #[must_use]
     pub fn charged_id(&self) -> SourceId {
         let terminal = self.terminal.as_ref().and_then(|_| terminal_of(self.subject.as_str()));
         terminal.unwrap_or_else(|| self.source_id())
     }
 
-    /// The source as an id of the log. Behind the gate, all terminals of a region share one.
+    /// The source as an id of the log. Behind the auth callout, all terminals of a region share one.
     #[must_use]
     pub fn source_id(&self) -> SourceId {
         #[allow(clippy::expect_used, reason = "checked when the subject was parsed")]

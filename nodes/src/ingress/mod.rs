@@ -150,7 +150,7 @@ pub struct IngressLimits {
     pub window: Duration,
     /// Refusals name the failed check; for development.
     pub explains_refusals: bool,
-    /// Terminals connect through the gate, so each of them is a source of its own.
+    /// Terminals connect through the auth callout, so each of them is a source of its own.
     pub gate: bool,
     /// What the NATS servers of a region take together.
     pub logins_per_second: u32,

@@ -278,7 +278,7 @@ impl<R, E> Queue<R, E> {
     }
 
     /// Records that a batch was committed at `index`, and returns the repetitions that joined its rows. Its messages
-    /// stay known until this node applied them, since until then the fold would take repetitions for new.
+    /// stay known until this node applied them, since until then the projector would take repetitions for new.
     pub fn committed(&mut self, contents: Contents, index: LogIndex) -> Vec<(u32, R)> {
         for key in &contents.heartbeats {
             if let Some(under_way) = self.under_way.get_mut(key) {
@@ -296,7 +296,7 @@ impl<R, E> Queue<R, E> {
         self.joined_of(contents.number)
     }
 
-    /// Forgets messages that this node applied, since the fold recognises their repetitions from then on.
+    /// Forgets messages that this node applied, since the projector recognises their repetitions from then on.
     pub fn applied(&mut self, applied: LogIndex) {
         while self.settled.front().is_some_and(|settled| settled.index <= applied) {
             if let Some(settled) = self.settled.pop_front() {

@@ -55,7 +55,7 @@ pub(super) struct Resumes {
     keys: KeyCheck,
 }
 
-/// What the fold says about the device and epoch of a resume.
+/// What the projector says about the device and epoch of a resume.
 struct View {
     generation: Generation,
     stamp: Timestamp,
@@ -417,7 +417,7 @@ impl ResumeWaiter {
 }
 
 /// A license token needs a P-384 signature, so it is made on those threads, once for all waiting messages. If they
-/// are busy, the grant is not answered: the fold assumes that the device has its token once it uses the new epoch, so
+/// are busy, the grant is not answered: the projector assumes that the device has its token once it uses the new epoch, so
 /// no grant may lack its token. A repetition of the message finds the grant.
 fn answer(
     waiters: Vec<ResumeWaiter>,

@@ -42,7 +42,7 @@ impl LocalLog {
         }))
     }
 
-    /// Adds a fold that applies only when [`LocalLog::catch_up`] is called.
+    /// Adds a projector that applies only when [`LocalLog::catch_up`] is called.
     pub fn add_follower(&self, follower: SharedProjector) {
         self.0.followers.lock().push((follower, 0));
     }

@@ -1,8 +1,8 @@
-//! The duties of a leader: it commits a tick when nothing else happens, orders the operations that the fold wants,
+//! The duties of a leader: it commits a tick when nothing else happens, orders the operations that the projector wants,
 //! names the cluster in its first event, signs the head of the log at an interval, and wraps secrets again under a
 //! newer key.
 //!
-//! It proposes ordinary events. The fold drops repetitions, so a new leader can repeat what its predecessor may have
+//! It proposes ordinary events. The projector drops repetitions, so a new leader can repeat what its predecessor may have
 //! done.
 
 use super::automation::AutomationSwitch;
@@ -161,7 +161,7 @@ impl Duties {
                 effect: Effect::Dispatch { .. } | Effect::Notice(_) | Effect::Compare(_),
                 ..
             }) => Vec::new(),
-            // Some effects were missed, so the fold is asked for all wanted operations.
+            // Some effects were missed, so the projector is asked for all wanted operations.
             Err(_) => self.projector.read(all_wanted),
         }
     }

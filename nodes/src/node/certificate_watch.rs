@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// One trouble names so many certificates at most.
+/// One health issue names so many certificates at most.
 const NAMED_MAX: usize = 5;
 
 /// Certificates by their description.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// Brings the state to the purge floor with committed entries of peers. If no reachable peer has the next one, the
 /// state stays below.
 ///
-/// If the fold refuses an entry, the start fails, since the state may contain a part of it. The next start begins
+/// If the projector refuses an entry, the start fails, since the state may contain a part of it. The next start begins
 /// with another peer.
 pub(super) async fn from_peers(
     mut machine: Machine,

@@ -150,7 +150,7 @@ fn check(logs: &[Arc<Retention>], identity: &ArchiveIdentity) -> ArchiveReport {
 }
 
 /// The configured limits, and with `make_room` one more: the log leaves a tenth of its possible space free, for snapshots and for the time
-/// in which somebody mends a failing archive.
+/// in which somebody repairs a failing archive.
 fn within_disk(config: &RetentionConfig, holdings: &[Holdings], free: u64, reserve: u64) -> RetentionConfig {
     if !config.make_room {
         return config.clone();

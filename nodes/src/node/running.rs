@@ -42,7 +42,7 @@ impl NodeDeps {
     /// Those of the operating system, and the configured NATS servers.
     pub async fn system(config: &NodeConfig) -> Result<Self, NodeError> {
         let name = format!("muster node {} ({})", config.node, config.name);
-        // Without the gate the keyring is not needed here, and the start reports what is wrong with it.
+        // Without the auth callout the keyring is not needed here, and the start reports what is wrong with it.
         let nats = match config.nats.gate {
             true => gate::with_login(&config.nats, &keyring::load(config)?),
             false => config.nats.clone(),

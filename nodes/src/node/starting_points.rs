@@ -1,4 +1,4 @@
-//! Keeps a node's starting points. New ones are copies of raft's snapshots, so they need no second fold. Those of the
+//! Keeps a node's replay snapshots. New ones are copies of raft's snapshots, so they need no second projector. Those of the
 //! past are checked daily, and folded from the log where they are missing.
 
 use crate::applied_tree::split_frontier;

@@ -1,10 +1,10 @@
-//! openraft's state machine: the fold, the tree of its entries, their snapshots, and where they stand.
+//! openraft's state machine: the projector, the tree of its entries, their snapshots, and where they stand.
 //!
-//! - The fold lives in memory; what survives a restart is the last snapshot and the log after it. A snapshot of
+//! - The projector lives in memory; what survives a restart is the last snapshot and the log after it. A snapshot of
 //!   another level was folded by other rules, so the state is folded again from the first entry.
 //! - Applied index, membership and state are one unit: only openraft's worker changes them, together, and one
 //!   snapshot holds them all.
-//! - A snapshot is built from a frozen copy that shares the fold's pages, so that apply goes on meanwhile.
+//! - A snapshot is built from a frozen copy that shares the projector's pages, so that apply goes on meanwhile.
 
 use super::log_store::{encode_membership, entry_from_log};
 use super::refused_snapshot::{RefusedSnapshots, is_full};
@@ -29,7 +29,7 @@ use projector::{FrozenState, Projector, SNAPSHOT_VERSION};
 use std::io;
 use std::sync::Arc;
 
-/// The fold as openraft drives it.
+/// The projector as openraft drives it.
 pub struct Machine {
     projector: SharedProjector,
     shelf: Arc<SnapshotStore>,
@@ -217,7 +217,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let (entry, responder) = entry?;
             let outcomes = self.apply_one(entry.log_id, entry.payload, responder.is_some());
             let outcomes = outcomes.inspect_err(|error| self.projector.halt(error))?;
-            // Published before the answer, so that the receiver of an outcome can read it from the fold.
+            // Published before the answer, so that the receiver of an outcome can read it from the projector.
             self.projector.publish_applied();
             if let Some(responder) = responder {
                 responder.send(outcomes);
@@ -280,7 +280,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Encodes and keeps a copy of the fold.
+/// Encodes and keeps a copy of the projector.
 pub struct Builder {
     meta: SnapshotMeta,
     /// Taken by the first build.

@@ -30,7 +30,7 @@ impl Snapshot {
     }
 }
 
-/// The fold that a snapshot holds, and the frontier of its log if it has one. Its applied index must be that of the
+/// The projector that a snapshot holds, and the frontier of its log if it has one. Its applied index must be that of the
 /// metadata.
 pub fn read(snapshot: &Snapshot) -> Result<(Projector, Option<Frontier>), io::Error> {
     let bytes = snapshot.data.whole()?;

@@ -1,8 +1,8 @@
-//! The birth file, without which no empty log may begin. It is written once per node id and consumed by the first
+//! The bootstrap file, without which no empty log may begin. It is written once per node id and consumed by the first
 //! start.
 //!
 //! A node whose data directory was wiped would vote again in terms in which it has voted; and an empty directory
-//! looks like that of a new node. So a new node's directory holds a birth file. The first segment takes the birth's
+//! looks like that of a new node. So a new node's directory holds a bootstrap file. The first segment takes the birth's
 //! mark into its header, for good; only once that is durable the file is removed. A log that is empty without a birth
 //! file has been wiped, and is refused.
 //!
@@ -22,7 +22,7 @@ use sha2::{Digest, Sha384};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// The birth file's name within the data directory.
+/// The bootstrap file's name within the data directory.
 pub const BIRTH_FILE: &str = "birth.json";
 
 const LABEL: &[u8] = b"muster node birth v1";
@@ -42,7 +42,7 @@ pub struct BirthFile {
 /// What an empty log may begin with.
 #[derive(Clone, Debug)]
 pub enum EmptyLogPolicy {
-    /// With this birth file, which must be there.
+    /// With this bootstrap file, which must be there.
     BirthFile(PathBuf),
     /// Without one, for a log on which no cluster depends. A node that begins so could be wiped and vote again.
     DangerAlwaysBegin,
@@ -57,7 +57,7 @@ impl BirthFile {
         BirthFile { cluster, node, birth, generation }
     }
 
-    /// Puts the birth file into a data directory, which is created if it is missing and must hold nothing else. When this
+    /// Puts the bootstrap file into a data directory, which is created if it is missing and must hold nothing else. When this
     /// returns it is durable.
     pub fn write_to(&self, disk: &dyn Disk, data: &Path) -> Result<(), StorageError> {
         disk.create_dir(data).map_err(StorageError::io("creating", data))?;
@@ -71,7 +71,7 @@ impl BirthFile {
         replace_file(disk, &path, &temporary, &text)
     }
 
-    /// The mark in the log's segments: a digest of the birth file, never 0.
+    /// The mark in the log's segments: a digest of the bootstrap file, never 0.
     #[must_use]
     pub fn mark(&self) -> u64 {
         let mut all = Sha384::new();
@@ -135,7 +135,7 @@ impl EmptyLogPolicy {
 }
 
 impl BirthMark {
-    /// Removes the birth file, after the log contains its mark durably.
+    /// Removes the bootstrap file, after the log contains its mark durably.
     pub(super) fn consume(self, disk: &dyn Disk) -> Result<(), StorageError> {
         let Some(path) = self.file else { return Ok(()) };
         disk.remove(&path).map_err(StorageError::io("removing", &path))?;

@@ -1,4 +1,4 @@
-//! Starting points: states of the fold at past entries, so that reading the past need not begin at the first entry.
+//! Replay snapshots: states of the projector at past entries, so that reading the past need not begin at the first entry.
 //!
 //! ```text
 //!   starting-points/<index>-<log time>-<position>.point       thinned with age (spacing.rs)
@@ -49,7 +49,7 @@ const ROOM_FACTOR: u64 = 3;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 const LOCK_TRIES: u32 = 600;
 
-/// The starting points of one log. Everything here blocks on the disk.
+/// The replay snapshots of one log. Everything here blocks on the disk.
 #[derive(Clone)]
 pub struct StartingPoints {
     disk: Arc<dyn Disk>,
@@ -95,7 +95,7 @@ pub struct OpenPoint {
     pub binding: Binding,
 }
 
-/// Where a fold begins: by default before the first entry.
+/// Where a projector begins: by default before the first entry.
 #[derive(Default)]
 pub struct FoldStart {
     pub state: Projector,

@@ -8,7 +8,7 @@ const WINDOW_MILLIS_MIN: u64 = 60_000;
 /// Readings within that time.
 const READINGS: u64 = 60;
 
-/// Readings of the fold's count of heartbeats, the oldest first.
+/// Readings of the projector's count of heartbeats, the oldest first.
 #[derive(Debug, Default)]
 pub struct HeartbeatRate {
     readings: VecDeque<(Timestamp, u64)>,

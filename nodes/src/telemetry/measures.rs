@@ -21,7 +21,7 @@ use std::time::Instant;
 /// Measures of one node.
 #[derive(Debug)]
 pub struct Measures {
-    /// The troubles that parts of the node detected.
+    /// The health issues that parts of the node detected.
     pub troubles: TroubleBoard,
     pub disk_calls: DiskCalls,
     pub certificates: SeenCertificates,
@@ -29,16 +29,16 @@ pub struct Measures {
     pub fsync_seconds: Histogram,
     /// Bytes written to log and snapshots.
     pub written_bytes: Counter,
-    /// How long the fold took for one entry, in seconds.
+    /// How long the projector took for one entry, in seconds.
     pub apply_seconds: Histogram,
-    /// Entries that the fold applied, without those that were written before this start.
+    /// Entries that the projector applied, without those that were written before this start.
     pub entries: Counter,
     /// Events of those entries.
     pub events: Counter,
     /// Heartbeats of those entries that came as rows.
     pub heartbeats: Counter,
     pub heartbeat_rate: Mutex<HeartbeatRate>,
-    /// Operations that the fold saw ordered or settled.
+    /// Operations that the projector saw ordered or settled.
     pub operations: Family<OperationLabels, Counter>,
     /// From the arrival of a heartbeat at this node to its sealed verdict, in seconds.
     pub verdict_seconds: Histogram,

@@ -80,7 +80,7 @@ impl Drop for Telemetry {
 type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// openraft writes a line for each attempt to reach a member or to win an election: thirty a second in a region that is
-/// cut off. The NATS client does the same for its servers. The node's troubles say it once, with the cause.
+/// cut off. The NATS client does the same for its servers. The node's health issues say it once, with the cause.
 fn without_repetitions(directives: &str) -> String {
     let quiet = [("openraft", "error"), ("async_nats", "off")]
         .into_iter()

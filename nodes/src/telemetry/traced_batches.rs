@@ -1,4 +1,4 @@
-//! Batches with a trace that are being committed. The fold applies entries in another task and finds the parent of
+//! Batches with a trace that are being committed. The projector applies entries in another task and finds the parent of
 //! its span here. Without traces it costs one atomic read per entry.
 
 use events::batch::{BatchId, access, split_stamp};

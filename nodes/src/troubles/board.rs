@@ -1,4 +1,4 @@
-//! Where the parts of a node note the troubles that they detect themselves.
+//! Where the parts of a node note the health issues that they detect themselves.
 
 use super::{Finding, Trouble};
 use parking_lot::Mutex;
@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The troubles that are raised now, by code, each with the time when it clears by itself.
+/// The health issues that are raised now, by code, each with the time when it clears by itself.
 #[derive(Debug, Default)]
 pub struct TroubleBoard(Mutex<BTreeMap<&'static str, (Finding, Option<Instant>)>>);
 
 impl TroubleBoard {
-    /// Raises a trouble with this cause, or clears it.
+    /// Raises a health issue with this cause, or clears it.
     pub fn set(&self, trouble: &'static Trouble, what: Option<String>) {
         let mut raised = self.0.lock();
         match what {
@@ -20,7 +20,7 @@ impl TroubleBoard {
         };
     }
 
-    /// Raises a trouble whose end nothing announces. It clears unless it is raised again within `time`.
+    /// Raises a health issue whose end nothing announces. It clears unless it is raised again within `time`.
     pub fn raise_for(&self, finding: Finding, time: Duration) {
         self.0.lock().insert(finding.trouble.code, (finding, Some(Instant::now() + time)));
     }

@@ -305,7 +305,7 @@ troubles! {
         cause: "a NATS server is not accepting new connections",
         next_step: "check that the server is running, and check its certificate and its connection and open file limits",
     }
-    /// The gate has no connection of its own, or could not read a request of the server within 10 s.
+    /// The auth callout has no connection of its own, or could not read a request of the server within 10 s.
     GATE_FAILS {
         alert: critical("MusterGateFails", "1m"),
         cause: "NATS auth callout is failing, so the node cannot authenticate terminals",
@@ -388,7 +388,7 @@ troubles! {
         cause: "the circuit breaker stopped automation",
         next_step: "review `muster case list` and `muster operation held`, then resume automation with `muster operation reset-breaker --reason …`",
     }
-    /// An adopted scenario or policy is of a kind that is known to hit honest customers.
+    /// An adopted scenario or policy is of a kind that is known to hit legitimate customers.
     HARMFUL_RULE {
         seen: ByAllNodes, is_confidential: true, alert: warning("MusterHarmfulRule", "30m"),
         cause: "an active rule harms legitimate customers",

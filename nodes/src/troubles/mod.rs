@@ -29,7 +29,7 @@ pub struct Trouble {
     /// Health checks need no token, so they leave out what would help an attacker.
     pub is_confidential: bool,
     pub alert: Option<Alert>,
-    /// The alert's PromQL, if it is more than this trouble's own metric.
+    /// The alert's PromQL, if it is more than this health issue's own metric.
     pub expression: Option<&'static str>,
     /// The cause in general. A [`Finding`] has it with names and numbers.
     pub cause: &'static str,
@@ -67,7 +67,7 @@ pub fn position(code: &str) -> usize {
     ALL.iter().position(|trouble| trouble.code == code).unwrap_or(ALL.len())
 }
 
-/// A trouble that exists now.
+/// A health issue that exists now.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub trouble: &'static Trouble,
@@ -98,7 +98,7 @@ impl Severity {
     }
 }
 
-/// Who detects a trouble.
+/// Who detects a health issue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
     /// The node that has it.
@@ -115,7 +115,7 @@ pub struct Alert {
     pub name: &'static str,
     /// Its label `severity`.
     pub label: &'static str,
-    /// How long the trouble lasts before the alert fires.
+    /// How long the health issue lasts before the alert fires.
     pub after: &'static str,
 }
 

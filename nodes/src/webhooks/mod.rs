@@ -8,7 +8,7 @@
 //!                              cursors ──▶ a file of this node, and the peers' copies: the next leader goes on there
 //! ```
 //!
-//! Invariants: the fold publishes to the feed and never waits, so a slow receiver delays only its own worker; what the
+//! Invariants: the projector publishes to the feed and never waits, so a slow receiver delays only its own worker; what the
 //! feed does not keep any more is read from the log, and if that cannot be, one event reports the gap; an event has the
 //! same id however often and by whichever node it is sent.
 

@@ -1,4 +1,4 @@
-//! Ingress from the bus to the answer: a real fold, real envelopes, a log without raft.
+//! Ingress from the bus to the answer: a real projector, real envelopes, a log without raft.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 

@@ -1,4 +1,4 @@
-//! Bad input on every subject: a coded answer, a count, a summary, and honest terminals that go on unharmed.
+//! Bad input on every subject: a coded answer, a count, a summary, and legitimate terminals that go on unharmed.
 
 use crate::world::{World, reason, source_id};
 use events::envelope::{Refusal, TamperReport};

@@ -249,7 +249,7 @@ impl Terminal {
         world.ask_node(node, UpKind::Heartbeat, &self.source, &self.name(), message.to_vec()).await
     }
 
-    /// One heartbeat and its verdict, as an honest terminal does it.
+    /// One heartbeat and its verdict, as a legitimate terminal does it.
     pub(crate) async fn beat(&self, world: &World, live: &mut Live) -> VerdictBody {
         let message = self.seal_heartbeat(live);
         let answer = self.send_heartbeat(world, 0, &message).await;

@@ -15,7 +15,7 @@ fn from_environment(name: &str, otherwise: usize) -> usize {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(otherwise)
 }
 
-/// A session as an admitting node would attest it, without P-384: the fold checks no signature.
+/// A session as an admitting node would attest it, without P-384: the projector checks no signature.
 pub(crate) fn attest(world: &mut World, terminal: &Terminal) -> Live {
     let code = world.sell_code();
     let secret = ResumptionSecret::generate(&mut rng());

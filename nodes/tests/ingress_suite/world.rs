@@ -298,7 +298,7 @@ impl World {
         self.ask_node(node, UpKind::Hello, "barrier", &nobody.to_string(), hello).await;
     }
 
-    /// Waits until the fold of a node says so.
+    /// Waits until the projector of a node says so.
     pub(crate) async fn until(&self, node: usize, says: impl Fn(&Projector) -> bool) {
         let fold = &self.nodes[node].fold;
         let mut applied = fold.applied();

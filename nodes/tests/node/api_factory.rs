@@ -114,7 +114,7 @@ async fn codes_and_manifests_that_come_again_change_nothing() {
     assert!(is_declined(&served.refused("/v1/codes", &other).await), "one batch, one offer");
 }
 
-/// The fold takes plans of which no license token can be made; whoever activated with such a code had a license in vain.
+/// The projector takes plans of which no license token can be made; whoever activated with such a code had a license in vain.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_is_sold_only_if_its_license_token_can_be_made() {
     let served = served().await;

@@ -1,4 +1,4 @@
-//! Large changes through the API: dry runs, the number, the second person, and programs that go on as they are.
+//! Bulk changes through the API: dry runs, the number, the second approver, and programs that go on as they are.
 
 use crate::support::device::burned;
 use crate::support::in_time;

@@ -135,7 +135,7 @@ async fn changes_that_wait_for_the_log_do_not_use_up_their_callers_share_of_requ
     };
     let (answers, ()) = tokio::join!(join_all((0..CHANGES).map(|_| served.post("/v1/codes", &sale))), commit);
     for (status, answer) in answers {
-        // On a slow machine the first attempt times out, and the fold knows the second as a repetition.
+        // On a slow machine the first attempt times out, and the projector knows the second as a repetition.
         assert!(status == StatusCode::OK || answer.to_string().contains("it was committed"), "{answer}");
     }
 }

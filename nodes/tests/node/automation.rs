@@ -1,4 +1,4 @@
-//! What the fold wants, the leader orders, unless the members' states differ.
+//! What the projector wants, the leader orders, unless the members' states differ.
 
 use crate::support::device::Device;
 use crate::support::in_time;

@@ -217,7 +217,7 @@ async fn a_left_out_fsync_on_every_disk_is_caught_by_the_same_check() {
     world.cut_power(|_| Left::Nothing);
     let mut lost = false;
     for node in 1..=3 {
-        // An empty log without a birth file is a wiped one.
+        // An empty log without a bootstrap file is a wiped one.
         lost |= world.members.try_open(node).await.is_err();
     }
     assert!(lost || !world.missing().await.is_empty());

@@ -1,4 +1,4 @@
-//! Damaged history that is mended with what peers give, some of whom give other entries than were committed.
+//! Damaged history that is repaired with what peers give, some of whom give other entries than were committed.
 
 use crate::checkpoints::sign;
 use crate::false_history::Liar;

@@ -94,7 +94,7 @@ async fn many_changes_of_operators_are_in_flight_and_each_is_applied_once() {
                 assert_eq!(outcomes.events, [Outcome::Accepted]);
                 last = last.max(outcomes.index);
             }
-            // On a slow machine the first attempt times out, and the fold knows the second as a repetition.
+            // On a slow machine the first attempt times out, and the projector knows the second as a repetition.
             Err(error) => assert!(error.to_string().contains("it was committed"), "{error}"),
         }
     }

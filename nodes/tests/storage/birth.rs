@@ -1,4 +1,4 @@
-//! An empty log begins with a birth file, once, whenever the power goes; without one it was wiped, and is refused.
+//! An empty log begins with a bootstrap file, once, whenever the power goes; without one it was wiped, and is refused.
 
 use crate::support::mem_disk::{Faults, Left, MemDisk};
 use crate::support::peer::{committed, repair};

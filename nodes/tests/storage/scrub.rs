@@ -116,7 +116,7 @@ fn a_suspicion_whose_segment_was_restored_is_dropped() {
     assert!(DamageNote::read(&*disk.as_disk(), Path::new(LOG_DIR)).unwrap().is_none());
 }
 
-/// What is damaged in the second segment of history, mended from a peer that has all entries.
+/// What is damaged in the second segment of history, repaired from a peer that has all entries.
 fn mend(disk: &MemDisk, peer: &[LogEntry]) -> Result<bool, StorageError> {
     mend_segment(disk, 2, peer)
 }

@@ -1,4 +1,4 @@
-//! Large changes in the console: the question before any form that hits many terminals, and the buttons of a change.
+//! Bulk changes in the console: the question before any form that hits many terminals, and the buttons of a change.
 //!
 //! ```text
 //!   form ─▶ its action ─▶ the node wants the number ─▶ the question, which holds the form

@@ -130,7 +130,7 @@ async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Resu
     Ok((licenses, others))
 }
 
-/// The person confirms the number of all parts. Parts that wait for a second person do not stop the others.
+/// The person confirms the number of all parts. Parts that wait for a second approver do not stop the others.
 async fn post_in_parts(console: &Console, form: &Form, rows: &[LicenseRow]) -> Result<Vec<RowDone>> {
     let (confirmation, mut impact) = (Confirmation::current(), Impact::none());
     for part in rows.chunks(ROWS_MAX).filter(|_| rows.len() > ROWS_MAX) {

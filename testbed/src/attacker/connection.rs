@@ -1,4 +1,4 @@
-//! An attacker's connection: as a source with a password, or as a terminal at the gate.
+//! An attacker's connection: as a source with a password, or as a terminal at the auth callout.
 
 use crate::cluster::nats::{User, connect};
 use crate::cluster::tap::CapturedHeartbeat;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// The token in the inboxes of a terminal at the gate. No other user may subscribe to them.
+/// The token in the inboxes of a terminal at the auth callout. No other user may subscribe to them.
 const TOKEN_AT_GATE: &str = "held";
 
 /// Sends as one source, in the name of any device that the server allows.

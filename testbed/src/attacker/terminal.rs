@@ -101,7 +101,7 @@ impl ScriptedTerminal {
         })
     }
 
-    /// Its login for the gate.
+    /// Its login for the auth callout.
     #[must_use]
     pub fn login(&self) -> &GateLogin {
         &self.login

@@ -21,9 +21,9 @@ pub struct LogEvidence {
     pub node: NodeId,
     /// The first entry of each term.
     pub terms: BTreeMap<u64, LogIndex>,
-    /// Every heartbeat that is in the log and that the fold accepted.
+    /// Every heartbeat that is in the log and that the projector accepted.
     pub heartbeats: BTreeSet<HeartbeatName>,
-    /// How often the fold accepted a heartbeat twice.
+    /// How often the projector accepted a heartbeat twice.
     pub committed_twice: usize,
     /// The entries in which operations were ordered.
     pub orders: BTreeSet<LogIndex>,
@@ -192,7 +192,7 @@ struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Counts a heartbeat only if the fold accepted it, which is the meaning of an acknowledgement.
+    /// Counts a heartbeat only if the projector accepted it, which is the meaning of an acknowledgement.
     fn note(&mut self, name: HeartbeatName, status: HeartbeatStatus) {
         match status {
             HeartbeatStatus::Committed => self.committed_twice += usize::from(!self.names.insert(name)),

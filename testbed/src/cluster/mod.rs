@@ -70,7 +70,7 @@ pub struct LocalPlan<'a> {
 }
 
 impl<'a> LocalPlan<'a> {
-    /// Processes behind the gate, with the shipped rules and a heartbeat a second.
+    /// Processes behind the auth callout, with the shipped rules and a heartbeat a second.
     #[must_use]
     pub fn new(muster: &'a Path, nats_server: &'a Path, dir: &'a Path, nodes: u64) -> Self {
         LocalPlan {

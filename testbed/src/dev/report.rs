@@ -16,7 +16,7 @@ pub struct Report {
     pub licenses: LicenseCounts,
     pub heartbeats: HeartbeatCounts,
     pub flags: FlagCounts,
-    /// Honest devices that have a flag or are not legitimate.
+    /// Legitimate devices that have a flag or are not legitimate.
     pub wrongly_flagged: u32,
     /// All nodes report the same digest at the same index, and a replay of each node's log has it, too.
     pub state_digests_equal: bool,

@@ -184,7 +184,7 @@ fn count_wrongly_flagged(devices: &[DeviceSummary], dishonest: &BTreeSet<DeviceI
     u32::try_from(wrong.count()).unwrap_or(u32::MAX)
 }
 
-/// No source of honest terminals may have a flag, except the one that a copy uses, too.
+/// No source of legitimate terminals may have a flag, except the one that a copy uses, too.
 fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
     let shared = stage.roles.copy_shares_connection.then_some(stage.roles.copied);
     let honest = stage.agents.iter().enumerate().filter(|(number, _)| Some(*number) != shared);

@@ -92,7 +92,7 @@ fn run_boxed<'a>(
     })
 }
 
-/// As [`run`], but each terminal logs in at the gate with the key that the factory burned, over its own connection
+/// As [`run`], but each terminal logs in at the auth callout with the key that the factory burned, over its own connection
 /// from this local address. User, password and source of `connection` are ignored.
 ///
 /// # Errors

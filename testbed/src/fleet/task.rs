@@ -1,4 +1,4 @@
-//! A fleet of a local cluster in its own task, with one shared source or with logins at the gate.
+//! A fleet of a local cluster in its own task, with one shared source or with logins at the auth callout.
 
 use super::license_socket::LicenseRequest;
 use super::{
@@ -44,7 +44,7 @@ pub struct FleetPlan<'a> {
 pub enum Login<'a> {
     /// All through one source, whose inboxes contain this token.
     Source(&'a User, &'a str),
-    /// Each at the gate with the key that the factory burned, from this local address.
+    /// Each at the auth callout with the key that the factory burned, from this local address.
     Gate(Option<IpAddr>),
 }
 

@@ -1,4 +1,4 @@
-//! The connections of a fleet: one for all terminals, or one for each at the gate.
+//! The connections of a fleet: one for all terminals, or one for each at the auth callout.
 //!
 //! ```text
 //! up       muster.v1.<region>.up.<source>.<device>.<kind>
@@ -106,7 +106,7 @@ impl Wire {
         check: &BootCheck,
         transmit: &Transmit,
     ) -> Result<(), FleetError> {
-        // At the gate a terminal with a key may use only its own subjects, also for tamper reports.
+        // At the auth callout a terminal with a key may use only its own subjects, also for tamper reports.
         let as_lot =
             transmit.kind == TransmitKind::Tamper && matches!(self.transport, Transport::Shared { .. });
         let who = match address.device {

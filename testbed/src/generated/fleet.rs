@@ -70,7 +70,7 @@ pub(super) struct Fleet<'a> {
     terminals: Vec<Terminal>,
     /// Rows that arrive late: when their batch is due, counted in batches, and the row.
     late: Vec<(u64, HeartbeatRow)>,
-    /// Terminals with an event in the open batch. The fold applies a batch's rows before its events.
+    /// Terminals with an event in the open batch. The projector applies a batch's rows before its events.
     outspoken: Vec<u32>,
     refusals_due: u64,
     /// Committed batches of heartbeats, and the rows in them.

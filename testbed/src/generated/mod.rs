@@ -6,7 +6,7 @@
 //!                                                      pending_folder.rs: the folder appears only when it is complete
 //! ```
 //!
-//! The seed determines everything that the fold reads, so the same plan has the same state digest everywhere. Keys
+//! The seed determines everything that the projector reads, so the same plan has the same state digest everywhere. Keys
 //! and salts are new each time. Nothing is signed or sealed for devices: public keys and wrapped secrets are random
 //! bytes, which the projector stores without reading them. Only an [`ActiveFleet`] has session secrets that terminals can use.
 

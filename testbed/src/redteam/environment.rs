@@ -1,4 +1,4 @@
-//! The environment for attacks: a separate cluster on loopback, honest terminals that work normally, and a clock that
+//! The environment for attacks: a separate cluster on loopback, legitimate terminals that work normally, and a clock that
 //! can be moved forward.
 
 use super::clock::AdvancingClock;
@@ -28,14 +28,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);
-/// The time limit for a message of an honest terminal.
+/// The time limit for a message of a legitimate terminal.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
 /// The clock moves in steps of this size, each after an entry of the log: after a longer gap the cluster would seem to have been
 /// down.
 const STEP: Duration = Duration::from_secs(120);
-/// After this much time every honest terminal sends a heartbeat, so that none seems silent.
+/// After this much time every legitimate terminal sends a heartbeat, so that none seems silent.
 const ALL_SPEAK_WITHIN: Duration = Duration::from_secs(15 * 60);
-/// The shared source of the honest terminals, and the token in its inboxes.
+/// The shared source of the legitimate terminals, and the token in its inboxes.
 const TOWN: &str = "town";
 /// Sources that the nats-server accepts by itself. It uses the system's clock, so that no other login works after the nodes' clock
 /// was moved.
@@ -45,7 +45,7 @@ const INBOX_TOKEN: &str = "heard";
 pub struct Environment {
     pub local: LocalCluster,
     pub tap: Tap,
-    /// Honest terminals that no attack targets.
+    /// Legitimate terminals that no attack targets.
     pub town: Vec<BurnedTerminal>,
     clock: Arc<AdvancingClock>,
     crowd: SimulatedFleet,
@@ -69,7 +69,7 @@ pub struct Victim {
     pub device: DeviceId,
     pub fleet: SimulatedFleet,
     pub lot: Lot,
-    /// The source that it uses; none if it logs in at the gate.
+    /// The source that it uses; none if it logs in at the auth callout.
     user: Option<User>,
 }
 
@@ -127,7 +127,7 @@ impl Environment {
         wait::until(&format!("{what}; see {}", self.dir.display()), patience, || self.read(&holds)).await
     }
 
-    /// Lets time pass, while the honest terminals go on sending heartbeats.
+    /// Lets time pass, while the legitimate terminals go on sending heartbeats.
     pub async fn pass(&self, time: Duration) -> Result<()> {
         let (mut left, mut since_heard) = (time, Duration::ZERO);
         while !left.is_zero() {
@@ -144,7 +144,7 @@ impl Environment {
         Ok(())
     }
 
-    /// The cluster is down for so long. Afterwards the honest terminals go on.
+    /// The cluster is down for so long. Afterwards the legitimate terminals go on.
     pub async fn be_down(&self, time: Duration) -> Result<()> {
         self.clock.pass(time);
         let now = self.now();
@@ -154,7 +154,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Has a node say from which network a terminal connects, as it does for those that log in at the gate. For after the clock was
+    /// Has a node say from which network a terminal connects, as it does for those that log in at the auth callout. For after the clock was
     /// moved, when nobody can log in there.
     pub async fn connects_from(&self, device: DeviceId, network: u8) -> Result<()> {
         let node = self.local.in_process.first().context("no node runs")?;
@@ -164,7 +164,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Honest terminals that send nothing from now on within `patience`.
+    /// Legitimate terminals that send nothing from now on within `patience`.
     pub async fn unheard(&self, patience: Duration) -> Result<BTreeSet<DeviceId>> {
         let since = self.now();
         let silent = |fold: &Projector| -> BTreeSet<DeviceId> {
@@ -238,7 +238,7 @@ impl Environment {
         self.local.nodes.api.post(&format!("/v1/devices/{device}/operations"), &order).await
     }
 
-    /// Starts the first terminal of a lot as an honest one: through this source, or at the gate.
+    /// Starts the first terminal of a lot as an honest one: through this source, or at the auth callout.
     pub async fn victim(&self, lot: Lot, user: Option<User>) -> Result<Victim> {
         let fleet = lot.boot(login_of(user.as_ref()))?;
         let victim = Victim { device: lot.terminal(0)?.device, fleet, lot, user };
@@ -359,7 +359,7 @@ impl Victim {
     }
 }
 
-/// Through this source, or at the gate.
+/// Through this source, or at the auth callout.
 pub fn login_of(user: Option<&User>) -> Login<'_> {
     user.map_or(Login::Gate(None), |user| Login::Source(user, INBOX_TOKEN))
 }

@@ -62,7 +62,7 @@ pub fn attacks() -> &'static [Attack] {
 /// The cluster that is attacked.
 pub struct ClusterPlan {
     pub nodes: u64,
-    /// Honest terminals that no attack targets.
+    /// Legitimate terminals that no attack targets.
     pub honest: u32,
     /// None for a temporary folder.
     pub dir: Option<PathBuf>,

@@ -13,7 +13,7 @@ use std::fmt;
 /// One JSON document, the last line of `muster redteam run --json`.
 #[derive(Serialize, Debug, Clone)]
 pub struct Report {
-    /// All attacks were detected, no honest terminal was harmed, and attacks below a threshold raised nothing.
+    /// All attacks were detected, no legitimate terminal was harmed, and attacks below a threshold raised nothing.
     pub ok: bool,
     pub attacks: Vec<Outcome>,
     /// Every scenario in force, with its threshold.
@@ -35,7 +35,7 @@ pub struct Outcome {
     pub reported_only: bool,
     /// When the attack ended, the attacker had no service and no effect on others. Detection alone does not stop it.
     pub stopped: bool,
-    /// Honest terminals that this attack or the reaction to it harmed.
+    /// Legitimate terminals that this attack or the reaction to it harmed.
     pub honest_harmed: u32,
     /// Log time from the first step of the attack to the first finding.
     pub millis_to_flag: Option<u64>,
@@ -56,7 +56,7 @@ pub struct Outcome {
     /// Why the attack did not run to its end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// How each honest terminal was harmed.
+    /// How each legitimate terminal was harmed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub harmed: Vec<String>,
 }

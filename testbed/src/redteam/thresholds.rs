@@ -1,4 +1,4 @@
-//! Measures the threshold of each scenario with the fold itself. An attacker who knows the rules can stay just below
+//! Measures the threshold of each scenario with the projector itself. An attacker who knows the rules can stay just below
 //! it for ever.
 
 use super::{attacks, gains, service};
@@ -37,7 +37,7 @@ pub struct Threshold {
     pub also_found_by: BTreeSet<String>,
     /// The attacks that are played just below it, by `redteam run` or `redteam service`.
     pub played_by: Vec<&'static str>,
-    /// The fold confirms this threshold.
+    /// The projector confirms this threshold.
     pub holds: bool,
 }
 

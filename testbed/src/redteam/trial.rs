@@ -1,4 +1,4 @@
-//! Runs one attack, and records what was done, what the cluster found, and the effects on honest terminals.
+//! Runs one attack, and records what was done, what the cluster found, and the effects on legitimate terminals.
 
 use super::environment::{Environment, Victim};
 use super::report::{BelowThreshold, Finding, Outcome, Reaction};
@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(50);
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(3);
 /// The time limit for a finding after the last step of an attack.
 const FOUND_WITHIN: Duration = Duration::from_secs(15);
-/// An honest terminal that is silent for longer than this after the attack counts as harmed.
+/// A legitimate terminal that is silent for longer than this after the attack counts as harmed.
 const HEARD_WITHIN: Duration = Duration::from_secs(15);
 
 pub struct Trial<'a> {
@@ -33,7 +33,7 @@ pub struct Trial<'a> {
     attack: &'static Attack,
     begun: Timestamp,
     flags_before: u32,
-    /// Honest terminals that this attack targets.
+    /// Legitimate terminals that this attack targets.
     victims: Vec<Victim>,
     /// Devices of this attack whose holder is honest.
     honest: BTreeSet<DeviceId>,
@@ -103,7 +103,7 @@ impl<'a> Trial<'a> {
         self.gained = what.into();
     }
 
-    /// Checks that this honest terminal is not harmed by messages in its name.
+    /// Checks that this legitimate terminal is not harmed by messages in its name.
     pub fn watch(&mut self, device: DeviceId) {
         self.honest.insert(device);
     }
@@ -260,7 +260,7 @@ impl<'a> Trial<'a> {
         Ok(lets_nothing_pass.then(|| format!("`{}` lets nothing pass", found.scenario)))
     }
 
-    /// Honest devices that were harmed, with the reason.
+    /// Legitimate devices that were harmed, with the reason.
     async fn harmed(&mut self, flags: &[Flag]) -> Result<BTreeSet<String>> {
         let mut harmed = BTreeSet::new();
         for victim in &mut self.victims {

@@ -1,4 +1,4 @@
-//! Measures the real case: each terminal has its own connection with TLS, and those of muster logged in at the gate.
+//! Measures the real case: each terminal has its own connection with TLS, and those of muster logged in at the auth callout.
 //!
 //! The systems run one after the other, because the load generator may not have enough open files for all of them.
 

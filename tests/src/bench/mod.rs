@@ -83,7 +83,7 @@ pub struct Plan {
     pub heartbeat_millis: u32,
     /// NATS connections over which the terminals speak, the same number for every system.
     pub connections: usize,
-    /// Each terminal has its own connection with TLS, and logs in at the gate.
+    /// Each terminal has its own connection with TLS, and logs in at the auth callout.
     pub gate: bool,
     /// Terminals of [`Part::Connected`].
     pub connected: u32,

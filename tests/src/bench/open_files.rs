@@ -11,7 +11,7 @@ const SYSTEMS: usize = 5;
 const OTHER_FILES: usize = 256;
 
 /// Refuses a plan with more connections than terminals or than this process may open, and lets no more terminals connect
-/// through the gate than that. It first raises its own limit as far as it may; the servers inherit that.
+/// through the auth callout than that. It first raises its own limit as far as it may; the servers inherit that.
 pub fn check(plan: &mut Plan) -> Result<()> {
     let (connections, terminals) = (plan.connections, plan.terminals as usize);
     ensure!(connections >= WORKERS, "--connections must be at least {WORKERS}");

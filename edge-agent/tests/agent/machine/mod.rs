@@ -1,4 +1,4 @@
-//! The protocol machine against a model cluster: stories of honest terminals in trouble, and of thieves.
+//! The protocol machine against a model cluster: stories of legitimate terminals in trouble, and of thieves.
 
 mod activation;
 mod challenges;

@@ -105,7 +105,7 @@ fn add_idempotency_key(operation: &mut Value) {
     operation["parameters"] = parameters.into();
 }
 
-/// What every write takes for large changes. These come last, so that calls of generated clients stay as they are.
+/// What every write takes for bulk changes. These come last, so that calls of generated clients stay as they are.
 fn add_dry_run(operation: &mut Value) {
     let dry_run = json!({
         "name": DRY_RUN,

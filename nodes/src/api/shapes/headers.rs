@@ -8,5 +8,5 @@ pub const STATE_AGE_HEADER: &str = "muster-state-age";
 pub const CONFIRMED_HEADER: &str = "muster-confirmed";
 /// Of a write: it is declined if its subject was changed after this log index.
 pub const UNCHANGED_SINCE_HEADER: &str = "muster-unchanged-since";
-/// Of a write: an id that the client gives to all parts of one list, so that they are one large change.
+/// Of a write: an id that the client gives to all parts of one list, so that they are one bulk change.
 pub const LIST_HEADER: &str = "muster-list";

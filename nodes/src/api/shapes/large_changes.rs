@@ -1,4 +1,4 @@
-//! Large changes: writes that hit many terminals.
+//! Bulk changes: writes that hit many terminals.
 
 use super::Cursor;
 use super::pages::page_query;
@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 pub const DRY_RUN: &str = "dry_run";
 
 page_query! {
-    /// Which large changes. The latest first.
+    /// Which bulk changes. The latest first.
     LargeChangeQuery {
         standing: LargeChangeStanding,
         /// Only those that wait, and those that can be undone and were made within a day.

@@ -7,7 +7,7 @@ use crate::troubles::{
     TERMINALS_SILENT,
 };
 
-/// Replaces the troubles of silence that bans explain. An outage beside a ban keeps its own trouble.
+/// Replaces the health issues of silence that bans explain. An outage beside a ban keeps its own trouble.
 pub(super) fn explain_silence(found: &mut Vec<Finding>, counted: &FleetCounts) {
     let Some((largest, _)) = counted.banned.iter().max_by_key(|(_, count)| **count) else { return };
     let banned: u64 = counted.banned.values().sum();

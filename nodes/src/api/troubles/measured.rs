@@ -1,4 +1,4 @@
-//! The troubles that a node detects in what its status does not contain.
+//! The health issues that a node detects in what its status does not contain.
 
 use super::reported::FLEET_MIN;
 use crate::api::ApiState;

@@ -1,4 +1,4 @@
-//! Detects this node's troubles (`crate::troubles` has the list), and writes their beginning and end to the log.
+//! Detects this node's health issues (`crate::troubles` has the list), and writes their beginning and end to the log.
 //!
 //! | file | looks at |
 //! |---|---|
@@ -33,7 +33,7 @@ use std::time::Duration;
 use trends::{Sample, Trends};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A trouble is logged at this look, so that an election or a reconnection is not.
+/// A health issue is logged at this look, so that an election or a reconnection is not.
 const LOGGED_AT_LOOK: u32 = 3;
 /// It is logged again after so many looks, if its text changed.
 const LOOKS_PER_LINE: u32 = 60;
@@ -54,7 +54,7 @@ static INCLUDES: [(&Trouble, &Trouble); 12] = [
     (&TERMINALS_SILENT, &DEVICES_SILENT),
 ];
 
-/// All troubles of this node now, in the order of the list.
+/// All health issues of this node now, in the order of the list.
 pub(super) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> Vec<Finding> {
     let mut found = readiness::troubles(state);
     found.extend(troubles_in(status));
@@ -89,7 +89,7 @@ pub(super) async fn watch(state: ApiState) {
     }
 }
 
-/// By code, the looks that a trouble has lasted, and its last line.
+/// By code, the looks that a health issue has lasted, and its last line.
 #[derive(Default)]
 struct TroubleLog(BTreeMap<&'static str, (u32, Option<String>)>);
 

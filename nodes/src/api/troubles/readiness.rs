@@ -16,7 +16,7 @@ use std::time::Duration;
 /// A write to the log takes milliseconds.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
-/// The troubles that make this node not ready, and all that its parts raised.
+/// The health issues that make this node not ready, and all that its parts raised.
 pub fn troubles(state: &ApiState) -> Vec<Finding> {
     let deps = &state.deps;
     let metrics = deps.raft.metrics().borrow_watched().clone();

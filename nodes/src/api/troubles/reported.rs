@@ -1,4 +1,4 @@
-//! The troubles that a node's status shows.
+//! The health issues that a node's status shows.
 
 use crate::api::shapes::{ClockView, KeyUse, NatsView, Status};
 use crate::troubles::{self, Finding};
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Fewer terminals may well be switched off all at once.
 pub(super) const FLEET_MIN: u64 = 10;
 
-/// The troubles that follow from the other fields of a status. A node of an earlier version reports no troubles, so its
+/// The health issues that follow from the other fields of a status. A node of an earlier version reports no health issues, so its
 /// clients call this.
 #[must_use]
 pub fn troubles_in(status: &Status) -> Vec<Finding> {

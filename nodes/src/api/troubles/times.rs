@@ -1,4 +1,4 @@
-//! The troubles of a disk that went back in time, and of clocks that went ahead.
+//! The health issues of a disk that went back in time, and of clocks that went ahead.
 
 use crate::api::ApiState;
 use crate::clock_guard::{ClockJump, catch_up_millis};

@@ -1,4 +1,4 @@
-//! The troubles that show only over time. Time is counted in looks, one a second, so that a process that was suspended finds
+//! The health issues that show only over time. Time is counted in looks, one a second, so that a process that was suspended finds
 //! nothing because of that.
 
 use super::reported::{FLEET_MIN, are_all_silent, heard_and_silent};
@@ -65,7 +65,7 @@ pub(super) struct Trends {
 }
 
 impl Trends {
-    /// Each trouble of this file, with its cause if it exists after this look.
+    /// Each health issue of this file, with its cause if it exists after this look.
     pub fn after(&mut self, now: Sample) -> [(&'static Trouble, Option<String>); 4] {
         let stands =
             now.applied.is_some() && self.minute.back().is_some_and(|last| last.applied == now.applied);

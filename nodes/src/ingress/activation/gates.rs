@@ -59,7 +59,7 @@ pub struct CheckedActivation {
 
 type FirstActivation = FirstRequest<[u8; 32], InboundMessage>;
 
-/// What the fold says about the device of an activation.
+/// What the projector says about the device of an activation.
 struct View {
     generation: Generation,
     stamp: Timestamp,

@@ -180,7 +180,7 @@ impl ActivationWaiter {
         match outcome {
             Outcome::Activated(grant) => {
                 let Ok(place) = context.pool.reserve(Work::Answer) else {
-                    // The fold keeps the grant, so a repetition of the message finds it.
+                    // The projector keeps the grant, so a repetition of the message finds it.
                     return self.unavailable(context);
                 };
                 let context = Arc::clone(context);

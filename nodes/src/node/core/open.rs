@@ -222,7 +222,7 @@ fn backfilling(
     })
 }
 
-/// Reads log, fetched history and snapshots from time to time, and mends what is damaged.
+/// Reads log, fetched history and snapshots from time to time, and repairs what is damaged.
 fn scrubbing(
     deps: &CoreDeps,
     recovered: &RecoveredNode,

@@ -1,4 +1,4 @@
-//! How far apart starting points lie. All distances are in bytes of log, compared with the size of one point.
+//! How far apart replay snapshots lie. All distances are in bytes of log, compared with the size of one point.
 //!
 //! ```text
 //!   first entry                                                                                 end

@@ -180,7 +180,7 @@ impl Attack {
     }
 }
 
-/// What automation did, after “Muster”. `of_copy`: the honest terminals go on.
+/// What automation did, after “Muster”. `of_copy`: the legitimate terminals go on.
 fn did(step: OperationKind, of_copy: bool, count: usize) -> String {
     let copies = || format!("{} {}", thousands(count), if count == 1 { "copy" } else { "copies" });
     let devices = || if of_copy { copies() } else { counted(count, "device") };

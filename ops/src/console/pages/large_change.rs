@@ -1,4 +1,4 @@
-//! Large changes: the question before one, its page, and its lines on other screens.
+//! Bulk changes: the question before one, its page, and its lines on other screens.
 
 use super::forms::{Forms, hidden};
 use super::labels::Labels;

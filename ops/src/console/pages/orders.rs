@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 /// Orders on one page of the list.
 const SHOWN: usize = 50;
-/// Large changes above its first page.
+/// Bulk changes above its first page.
 const CHANGES_SHOWN: usize = 20;
 
 #[derive(Default, Deserialize)]

@@ -1,5 +1,5 @@
 //! The page of scenarios, which detect attacks: how often each finds something, and how often people called it wrong.
-//! They can be edited here, tested on the log and on the honest fleet, and adopted.
+//! They can be edited here, tested on the log and on the legitimate fleet, and adopted.
 
 use super::chart::small_chart;
 use super::forms::{Fields, Forms};
@@ -34,7 +34,7 @@ struct Draft<'a> {
     /// The log index of the adoption that was in force when the person last saw this page.
     since: Option<LogIndex>,
     report: Result<BackTestReport, TestFailure>,
-    /// Whom it hits in the honest fleet; none if the set cannot be read.
+    /// Whom it hits in the legitimate fleet; none if the set cannot be read.
     honest_fleet: Option<Markup>,
 }
 
@@ -71,7 +71,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     Ok(page(&console, "/scenarios", "Detection rules", &main))
 }
 
-/// Tests the edited set on the log and on the honest fleet, and adopts nothing.
+/// Tests the edited set on the log and on the legitimate fleet, and adopts nothing.
 pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> Page {
     let form = Form::read(&body);
     let text = form.get("text");
@@ -94,7 +94,7 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
     Ok(page(&console, "/scenarios", "Detection rules", &main))
 }
 
-/// Whom a set would hit among honest terminals, with the policies in force.
+/// Whom a set would hit among legitimate terminals, with the policies in force.
 async fn on_honest_fleet(
     console: &Console,
     known: &ScenariosInForce,

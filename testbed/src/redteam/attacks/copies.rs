@@ -1,4 +1,4 @@
-//! Attacks with a copy of an honest terminal. Both are found by their first messages, and settled by what they prove.
+//! Attacks with a copy of a legitimate terminal. Both are found by their first messages, and settled by what they prove.
 
 use super::network;
 use crate::attacker::{Connection, ScriptedTerminal};
@@ -151,7 +151,7 @@ async fn flash_alone(
     told.context("the copy was never answered")
 }
 
-/// One heartbeat of an honest terminal. It proves what the cluster asks for; nobody types the code.
+/// One heartbeat of a legitimate terminal. It proves what the cluster asks for; nobody types the code.
 async fn live(terminal: &mut ScriptedTerminal, line: &Connection) -> Result<()> {
     let verdict = terminal.speak(line).await?;
     if verdict.is_some_and(|verdict| !verdict.asks.without(Factors::CODE).is_empty()) {

@@ -1,4 +1,4 @@
-//! The log of one world and the fold over it, in virtual time.
+//! The log of one world and the projector over it, in virtual time.
 
 use anyhow::Result;
 use events::batch::{Batch, BatchId, stamped};

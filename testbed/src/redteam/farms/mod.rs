@@ -1,5 +1,5 @@
 //! Measures which part of simulator farms is found, and that nobody honest is accused. There is no cluster: the events
-//! that nodes would propose go into a fold with the shipped rules, in virtual time.
+//! that nodes would propose go into a projector with the shipped rules, in virtual time.
 //!
 //! ```text
 //!   town.rs (made once): households, cafés, shops ─┬─▶ world of seed S:     the town beside a farm, two weeks ─┐

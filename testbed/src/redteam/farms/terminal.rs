@@ -1,4 +1,4 @@
-//! A terminal and the node that serves it, as far as the fold can tell them from real ones. A clone of the value is a
+//! A terminal and the node that serves it, as far as the projector can tell them from real ones. A clone of the value is a
 //! complete copy of the terminal.
 
 use super::log::Log;
@@ -20,7 +20,7 @@ pub(super) struct Terminal {
     pub device: DeviceId,
     pub unit: u32,
     pub network: Network,
-    /// That of the gate, which all terminals of a region share.
+    /// That of the auth callout, which all terminals of a region share.
     source: SourceId,
     slot: Slot,
     epoch: Epoch,

@@ -58,7 +58,7 @@ pub(super) struct Town {
 }
 
 impl Town {
-    /// Every honest terminal is activated, and was booted again.
+    /// Every legitimate terminal is activated, and was booted again.
     pub fn found() -> Result<Self> {
         let mut chance = Chance::new(1);
         let mut sizes = Vec::new();
@@ -164,7 +164,7 @@ impl Town {
         Ok(())
     }
 
-    /// These honest terminals boot and send their first heartbeats, as nobody else uses their identities.
+    /// These legitimate terminals boot and send their first heartbeats, as nobody else uses their identities.
     pub fn boot(&mut self, who: &[usize], chance: &mut Chance) -> Result<()> {
         for some in who.chunks(AT_ONCE) {
             let known = some.iter().filter_map(|at| self.honest[*at].connection(&self.log.fold));

@@ -17,7 +17,7 @@ pub(super) const DAYS: u64 = 14;
 /// Each terminal boots once a day. Those whose identity is used twice speak at each of these steps.
 const STEPS_OF_A_DAY: u64 = 4;
 const STEP_MILLIS: u64 = 24 * 3_600_000 / STEPS_OF_A_DAY;
-/// So many of a million boots of honest terminals go on from the session before, since the flash lost its last write.
+/// So many of a million boots of legitimate terminals go on from the session before, since the flash lost its last write.
 pub(super) const FORGET_OF_A_MILLION: usize = 100;
 /// So many of a million boots follow a repair that exchanged a part: about two of a hundred terminals a year.
 pub(super) const REPAIRED_OF_A_MILLION: usize = 50;
@@ -115,7 +115,7 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
     })
 }
 
-/// Honest terminals that nobody copied boot, and some have trouble before.
+/// Legitimate terminals that nobody copied boot, and some have trouble before.
 fn live(town: &mut Town, who: &[usize], chance: &mut Chance) -> Result<()> {
     let mut repaired = Vec::new();
     for at in who {

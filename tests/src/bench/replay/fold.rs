@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::process::Command;
 use testbed::generated::GeneratedLog;
 
-/// The measurements of one fold.
+/// The measurements of one projector.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FoldFigures {
     pub heartbeats_per_second: f64,
@@ -34,7 +34,7 @@ pub(super) fn measure(log: &GeneratedLog, threads: usize) -> Result<FoldFigures>
     serde_json::from_slice(&output.stdout).context("what the fold said")
 }
 
-/// The fold's process: `task` as [`measure`] gives it.
+/// The projector's process: `task` as [`measure`] gives it.
 pub fn fold(task: &str) -> Result<FoldFigures> {
     let (GeneratedLog { data, keyring, beats_from, devices, .. }, threads): (GeneratedLog, usize) =
         serde_json::from_str(task).context("the fold's task")?;

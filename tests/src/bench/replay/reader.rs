@@ -1,4 +1,4 @@
-//! Measures reading, checking and decrypting, without the fold.
+//! Measures reading, checking and decrypting, without the projector.
 
 use anyhow::{Result, ensure};
 use control::offline::open_log;

@@ -71,7 +71,7 @@ impl SizeFigures {
         median(self.one_core.iter().map(|f| f.events_before as f64 / f.seconds_before).collect())
     }
 
-    /// Whether every fold of a log gave the same state.
+    /// Whether every projector of a log gave the same state.
     fn digests_agree(&self) -> bool {
         let mut folds = self.one_core.iter().chain(&self.all_cores).map(|figures| &figures.digest);
         let first = folds.next();
@@ -136,7 +136,7 @@ impl ReplayReport {
         self.machine.cores
     }
 
-    /// Whether every fold of each log gave the same state.
+    /// Whether every projector of each log gave the same state.
     #[must_use]
     pub fn is_consistent(&self) -> bool {
         self.sizes.iter().all(SizeFigures::digests_agree)

@@ -26,7 +26,7 @@ impl ModelDevice {
     /// Bodies count once, by boot and number, over all epochs (protocol.md rule 8).
     pub(super) fn count(&mut self, header: &Header, body: HeartbeatBody, spooled: Vec<SpooledBody>) {
         let boot = self.sessions[&header.epoch].boot_count;
-        // A copy, or flash that forgot: an honest terminal never does.
+        // A copy, or flash that forgot: a legitimate terminal never does.
         self.numbers_twice += u32::from(!self.counted.insert((boot, body.number)));
         for body in spooled {
             assert!(body.boot_count <= boot, "a body of a boot that did not begin");
