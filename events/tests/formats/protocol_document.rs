@@ -93,8 +93,7 @@ fn the_document_names_every_bit_of_a_condition() {
 
 #[test]
 fn the_document_says_what_to_do_about_every_refusal() {
-    let told: Vec<_> =
-        table("5.9 What a refusal means, and what to do").into_iter().map(|row| row[0].clone()).collect();
+    let told: Vec<_> = table("5.9 Handling refusals").into_iter().map(|row| row[0].clone()).collect();
     let code: Vec<_> = RejectionReason::ALL.iter().map(|reason| reason.as_str().to_owned()).collect();
     assert_eq!(told, code);
 }
@@ -107,7 +106,7 @@ fn the_sizes_of_the_document_are_those_of_the_code() {
         ("down header", DownHeader::BYTES),
         ("hello", hello),
         ("ticket", Ticket::BYTES),
-        ("ticket answer", 2 + Ticket::BYTES),
+        ("ticket response", 2 + Ticket::BYTES),
         ("activation, without components", activation::ACTIVATION_BYTES_MIN),
         ("activation, with eight components", activation::ACTIVATION_BYTES_MIN + 8 * 9),
         ("resume", resume::RESUME_BYTES),
@@ -149,7 +148,7 @@ fn the_limits_of_the_document_are_those_of_the_code() {
         ("phases of a rollout", limits::UPDATE_PHASES_MAX as u64),
         ("spooled bodies of a heartbeat", limits::SPOOLED_BODIES_MAX as u64),
         ("bodies of a spool", limits::SPOOL_BODIES_MAX as u64),
-        ("activations with the code of its own license within a rest", limits::REACTIVATIONS_MAX as u64),
+        ("activations with the device's own code per re-key cooldown", limits::REACTIVATIONS_MAX as u64),
     ];
     assert_eq!(named("Limits"), code.map(|(name, value)| (name.to_owned(), value)));
 }

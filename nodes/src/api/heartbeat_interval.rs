@@ -8,8 +8,7 @@ use super::write::{author_and_reason, commit};
 use crate::config::HEARTBEAT_MS;
 use events::span::in_words;
 use events::vocabulary::HeartbeatIntervalSet;
-use projector::features;
-use projector::{Decline, Projector};
+use projector::{Decline, Projector, features};
 
 /// Sets the heartbeat interval. Each terminal receives it with its next verdict.
 #[utoipa::path(post, path = "/v1/heartbeat-interval", tag = "cluster", operation_id = "set_heartbeat_interval",

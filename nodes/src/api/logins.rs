@@ -12,9 +12,8 @@ use crate::config::{AccessRole, CallerRole, Right};
 use axum::{Extension, Json};
 use events::text::bare;
 use events::vocabulary::{AccountNamed, LoginRestored, LoginRevoked};
-use projector::features;
 use projector::view::AuditFilter;
-use projector::{Projector, names};
+use projector::{Projector, features, names};
 
 /// Returns the caller's name and permissions.
 #[utoipa::path(get, path = "/v1/me", tag = "access", responses((status = 200, body = Identity)))]

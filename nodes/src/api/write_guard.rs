@@ -15,10 +15,9 @@ use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::update::SignedOffer;
 use events::vocabulary::{Event, WriteGuarded};
-use projector::features;
 use projector::large_change::FEW;
 use projector::view::Impact;
-use projector::{Decline, Outcome};
+use projector::{Decline, Outcome, features};
 use std::collections::BTreeSet;
 
 /// The event that must stand before these events, if any. They begin after the idempotency key.

@@ -16,8 +16,7 @@ use events::vocabulary::challenge::extensions::{READS_SERVICE_NOTICES, SIGNED_IN
 use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{Event, HardwareKeyProven, HardwareKeyRefused};
-use projector::Projector;
-use projector::features;
+use projector::{Projector, features};
 use std::sync::Arc;
 
 /// Refusals of one device that this node proposes while the log does not have one yet.

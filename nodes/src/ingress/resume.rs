@@ -36,9 +36,8 @@ use events::vocabulary::challenge::extensions::READS_REFUSAL_PROOFS;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::{AbilitiesSeen, Event, SessionResumed};
-use projector::Projector;
-use projector::features;
 use projector::outcome::{Grant, Outcome};
+use projector::{Projector, features};
 use std::sync::Arc;
 
 /// Authentic resumes of one device: after reboots and lost answers.

@@ -3,7 +3,7 @@
 
 use super::codec::{BytesCodec, FRAME_BYTES_MAX, LINE_PATH};
 use super::identity::{LineHead, certificate_name};
-use super::line::Line;
+use super::line::PeerStream;
 use super::message::{PeerReply, PeerRequest};
 use super::{PeerAddress, PeerError, PeerTransport, Reply, chain};
 use crate::dial::any_address;
@@ -62,12 +62,12 @@ pub struct TonicTransport {
     own: NodeId,
     tls: Reloadable<Arc<rustls::ClientConfig>>,
     connect_within: Duration,
-    lines: Mutex<BTreeMap<(PeerAddress, Lane), PendingLine>>,
+    lines: Mutex<BTreeMap<(PeerAddress, Lane), PendingStream>>,
 }
 
 /// A line that is open or being opened, shared by all callers. Opening continues after the caller gave up, since a
 /// call may have less time than a handshake over a long distance takes.
-type PendingLine = Shared<BoxFuture<'static, Result<Arc<Line>, PeerError>>>;
+type PendingStream = Shared<BoxFuture<'static, Result<Arc<PeerStream>, PeerError>>>;
 
 impl TonicTransport {
     #[must_use]
@@ -95,7 +95,7 @@ impl TonicTransport {
     }
 
     /// The line that is open, or a new one if there is none or it broke.
-    fn line(&self, to: &PeerAddress, lane: Lane) -> PendingLine {
+    fn line(&self, to: &PeerAddress, lane: Lane) -> PendingStream {
         let mut lines = self.lines.lock();
         let known = lines.get(&(to.clone(), lane)).filter(|opening| match opening.peek() {
             None => true,
@@ -109,7 +109,7 @@ impl TonicTransport {
         opening
     }
 
-    fn open(&self, to: PeerAddress) -> PendingLine {
+    fn open(&self, to: PeerAddress) -> PendingStream {
         let node = to.node;
         let head = LineHead { cluster: self.cluster, from: self.own, to: node };
         let opening = open_line(to, head, self.tls.current().into(), self.connect_within);
@@ -127,7 +127,7 @@ async fn open_line(
     head: LineHead,
     tls: TlsConnector,
     connect_within: Duration,
-) -> Result<Arc<Line>, PeerError> {
+) -> Result<Arc<PeerStream>, PeerError> {
     let node = to.node;
     let unreachable = |why: &dyn std::fmt::Display| PeerError::Unreachable { node, why: why.to_string() };
     let name = certificate_name(head.cluster, node);
@@ -154,7 +154,7 @@ async fn open_line(
     let mut grpc = Grpc::new(channel)
         .max_decoding_message_size(FRAME_BYTES_MAX)
         .max_encoding_message_size(FRAME_BYTES_MAX);
-    let (line, calls) = Line::new(node);
+    let (line, calls) = PeerStream::new(node);
     let mut request = Request::new(calls);
     head.write(request.metadata_mut());
     let opening = async {

@@ -23,7 +23,7 @@ use tonic::{Status, Streaming};
 const UNWRITTEN_MAX: usize = 64;
 
 /// One line to one peer. Dropping it closes the stream.
-pub(super) struct Line {
+pub(super) struct PeerStream {
     node: NodeId,
     calls: mpsc::Sender<Bytes>,
     waiting: Arc<Mutex<PendingCalls>>,
@@ -36,12 +36,12 @@ struct PendingCalls {
     broken: Option<String>,
 }
 
-impl Line {
+impl PeerStream {
     /// A new line, and the stream of its calls, which is connected afterwards.
     pub fn new(node: NodeId) -> (Self, impl Stream<Item = Bytes> + Send + 'static) {
         let (calls, unwritten) = mpsc::channel(UNWRITTEN_MAX);
         let waiting = PendingCalls { next: 0, answers: HashMap::new(), broken: None };
-        (Line { node, calls, waiting: Arc::new(Mutex::new(waiting)) }, ReceiverStream::new(unwritten))
+        (PeerStream { node, calls, waiting: Arc::new(Mutex::new(waiting)) }, ReceiverStream::new(unwritten))
     }
 
     /// Passes each of `answers` to its call, until the stream ends.

@@ -37,9 +37,8 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{ComponentKind, Suite};
 use events::vocabulary::{AbilitiesSeen, DeviceActivated, Event};
 use gates::Gates;
-use projector::Projector;
-use projector::features;
 use projector::outcome::{Grant, Outcome};
+use projector::{Projector, features};
 use std::sync::Arc;
 
 /// Proposals of one message, if others take the epoch first.
