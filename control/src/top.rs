@@ -329,7 +329,7 @@ mod tests {
         let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 80, 30);
         assert!(ill.contains("NO_ROOM: the disk is nearly full") && !ill.contains("all is well"), "{ill}");
         assert!(
-            ill.contains("itself") && ill.contains("1 open flag"),
+            ill.contains("automatically") && ill.contains("1 open flag"),
             "the next step is shown to its end: {ill}"
         );
         let busy = drawn(&Overview { undecided: 2, ..now() }, 120, 30);

@@ -100,26 +100,31 @@ impl World {
             self.members.board.plug_in(node, repair.service()?);
             assert!(Core::open(deps).await.is_err(), "nothing opens it before its repair");
             // Its peers need not wait for it: a majority is there.
-            let leader = self.members.leader().await;
-            in_time(
-                "the leader's word",
-                self.members.core(leader).proposer().propose_events(&[lot_created(self.next)]),
-            )
-            .await
-            .unwrap();
-            self.next += 1;
+            self.commit_one().await;
             in_time("the repair", repair.run()).await?;
             self.members.open(node).await;
         }
         Ok(())
     }
 
+    /// Commits a new lot and returns its index. On a busy machine, an election can interrupt an attempt.
+    async fn commit_one(&mut self) -> events::ids::LogIndex {
+        in_time("a committed entry", async {
+            loop {
+                let (leader, event) = (self.members.leader().await, [lot_created(self.next)]);
+                self.next += 1;
+                if let Ok(outcomes) = self.members.core(leader).proposer().propose_events(&event).await {
+                    return outcomes.index;
+                }
+            }
+        })
+        .await
+    }
+
     /// Acknowledged lots that some running member lacks.
     async fn missing(&mut self) -> Vec<u32> {
-        let leader = self.members.leader().await;
-        let last = self.members.core(leader).proposer().propose_events(&[lot_created(self.next)]).await;
-        self.next += 1;
-        self.members.all_applied(last.unwrap().index).await;
+        let last = self.commit_one().await;
+        self.members.all_applied(last).await;
         let lacks = |number: &u32| {
             self.members
                 .all()

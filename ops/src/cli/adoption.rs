@@ -147,10 +147,10 @@ pub(super) fn human_preview(preview: &AdoptionPreview, when: &str) -> String {
     }
     let steps = if steps.is_empty() { String::new() } else { format!("{table}\n") };
     let loses = match devices {
-        0 => format!("{when}, no device would be affected\n"),
+        0 => format!("no device would lose service {when}\n"),
         _ => format!(
-            "{when}, {devices} would be affected, {licensed} of them with a license; the circuit breaker \
-             currently allows {allowed}\n"
+            "devices and sources that would lose service {when}: {devices}, of which {licensed} have a license; the circuit \
+             breaker currently allows {allowed}\n"
         ),
     };
     steps + &loses
@@ -225,12 +225,12 @@ mod tests {
         assert_eq!(
             text.lines().last(),
             Some(
-                "immediately, 5 would be affected, 4 of them with a license; the circuit breaker currently allows 10"
+                "devices and sources that would lose service immediately: 5, of which 4 have a license; the circuit breaker currently allows 10"
             )
         );
         assert_eq!(text.matches("dev_").count(), NAMED, "{text}");
         assert!(
-            human_preview(&AdoptionPreview::default(), "immediately").contains("no device would be affected")
+            human_preview(&AdoptionPreview::default(), "immediately").contains("no device would lose service")
         );
     }
 }

@@ -88,7 +88,7 @@ fn human_hits(report: &BackTestReport) -> String {
 /// Scenarios that raised no flag, and how close they came to their threshold.
 fn human_quiet(scenarios: &[ScenarioHits]) -> String {
     let (mut table, mut without) =
-        (Table::with_head(&["found nothing", "signals", "fullest bucket"]), Vec::new());
+        (Table::with_head(&["rule without flags", "signals", "fullest bucket"]), Vec::new());
     for hits in scenarios.iter().filter(|hits| hits.raised == 0) {
         match hits.counted.signals {
             0 => without.push(hits.scenario.as_str()),

@@ -169,9 +169,9 @@ impl IssueArguments {
 fn term_text(plan: &Plan) -> String {
     let lease = times::in_words(plan.lease_seconds.into());
     match plan.term_seconds {
-        0 => format!("a license has no end, and its token lasts {lease}"),
+        0 => format!("licenses do not expire; license tokens last {lease}"),
         term => {
-            format!("a license lasts {} from its activation, and its token {lease}", times::in_words(term))
+            format!("licenses last {} from activation; license tokens last {lease}", times::in_words(term))
         }
     }
 }
@@ -265,7 +265,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     });
     let valid =
         format!("valid since log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
-    let text = format!("{count} codes of {batch} in {}; {valid}", file.display());
+    let text = format!("{} (batch {batch}) in {}; {valid}", counted(count, "code"), file.display());
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
 }
 

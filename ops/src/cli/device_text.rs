@@ -16,7 +16,7 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
     let mut text = format!(
         "{device}  {legitimacy}\n\
          provisioned   unit {unit} of {lot} at {station}, {}; record {record}; imported at log index {}\n\
-         session       epoch {} ({} pending, {} superseded kept), suite {}, source {}\n\
+         session       epoch {} (session keys: {} pending, {} superseded), suite {}, source {}\n\
          received      {}, most recently {}; boot {}, firmware {}\n",
         when(summary.burned_at),
         summary.imported,
@@ -37,7 +37,7 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
     }
     match &detail.license {
         Some(license) => text.push_str(&format!(
-            "license       {} {}, plan {} ({}), from {}, ends {}\n",
+            "license       {} {}, plan {} (entitlements: {}), reseller {}, ends {}\n",
             license.license,
             license_status(license),
             license.plan.name,

@@ -235,7 +235,7 @@ mod tests {
         };
         assert_eq!(reasons(&ready), ["  NO_ROOM: the disk is nearly full; make room"]);
         ready.troubles = vec![nodes::troubles::NATS_UNREACHABLE.because("refused").into()];
-        assert!(reasons(&ready)[0].starts_with("  NO_BUS: NATS_UNREACHABLE: refused; see that"));
+        assert!(reasons(&ready)[0].starts_with("  NO_BUS: NATS_UNREACHABLE: refused; check that"));
     }
 
     #[test]

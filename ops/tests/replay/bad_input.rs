@@ -76,7 +76,7 @@ fn a_log_without_its_keys_or_of_another_cluster_is_refused_by_name() {
     let file = dir.path().join("other.json");
     for (keyring, words) in [
         (&other_cluster, vec![own.to_string(), other_cluster.cluster.to_string(), "--keyring".into()]),
-        (&other_keys, vec!["segment-0000000000000001.log cannot be opened".into(), "--keyring".into()]),
+        (&other_keys, vec!["segment-0000000000000001.log cannot be decrypted".into(), "--keyring".into()]),
     ] {
         std::fs::write(&file, keyring.to_json().as_bytes()).unwrap();
         let ran = muster(&["replay", data, folder, "--keyring", path(&file)]);

@@ -262,12 +262,12 @@ mod tests {
     fn a_file_that_cannot_be_read_is_an_error_and_not_empty() {
         let dir = tempfile::tempdir().unwrap();
         let refused = Board::connect("sh").unwrap().read(dir.path(), 0, 4).unwrap_err();
-        assert!(refused.to_string().starts_with("the board says: dd"), "{refused}");
+        assert!(refused.to_string().starts_with("the board reported: dd"), "{refused}");
     }
 
     #[test]
     fn what_is_no_shell_or_lacks_a_command_is_refused_at_once() {
-        for (command, why) in [("true", "ended"), ("yes", "ended"), ("PATH=/nowhere /bin/sh", "it needs")] {
+        for (command, why) in [("true", "was closed"), ("yes", "was closed"), ("PATH=/nowhere /bin/sh", "it needs")] {
             let refused = Board::connect(command).unwrap_err();
             assert!(refused.to_string().contains(why), "{command}: {refused}");
         }

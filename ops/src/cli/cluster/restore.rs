@@ -22,7 +22,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// Restore a node from a backup after a majority of the nodes was lost
+/// Restore a node from a backup, for disaster or point-in-time recovery, or verify a backup
 ///
 /// With --until, one backup of any node is enough: run the same command for every node of the new cluster,
 /// whose members are those listed in the configuration. Without --until, restore each lost node from its own

@@ -299,7 +299,7 @@ mod tests {
             "changed  clone\n         step 1 restrict for 1day → restrict for 2days\n",
             "removed  noise\n",
             "no policy would respond any longer to these flags: replay, flood\n",
-            "immediately, no device would be affected",
+            "no device would lose service immediately",
         ] {
             assert!(text.contains(says), "{says}\n{text}");
         }

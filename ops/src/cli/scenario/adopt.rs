@@ -231,7 +231,7 @@ fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) 
         text.push_str(&format!("\n{}", fleet.in_words(is_changed)));
     }
     if !report.preview.steps.is_empty() {
-        text.push_str(&format!("\n{}", human_preview(&report.preview, "with their next signal")));
+        text.push_str(&format!("\n{}", human_preview(&report.preview, "at the next signal")));
     }
     text
 }

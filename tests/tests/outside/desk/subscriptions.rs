@@ -229,7 +229,7 @@ impl Subscriptions {
         let ((day, begin), (far_off, _)) = (day_in(400), day_in(27_000));
         let renew = |day| [("every", "yes"), ("action", "renew"), ("until", day), REASON];
         finds(desk, "hotel adler", "28 codes").await;
-        says(&desk.press("Apply", &renew(&day)), "may change 25 at once");
+        says(&desk.press("Apply", &renew(&day)), "may change only 25 at once");
 
         desk.log_in("lee");
         desk.find("hotel adler");
