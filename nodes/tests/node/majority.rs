@@ -65,8 +65,12 @@ impl World {
             if proposed {
                 self.acknowledged.insert(number);
             } else if self.planned_cuts.iter().all(|(node, at)| self.disks[node].operations() < *at) {
-                // A busy machine caused an election.
-                leader = self.members.leader().await;
+                // A busy machine caused an election. It may use up a disk's remaining operations, and then never end.
+                let cores = self.members.all().map(|(_, core)| Box::pin(core.failed()));
+                leader = tokio::select! {
+                    leader = self.members.leader() => leader,
+                    _ = futures::future::select_all(cores) => return,
+                };
             } else {
                 return;
             }
@@ -186,32 +190,39 @@ fn cases() -> u64 {
     std::env::var("MUSTER_TEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(CASES)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_survives_a_power_cut_of_all_and_damage_of_one() {
+#[test]
+fn what_was_acknowledged_survives_a_power_cut_of_all_and_damage_of_one() {
     for case in 0..cases() {
-        let mut chance = Chance(case + 1);
-        let mut world = World::begin(SyncPromise::Kept).await;
-        world.live(15).await;
-        // A first cut in peace, so that each log has two files and more.
-        world.cut_power(|node| Left::Some(case * 7 + node));
-        world.start_again().await.unwrap();
-        for (node, disk) in &world.disks {
-            let operations = 40 + chance.below(120);
-            world.planned_cuts.insert(*node, disk.operations() + operations);
-            disk.cut_power_after(operations);
-        }
-        world.live(60).await;
-        world.cut_power(|node| Left::Some(case * 31 + node));
-        let patient = 1 + chance.below(3) as NodeId;
-        let damage = world.damage(patient, &mut chance);
-        world
-            .start_again()
-            .await
-            .unwrap_or_else(|error| panic!("case {case}, node {patient}, {damage}: {error}"));
-        let missing = world.missing().await;
-        assert!(missing.is_empty(), "case {case}, node {patient}, {damage}: {missing:?} are lost");
-        assert!(world.acknowledged.len() > 15, "the second life acknowledged something");
+        // Abandoned members keep running their tasks, so one runtime for all cases would get busier with each.
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        runtime.block_on(survive_power_cuts_and_damage(case));
+        runtime.shutdown_background();
     }
+}
+
+async fn survive_power_cuts_and_damage(case: u64) {
+    let mut chance = Chance(case + 1);
+    let mut world = World::begin(SyncPromise::Kept).await;
+    world.live(15).await;
+    // A first cut in peace, so that each log has two files and more.
+    world.cut_power(|node| Left::Some(case * 7 + node));
+    world.start_again().await.unwrap();
+    for (node, disk) in &world.disks {
+        let operations = 40 + chance.below(120);
+        world.planned_cuts.insert(*node, disk.operations() + operations);
+        disk.cut_power_after(operations);
+    }
+    world.live(60).await;
+    world.cut_power(|node| Left::Some(case * 31 + node));
+    let patient = 1 + chance.below(3) as NodeId;
+    let damage = world.damage(patient, &mut chance);
+    world
+        .start_again()
+        .await
+        .unwrap_or_else(|error| panic!("case {case}, node {patient}, {damage}: {error}"));
+    let missing = world.missing().await;
+    assert!(missing.is_empty(), "case {case}, node {patient}, {damage}: {missing:?} are lost");
+    assert!(world.acknowledged.len() > 15, "the second life acknowledged something");
 }
 
 #[tokio::test(flavor = "multi_thread")]
