@@ -230,7 +230,8 @@ mod tests {
         );
         assert_eq!(text.matches("dev_").count(), NAMED, "{text}");
         assert!(
-            human_preview(&AdoptionPreview::default(), "immediately").contains("no device would lose service")
+            human_preview(&AdoptionPreview::default(), "immediately")
+                .contains("no device would lose service")
         );
     }
 }

@@ -200,8 +200,8 @@ mod tests {
     fn scenarios_that_found_nothing_say_how_near_they_came() {
         let text = human_quiet(&[hits("near", 30, 4), hits("late", 9, 6), hits("deaf", 0, 0)]);
         for says in [
-            "near           30       4 of 5, source eu.shop-7\n",
-            "late           9        6 of 5, source eu.shop-7; it already had a code_bruteforce flag\n",
+            "near                30       4 of 5, source eu.shop-7\n",
+            "late                9        6 of 5, source eu.shop-7; it already had a code_bruteforce flag\n",
             "\nno signals for deaf\n",
         ] {
             assert!(text.contains(says), "{text}");

@@ -267,7 +267,9 @@ mod tests {
 
     #[test]
     fn what_is_no_shell_or_lacks_a_command_is_refused_at_once() {
-        for (command, why) in [("true", "was closed"), ("yes", "was closed"), ("PATH=/nowhere /bin/sh", "it needs")] {
+        for (command, why) in
+            [("true", "was closed"), ("yes", "was closed"), ("PATH=/nowhere /bin/sh", "it needs")]
+        {
             let refused = Board::connect(command).unwrap_err();
             assert!(refused.to_string().contains(why), "{command}: {refused}");
         }
