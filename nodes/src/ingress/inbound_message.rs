@@ -27,8 +27,8 @@ pub struct InboundMessage {
     subject: Subject,
     region: Range<usize>,
     source: Range<usize>,
-    /// Where the sender's id stands in the subject, if it came through the auth callout, where a terminal can name only
-    /// itself.
+    /// The position of the sender's id in the subject. It is set only for connections that logged in through the auth
+    /// callout, which can publish under no other id.
     terminal: Option<Range<usize>>,
 }
 

@@ -238,7 +238,7 @@ impl Environment {
         self.local.nodes.api.post(&format!("/v1/devices/{device}/operations"), &order).await
     }
 
-    /// Starts the first terminal of a lot as an honest one: through this source, or at the auth callout.
+    /// Starts the first terminal of a lot as a legitimate one. It connects as `user`, or else through the auth callout.
     pub async fn victim(&self, lot: Lot, user: Option<User>) -> Result<Victim> {
         let fleet = lot.boot(login_of(user.as_ref()))?;
         let victim = Victim { device: lot.terminal(0)?.device, fleet, lot, user };
