@@ -7,7 +7,7 @@ FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 ENV RUSTFLAGS="-C target-feature=+crt-static"
-RUN cargo build --profile dist --locked --package muster --target "$(rustc -vV | sed -n 's/^host: //p')" \
+RUN cargo build --profile dist --locked --package muster --features jemalloc --target "$(rustc -vV | sed -n 's/^host: //p')" \
  && cargo build --profile agent --locked --package muster-agent --target "$(rustc -vV | sed -n 's/^host: //p')" \
  && mkdir -p /out/empty && echo 'muster:x:65532:65532::/var/lib/muster:/sbin/nologin' >/out/passwd \
  && cp target/*/dist/muster target/*/agent/muster-agent /out/
