@@ -66,7 +66,7 @@ impl Regions {
 
     pub fn save(&self, dir: &Path) -> Result<()> {
         let text = toml::to_string(self).context("writing the cluster's description")?;
-        let head = "# The plan of this cluster. `muster cluster extend` reads and updates it.\n";
+        let head = "# The topology of this cluster. `muster cluster extend` reads and updates it.\n";
         write_public(&dir.join(DESCRIPTION_FILE), format!("{head}{text}").as_bytes())
     }
 

@@ -39,7 +39,7 @@ pub fn accounts_text(region: &str, users: &[User], gate: Option<&GatePublic>) ->
 system_account: {SYSTEM}
 authorization {{
   timeout: {CALLOUT_SECONDS}
-  # The nodes decide about everybody who is not named here.
+  # The Muster nodes authenticate all users that are not listed here.
   auth_callout {{
     issuer: \"{issuer}\"
     xkey: \"{xkey}\"
