@@ -230,7 +230,7 @@ impl RunningAgent {
         if status.success() {
             Ok(())
         } else {
-            bail!("{} ended with {status}; see {}", self.child.name(), self.child.log())
+            bail!("{} exited with {status}; see {}", self.child.name(), self.child.log())
         }
     }
 }

@@ -77,7 +77,7 @@ impl Child {
     pub fn still_running(&mut self) -> Result<()> {
         match self.process.try_wait().with_context(|| format!("waiting for {}", self.name))? {
             None => Ok(()),
-            Some(status) => bail!("{} ended ({status}):\n{}", self.name, last_lines(&self.log, 12)),
+            Some(status) => bail!("{} exited ({status}):\n{}", self.name, last_lines(&self.log, 12)),
         }
     }
 
@@ -95,7 +95,7 @@ impl Child {
         let Some(status) = ended.with_context(|| format!("waiting for {}", self.name))? else {
             self.kill()?;
             bail!(
-                "{} did not end within {patience:?} of SIGTERM and was killed; see {}",
+                "{} did not exit within {patience:?} of SIGTERM and was killed; see {}",
                 self.name,
                 self.log()
             );

@@ -96,7 +96,7 @@ pub async fn burn(dir: &Path, public: &ClusterPublic, count: u32, say: &dyn Fn(&
         match tokio::time::timeout(TELL_EVERY, &mut burning).await {
             Ok(done) => return done.context("burning")?,
             Err(_elapsed) => {
-                say(&format!("{} of {count} terminals are burned", burned.load(Ordering::Relaxed)))
+                say(&format!("{} of {count} terminals are provisioned", burned.load(Ordering::Relaxed)))
             }
         }
     }
@@ -166,7 +166,7 @@ fn make_hardware(dir: &Path) -> Result<Fingerprint> {
         let value = data_encoding::HEXLOWER.encode(&serial);
         write_secret(&path, value.as_bytes())?;
         let component = Component::new(kind, value.as_bytes());
-        components.push(component.with_context(|| format!("making component {kind}"))?);
+        components.push(component.with_context(|| format!("generating component {kind}"))?);
     }
     Ok(Fingerprint::new(components)?)
 }

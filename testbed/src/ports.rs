@@ -18,7 +18,7 @@ pub fn free(count: usize) -> Result<Vec<SocketAddr>> {
     // All ports are bound at the same time, so that none appears twice.
     let held: Vec<_> =
         tried.filter_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()).take(count).collect();
-    anyhow::ensure!(held.len() == count, "{count} ports of 127.0.0.1 in {PORTS:?} are not free");
+    anyhow::ensure!(held.len() == count, "cannot find {count} free ports on 127.0.0.1 in {PORTS:?}");
     held.iter().map(|listener| listener.local_addr().context("reading a free port")).collect()
 }
 

@@ -33,7 +33,7 @@ pub async fn answer<T>(
     ask: impl AsyncFnMut() -> Result<Option<T>>,
 ) -> Result<T> {
     let answer = poll(patience, POLL, ask).await?;
-    answer.with_context(|| format!("after {patience:?} this is still not true: {what}{}", load_note()))
+    answer.with_context(|| format!("timed out after {patience:?} waiting until: {what}{}", load_note()))
 }
 
 /// As [`answer`], for a condition.
@@ -53,7 +53,7 @@ pub fn load_note() -> String {
 fn of(load: f64, cores: usize) -> Option<String> {
     (load > BUSY * cores as f64).then(|| {
         format!(
-            "\nThis machine is busy: its load is {load:.0} on {}. Try again when less runs here, or with fewer terminals \
+            "\nThis machine is busy: its load is {load:.0} on {}. Try again when the load is lower, or with fewer terminals \
              (--devices)",
             control::output::counted(cores, "core")
         )

@@ -37,7 +37,7 @@ impl Connection {
     /// Connects as a terminal that logs in with the key that the factory burned, from this local address.
     pub async fn at_gate(url: &str, login: &GateLogin, from: IpAddr) -> Result<Self> {
         let options = login.options().local_address(SocketAddr::new(from, 0));
-        let nats = options.connect(url).await.context("logging in at the gate")?;
+        let nats = options.connect(url).await.context("logging in via auth callout")?;
         Ok(Connection::on(nats, GATE.to_owned(), TOKEN_AT_GATE, &crate::cluster::region()))
     }
 
@@ -81,7 +81,7 @@ impl Connection {
     ) -> Result<Option<Bytes>> {
         let sender = device.to_string();
         let inbox = self.next_inbox(&sender);
-        let mut answers = self.nats.subscribe(inbox.clone()).await.context("listening for an answer")?;
+        let mut answers = self.nats.subscribe(inbox.clone()).await.context("subscribing to the reply")?;
         self.publish(&sender, kind, inbox, payload.into()).await?;
         match timeout(ANSWER_WITHIN, answers.next()).await {
             Ok(Some(answer)) => Ok(Some(answer.payload)),

@@ -157,8 +157,8 @@ impl DevCluster {
                     .map(|s| format!("{} {:?} leader {:?}", s.name, s.role, s.leader))
                     .collect();
                 bail!(
-                    "the nodes follow no common leader, and came no further for {READY_WITHIN:?}; {}{}",
-                    if seen.is_empty() { "none answers".to_owned() } else { seen.join("; ") },
+                    "the nodes have not agreed on a leader, and made no progress for {READY_WITHIN:?}; {}{}",
+                    if seen.is_empty() { "no node responds".to_owned() } else { seen.join("; ") },
                     wait::load_note()
                 );
             }
@@ -173,13 +173,13 @@ impl DevCluster {
 
     /// The running process of a node.
     pub fn process(&self, node: NodeId) -> Result<&Child> {
-        self.node(node)?.process.as_ref().with_context(|| format!("node {node} does not run"))
+        self.node(node)?.process.as_ref().with_context(|| format!("node {node} is not running"))
     }
 
     /// Sends SIGTERM to a node, and waits for its end.
     pub async fn stop(&mut self, node: NodeId) -> Result<()> {
         let status = self.take_process(node)?.stop(STOP_WITHIN).await?;
-        if status.success() { Ok(()) } else { bail!("node {node} ended with {status} after SIGTERM") }
+        if status.success() { Ok(()) } else { bail!("node {node} exited with {status} after SIGTERM") }
     }
 
     /// Starts a node, for the first time or again, with the configuration and data that it has.
@@ -234,7 +234,7 @@ impl DevCluster {
     }
 
     fn take_process(&mut self, node: NodeId) -> Result<Child> {
-        self.node_mut(node)?.process.take().with_context(|| format!("node {node} does not run"))
+        self.node_mut(node)?.process.take().with_context(|| format!("node {node} is not running"))
     }
 
     fn node_mut(&mut self, node: NodeId) -> Result<&mut DevNode> {

@@ -52,8 +52,8 @@ impl Tap {
     /// Subscribes with the connection of the tap's own NATS user.
     pub(super) async fn start(nats: async_nats::Client) -> Result<Self> {
         let subject = format!("muster.v1.{}.up.*.*.heartbeat", super::REGION);
-        let mut messages = nats.subscribe(subject).await.context("listening on the wire")?;
-        nats.flush().await.context("listening on the wire")?;
+        let mut messages = nats.subscribe(subject).await.context("subscribing to the terminals' messages")?;
+        nats.flush().await.context("subscribing to the terminals' messages")?;
         let heard = Arc::new(Mutex::new(Recording::default()));
         let noted = Arc::downgrade(&heard);
         tokio::spawn(async move {

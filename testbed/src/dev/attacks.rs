@@ -100,13 +100,13 @@ impl Attackers<'_> {
             .await?;
         let found =
             self.until_flagged(FlagKind::Tamper, FlagSubject::Record(record), async || Ok(())).await?;
-        let restricted = Check::new(!passed, "the boot check of a copied record ends restricted");
+        let restricted = Check::new(!passed, "a terminal with a copied OTP record boots in restricted mode");
         Ok((agent, vec![restricted, Check::new(found.is_some(), "`tamper` is raised on the copied record")]))
     }
 
     async fn boot_copy(&self, copy: AgentHome) -> Result<(RunningAgent, Vec<Check>)> {
         let (device, agent) = (copy.device, copy.run()?);
-        (self.say)(&format!("{device} is copied completely; the copy uses the source {}", copy.source));
+        (self.say)(&format!("{device} is copied completely; the copy connects as NATS user {}", copy.source));
         let found = self.until_flagged(FlagKind::Clone, FlagSubject::Device(device), async || Ok(())).await?;
         let evidence = found.map_or(0, |flag| flag.evidence.len());
         let restricted = poll(self.patience, PAUSE, async || {
@@ -115,7 +115,7 @@ impl Attackers<'_> {
         });
         let raised = Check::new(
             evidence >= 2,
-            format!("`clone` is raised on the copied terminal with {evidence} indices"),
+            format!("`clone` is raised on the copied terminal with {evidence} log entries as evidence"),
         );
         Ok((
             agent,
@@ -135,19 +135,19 @@ impl Attackers<'_> {
         let found =
             self.until_flagged(FlagKind::CodeBruteforce, FlagSubject::Source(line.source()?), guess).await?;
         Ok(vec![
-            Check::new(granted == 0, format!("{granted} made-up codes were accepted")),
-            Check::new(found.is_some(), "`code_bruteforce` is raised on the guessing source"),
+            Check::new(granted == 0, format!("{granted} guessed codes were accepted")),
+            Check::new(found.is_some(), "`code_bruteforce` is raised on the guessing NATS user"),
         ])
     }
 
     async fn replay(&self, line: &Connection, victim: DeviceId) -> Result<Vec<Check>> {
-        (self.say)(&format!("heartbeats of {victim} are captured, and sent again by {}", sources::REPLAYER));
+        (self.say)(&format!("heartbeats of {victim} are captured, and replayed by {}", sources::REPLAYER));
         let replay = async || {
             let captured = self.tap.answered_of(victim);
             line.replay(&captured[captured.len().saturating_sub(REPLAYED_AT_ONCE)..], REPLAYED_AT_ONCE).await
         };
         let found = self.until_flagged(FlagKind::Replay, FlagSubject::Source(line.source()?), replay).await?;
-        Ok(vec![Check::new(found.is_some(), "`replay` is raised on the source of the replays")])
+        Ok(vec![Check::new(found.is_some(), "`replay` is raised on the replaying NATS user")])
     }
 
     /// Repeats a step until this flag is open; none at the time limit.

@@ -70,7 +70,9 @@ async fn show(stage: &mut Stage, site: &mut ProtectedSite) -> Result<()> {
                     .run(reader, || stage.cluster.still_running().and(site.authorizer.still_running()))
                     .await;
             }
-            Err(error) => control::output::line(&format!("{error:#}: the state follows line by line"))?,
+            Err(error) => {
+                control::output::line(&format!("{error:#}: printing the status as plain text instead"))?
+            }
         }
     }
     let mut beats_before = None;
@@ -101,12 +103,12 @@ fn view(statuses: &[Status], rate: Option<f64>) -> String {
     let nodes: Vec<_> = statuses
         .iter()
         .map(|status| {
-            let role = if status.role == Role::Leader { "leads" } else { "follows" };
-            format!("{} {role} at {}", status.name, status.applied)
+            let role = if status.role == Role::Leader { "leader" } else { "follower" };
+            format!("{} {role} at index {}", status.name, status.applied)
         })
         .collect();
     let Some(newest) = statuses.iter().max_by_key(|status| status.applied) else {
-        return "nodes       none answers\ndevices     ?\nheartbeats  ?\nflags       ?".to_owned();
+        return "nodes       no response\ndevices     ?\nheartbeats  ?\nflags       ?".to_owned();
     };
     let counts = &newest.counts;
     let devices: Vec<_> = counts.legitimacy.iter().map(|(state, count)| format!("{count} {state}")).collect();
@@ -131,6 +133,6 @@ async fn stop(mut stage: Stage, dir: &Path, say: &dyn Fn(&str)) -> Result<()> {
     for node in nodes {
         stage.cluster.stop(node).await?;
     }
-    say(&format!("stopped; logs and data stay in {}", shown(dir)));
+    say(&format!("stopped; logs and data are kept in {}", shown(dir)));
     Ok(())
 }

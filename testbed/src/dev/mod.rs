@@ -57,7 +57,7 @@ impl DevPlan {
         });
         if dir.exists() {
             anyhow::bail!(
-                "{} exists already; each run needs a new directory: choose another --dir",
+                "{} already exists; each run needs a new directory: choose another --dir",
                 dir.display()
             );
         }

@@ -41,7 +41,7 @@ impl Stage {
             if went_on.elapsed() > patience {
                 let causes = self.causes(&statuses, &counters)?;
                 bail!(
-                    "{legitimate} of {wanted} terminals are legitimate, and nothing went on for {patience:?}:\n  {}\nThe logs are \
+                    "{legitimate} of {wanted} terminals are legitimate, and there was no progress for {patience:?}:\n  {}\nThe logs are \
                      in {}{}",
                     causes.join("\n  "),
                     self.dir.display(),
@@ -72,7 +72,7 @@ impl Stage {
         }
         causes.extend(of_fleet(counters));
         if causes.is_empty() {
-            causes.push("nodes and terminals name no cause".to_owned());
+            causes.push("the nodes and terminals report no cause".to_owned());
         }
         Ok(causes)
     }
@@ -83,16 +83,16 @@ fn legitimate(status: &Status) -> u32 {
 }
 
 fn of_nodes(statuses: &[Status], nodes: usize) -> Vec<String> {
-    let silent = (statuses.len() < nodes).then(|| format!("{} of {nodes} nodes answer", statuses.len()));
+    let silent = (statuses.len() < nodes).then(|| format!("{} of {nodes} nodes respond", statuses.len()));
     let headless = statuses.iter().all(|status| status.leader.is_none());
-    silent.into_iter().chain(headless.then(|| "no node leads".to_owned())).collect()
+    silent.into_iter().chain(headless.then(|| "there is no leader".to_owned())).collect()
 }
 
 fn of_fleet(counters: &Counters) -> Vec<String> {
     let seen = [
         (counters.restricted, "boot check", "failed"),
         (counters.activations_refused, "activation", "refused"),
-        (counters.retries, "request", "sent again, because no answer came in time"),
+        (counters.retries, "request", "retried after a timeout"),
     ];
     let seen = seen.into_iter().filter(|(count, ..)| *count > 0);
     let seen =
@@ -114,8 +114,7 @@ mod tests {
         let mut counters = Counters { retries: 1, activations_refused: 3, ..Counters::default() };
         counters.refusals.insert("RATE_LIMITED".to_owned(), 1_200);
         let causes = of_fleet(&counters).join("\n");
-        for cause in
-            ["3 activations refused", "1 request sent again", "1,200 requests refused as RATE_LIMITED"]
+        for cause in ["3 activations refused", "1 request retried", "1,200 requests refused as RATE_LIMITED"]
         {
             assert!(causes.contains(cause), "{causes}");
         }
@@ -123,6 +122,6 @@ mod tests {
 
     #[test]
     fn nodes_that_do_not_answer_are_counted_and_a_missing_leader_is_named() {
-        assert_eq!(of_nodes(&[], 3), ["0 of 3 nodes answer", "no node leads"]);
+        assert_eq!(of_nodes(&[], 3), ["0 of 3 nodes respond", "there is no leader"]);
     }
 }

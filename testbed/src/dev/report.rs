@@ -84,11 +84,11 @@ impl Report {
         let own = [
             Check::new(
                 d.burned == planned_devices,
-                format!("{} of {planned_devices} devices burned", d.burned),
+                format!("{} of {planned_devices} devices provisioned", d.burned),
             ),
             Check::new(
                 d.legitimate + d.suspect + d.restricted == d.burned,
-                format!("{} + {} + {} devices make up {}", d.legitimate, d.suspect, d.restricted, d.burned),
+                format!("{} + {} + {} devices add up to {}", d.legitimate, d.suspect, d.restricted, d.burned),
             ),
             Check::new(
                 self.licenses.active == planned_devices,
@@ -124,7 +124,7 @@ impl fmt::Display for Report {
         }
         writeln!(
             f,
-            "devices      {} burned, {} legitimate, {} suspect, {} restricted; {} licenses active; {} wrongly flagged",
+            "devices      {} provisioned, {} legitimate, {} suspect, {} restricted; {} licenses active; {} wrongly flagged",
             d.burned, d.legitimate, d.suspect, d.restricted, self.licenses.active, self.wrongly_flagged
         )?;
         writeln!(
@@ -193,7 +193,7 @@ mod tests {
             ("tamper", |r| r.flags.tamper = 0),
             ("clone", |r| r.flags.clone = 0),
             ("licenses", |r| r.licenses.active = 9),
-            ("make up", |r| r.devices.legitimate = 8),
+            ("add up to", |r| r.devices.legitimate = 8),
             ("uninvolved players lost 1", |r| r.service.uninvolved.lost = 1),
             ("more than their limit", |r| r.service.flood.as_mut().unwrap().over_limit = 1),
             ("2 of 3 flooding", |r| r.service.flood.as_mut().unwrap().refused = 2),

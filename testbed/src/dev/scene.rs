@@ -40,7 +40,7 @@ pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     stage.wait_and_tell(PATIENCE, say).await?;
     let protection = Protection::start(&programs, &stage, say).await?;
 
-    say(&format!("all {} terminals are legitimate; the red team begins", plan.devices));
+    say(&format!("all {} terminals are legitimate; starting the attacks", plan.devices));
     let (attacks, beating) = (prepare(&stage, plan.beat_for, say).await?, Instant::now());
     let dies_at = beating + plan.beat_for.mul_f64(stage.roles.leader_dies_at);
     let (attacks, on_service, death) =
@@ -69,7 +69,7 @@ async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&s
     say(&format!("node {leader}, the leader, was killed"));
     tokio::time::sleep(LEADER_AWAY).await;
     cluster.start(leader)?;
-    say(&format!("node {leader} was started again"));
+    say(&format!("node {leader} was restarted"));
     Ok(LeaderKill { at, term })
 }
 
@@ -198,7 +198,7 @@ fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
         )
         .map(|flag| format!("{} on {}", flag.kind, flag.subject))
         .collect();
-    Check::new(wrong.is_empty(), format!("no honest source is flagged: {}", wrong.join(", ")))
+    Check::new(wrong.is_empty(), format!("no legitimate NATS user is flagged: {}", wrong.join(", ")))
 }
 
 /// Terminals whose record was copied or whose heartbeats were replayed must still be legitimate.

@@ -157,7 +157,7 @@ async fn start_agents(
             home.enable_license_socket(&license_socket(terminal))?;
         }
         let (passed, said) = home.boot_check().await?;
-        ensure!(passed, "a terminal fresh from the factory fails its boot check: {said}");
+        ensure!(passed, "a newly provisioned terminal failed its boot check: {said}");
         let mut running = home.run()?;
         running.wait_for_event("asks for a code", |said| *said == ReportedEvent::CodeNeeded).await?;
         home.activate(code).await?;

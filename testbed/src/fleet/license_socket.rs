@@ -29,7 +29,9 @@ impl SimulatedSocket {
         let (reply, answer) = oneshot::channel();
         // If the fleet has stopped, `reply` is dropped, which is reported below.
         drop(self.fleet.send(LicenseRequest { terminal: self.terminal, app, nonce, reply }));
-        let answer = answer.await.context("the simulated terminal does not run")?;
-        answer.map_err(|refusal| anyhow!("the simulated terminal refuses its license token: {refusal:?}"))
+        let answer = answer.await.context("the simulated terminal is not running")?;
+        answer.map_err(|refusal| {
+            anyhow!("the simulated terminal refused to provide its license token: {refusal:?}")
+        })
     }
 }

@@ -85,7 +85,7 @@ impl SimulatedFleet {
                 password: Zeroizing::new(password.to_owned()),
                 authority,
                 region: crate::cluster::region(),
-                source: user.parse().context("the fleet's source")?,
+                source: user.parse().context("parsing the fleet's NATS user")?,
                 token: token.to_owned(),
                 traces_file: None,
             },
@@ -134,7 +134,7 @@ impl SimulatedFleet {
     pub async fn still_running(&mut self) -> Result<()> {
         if self.running.as_ref().is_some_and(JoinHandle::is_finished) {
             self.end().await?;
-            bail!("the simulated terminals ended by themselves");
+            bail!("the simulated terminals stopped unexpectedly");
         }
         Ok(())
     }
@@ -147,13 +147,13 @@ impl SimulatedFleet {
     /// As [`SimulatedFleet::stop`], with the state of each terminal.
     pub async fn end(&mut self) -> Result<FleetReport> {
         drop(self.stop.take());
-        let running = self.running.take().context("the fleet was stopped before")?;
+        let running = self.running.take().context("the fleet was already stopped")?;
         running.await.context("the fleet's task")?.context("the fleet")
     }
 
     /// Simulates a power cut of all terminals: nothing more is written or sent.
     pub async fn cut_power(&mut self) -> Result<()> {
-        let running = self.running.take().context("the fleet was stopped before")?;
+        let running = self.running.take().context("the fleet was already stopped")?;
         running.abort();
         // The task returns an error because it was aborted.
         let _aborted = running.await;
@@ -164,7 +164,8 @@ impl SimulatedFleet {
 /// New terminals. `codes` are those of the first ones.
 pub fn specs(terminals: &[BurnedTerminal], codes: &[String]) -> Result<Vec<TerminalSpec>> {
     let spec = |(number, terminal): (usize, &BurnedTerminal)| {
-        let code = codes.get(number).map(|code| code.parse()).transpose().context("an activation code")?;
+        let code =
+            codes.get(number).map(|code| code.parse()).transpose().context("parsing an activation code")?;
         TerminalSpec::read(&terminal.dir, code)
     };
     terminals.iter().enumerate().map(spec).collect()

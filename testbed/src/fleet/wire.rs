@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 pub enum FleetError {
     #[error("cannot use the NATS server `{url}`: {why}")]
     Connect { url: String, why: String },
-    #[error("the fleet's NATS connection was closed for good")]
+    #[error("the fleet's NATS connection was closed permanently")]
     Closed,
     #[error("cannot use the state directory `{}`: {source}", folder.display())]
     StateDir { folder: PathBuf, source: std::io::Error },

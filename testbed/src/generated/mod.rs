@@ -94,26 +94,26 @@ impl LogPlan {
     /// Says why a plan is refused.
     fn check(&self) -> Result<()> {
         let &LogPlan { devices, heartbeats, batch, incidents, interval_seconds: interval, .. } = self;
-        ensure!(devices > 0, "a log needs at least one device; give --devices 1 or more");
+        ensure!(devices > 0, "a log needs at least one device; use --devices 1 or more");
         ensure!(
             devices <= DEVICES_MAX,
-            "a log has at most {DEVICES_MAX} devices, not {devices}; give fewer --devices"
+            "a log has at most {DEVICES_MAX} devices, not {devices}; reduce --devices"
         );
         ensure!(
             heartbeats <= HEARTBEATS_MAX,
-            "a log has at most {HEARTBEATS_MAX} heartbeats, not {heartbeats}; give fewer --heartbeats"
+            "a log has at most {HEARTBEATS_MAX} heartbeats, not {heartbeats}; reduce --heartbeats"
         );
         ensure!(
             (1..=BATCH_HEARTBEATS_MAX as u32).contains(&batch),
-            "an entry holds 1 to {BATCH_HEARTBEATS_MAX} heartbeats, not {batch}; give --batch within that"
+            "an entry contains 1 to {BATCH_HEARTBEATS_MAX} heartbeats, not {batch}; set --batch within that range"
         );
         ensure!(
             incidents >= 2,
-            "one heartbeat in 2 or more is an incident, not in {incidents}; give --incidents 2 or more"
+            "at most 1 heartbeat in 2 can be an incident, not 1 in {incidents}; use --incidents 2 or more"
         );
         ensure!(
             (1..=86_400).contains(&interval),
-            "the heartbeat interval is 1 to 86400 seconds, not {interval}; give --interval within that"
+            "the heartbeat interval is 1 to 86400 seconds, not {interval}; set --interval within that range"
         );
         Ok(())
     }

@@ -27,7 +27,7 @@ impl PendingFolder {
             }
         }
         if keyring.starts_with(data) {
-            let what = "the keyring must not be in the data folder; give another --keyring";
+            let what = "the keyring must not be in the data folder; choose another --keyring";
             return Err(coded(USAGE, what));
         }
         let name =
@@ -37,7 +37,9 @@ impl PendingFolder {
             .prefix(&format!(".{}.", name.to_string_lossy()))
             .suffix(".unfinished")
             .tempdir_in(parent)
-            .map_err(|error| coded(USAGE, format!("making a folder in {}: {error}", parent.display())))?;
+            .map_err(|error| {
+                coded(USAGE, format!("creating a directory in {}: {error}", parent.display()))
+            })?;
         let begun = UnfinishedPath::at(folder.path().to_owned());
         Ok(PendingFolder { folder, _begun: begun, data: data.to_owned(), keyring: keyring.to_owned() })
     }

@@ -92,7 +92,7 @@ impl LogWriter {
     /// Begins the log of a new node in `data`, which has its bootstrap file, with a first leader.
     pub(super) fn begin(data: &Path, keyring: &Keyring, plan: &LogPlan, owner: &LogOwner) -> Result<Self> {
         let (cluster, now) = (keyring.cluster, plan.begin.as_millis());
-        let keys = keyring.segment_keys().context("the keyring's keys for segments")?;
+        let keys = keyring.segment_keys().context("getting the segment keys from the keyring")?;
         let birth = EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE));
         let options = LogOptions::new(data.join(LOG_FOLDER), cluster, owner.node, keys, birth);
         let options = LogOptions { segment_bytes_target: plan.segment_bytes, ..options };
@@ -182,7 +182,7 @@ impl LogWriter {
             self.log.purge(self.forgotten, Box::new(|_| ()))?;
         }
         while self.under_way_bytes > UNDER_WAY_BYTES_MAX {
-            let Ok((bytes, result)) = self.durable.recv() else { bail!("the log's writer is gone") };
+            let Ok((bytes, result)) = self.durable.recv() else { bail!("the log writer has stopped") };
             result?;
             self.under_way_bytes -= bytes;
         }

@@ -51,7 +51,7 @@ pub struct Delays {
 /// Copies `copies` terminals, one after the other.
 pub async fn measure(copies: u32, plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<DelayReport> {
     let (mut environment, _folder) = start(plan, say).await?;
-    say(&format!("burning {copies} terminals"));
+    say(&format!("provisioning {copies} terminals"));
     let lot = environment.lot(copies).await?;
     let (at_home, elsewhere) = (environment.line().await?, environment.line().await?);
     let mut findings = Findings::watch(&environment);
@@ -81,7 +81,7 @@ async fn copy_one(
     let mut copy = boot_twice(&mut first, at_home).await?;
     // A node that is a little behind gives a ticket from before the terminal's last boot, which is refused.
     while copy.resume(elsewhere).await? != SessionAnswer::Granted {
-        ensure!(begun.elapsed() < ORDERED_WITHIN, "the copy of {} gets no session", copy.device);
+        ensure!(begun.elapsed() < ORDERED_WITHIN, "the copy of {} was not granted a session", copy.device);
     }
     copy.beat(elsewhere).await?;
     // This verdict tells the terminal of an entry after the copy's. With its next heartbeat it proves that it knows it.
@@ -101,7 +101,7 @@ async fn asked(copy: &mut ScriptedTerminal, line: &Connection) -> Result<Instant
             return Ok(Instant::now());
         }
     }
-    bail!("nothing was ordered for {} within {ORDERED_WITHIN:?}", copy.device)
+    bail!("no command was issued for {} within {ORDERED_WITHIN:?}", copy.device)
 }
 
 /// Tells when the first node applied each finding.
@@ -128,7 +128,7 @@ impl Findings {
                 return Ok(*at);
             }
             let next = tokio::time::timeout(ORDERED_WITHIN, self.found.recv()).await;
-            let (device, at) = next.ok().flatten().context("a copy was answered and not found")?;
+            let (device, at) = next.ok().flatten().context("a copy got a reply but was not detected")?;
             self.note(device, at);
         }
     }
@@ -177,10 +177,10 @@ impl Delays {
 impl fmt::Display for DelayReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table =
-            Table::with_head(&["until a verdict carries the order", "p50 ms", "p99 ms", "most ms"]);
+            Table::with_head(&["time until a verdict has the challenge", "p50 ms", "p99 ms", "max ms"]);
         let rows = [
-            ("from the commit of the finding", self.from_commit),
-            ("from the message that proved it", self.from_message),
+            ("from the commit of the flag", self.from_commit),
+            ("from the message that proved the clone", self.from_message),
         ];
         for (what, Delays { p50_ms, p99_ms, most_ms }) in rows {
             table.row([what.to_owned(), p50_ms.to_string(), p99_ms.to_string(), most_ms.to_string()]);

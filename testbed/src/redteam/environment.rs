@@ -89,7 +89,7 @@ impl Environment {
         let town = town.burned.terminals;
         let environment = Environment { local, tap, town, clock, crowd, dir, lots: 0, sources: 0, later };
         environment
-            .wait_until("all honest terminals are legitimate", SETTLES_WITHIN, |fold| {
+            .wait_until("all bystander terminals are legitimate", SETTLES_WITHIN, |fold| {
                 environment.town.iter().all(|terminal| speaks(fold, terminal.device, Timestamp::ZERO))
             })
             .await?;
@@ -104,7 +104,7 @@ impl Environment {
 
     /// Reads the state of a node.
     pub fn read<T>(&self, ask: impl FnOnce(&Projector) -> T) -> Result<T> {
-        let node = self.local.in_process.first().context("no node runs")?;
+        let node = self.local.in_process.first().context("no node is running")?;
         Ok(node.core().projector().read(ask))
     }
 
@@ -135,7 +135,7 @@ impl Environment {
             self.clock.pass(step);
             (left, since_heard) = (left - step, since_heard + step);
             let now = self.now();
-            self.wait_until("the log goes on", SETTLES_WITHIN, |fold| fold.stamp() >= now).await?;
+            self.wait_until("the log advances", SETTLES_WITHIN, |fold| fold.stamp() >= now).await?;
             if since_heard >= ALL_SPEAK_WITHIN {
                 self.unheard(HEARD_WITHIN).await?;
                 since_heard = Duration::ZERO;
@@ -148,19 +148,19 @@ impl Environment {
     pub async fn be_down(&self, time: Duration) -> Result<()> {
         self.clock.pass(time);
         let now = self.now();
-        self.wait_until("the log goes on", SETTLES_WITHIN, |fold| fold.stamp() >= now).await?;
+        self.wait_until("the log advances", SETTLES_WITHIN, |fold| fold.stamp() >= now).await?;
         let unheard = self.unheard(SETTLES_WITHIN).await?;
-        ensure!(unheard.is_empty(), "{} honest terminals are not answered any more", unheard.len());
+        ensure!(unheard.is_empty(), "{} legitimate terminals no longer get replies", unheard.len());
         Ok(())
     }
 
     /// Has a node say from which network a terminal connects, as it does for those that log in at the auth callout. For after the clock was
     /// moved, when nobody can log in there.
     pub async fn connects_from(&self, device: DeviceId, network: u8) -> Result<()> {
-        let node = self.local.in_process.first().context("no node runs")?;
+        let node = self.local.in_process.first().context("no node is running")?;
         let source = SourceId::of_terminal(device);
         let seen = ConnectionSeen { device, source, network: [network; AddressDigest::BYTES] };
-        node.core().proposer().propose_events(&[seen.into()]).await.context("telling a network")?;
+        node.core().proposer().propose_events(&[seen.into()]).await.context("logging the network")?;
         Ok(())
     }
 
@@ -206,7 +206,7 @@ impl Environment {
 
     /// A source for after the clock was moved.
     pub fn later_source(&mut self) -> Result<User> {
-        self.later.pop().context("no source is left for later")
+        self.later.pop().context("no static NATS user is left")
     }
 
     /// As [`Environment::line`], for after the clock was moved.
@@ -227,7 +227,7 @@ impl Environment {
         let before: Vec<_> = known().collect();
         let line = self.line_at_gate(terminal, from).await?;
         let all_know = || Ok(known().zip(&before).all(|(now, before)| now != *before));
-        wait::until("every node knows from where a terminal connects", HEARD_WITHIN, all_know).await?;
+        wait::until("every node knows the terminal's address", HEARD_WITHIN, all_know).await?;
         Ok(line)
     }
 

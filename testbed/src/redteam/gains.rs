@@ -54,29 +54,29 @@ const fn brings(signal: SignalKind) -> &'static str {
     match signal {
         SignalKind::Activated => "the licenses that their codes paid for",
         SignalKind::CodeRefused => "no license, since there are 2^100 codes",
-        SignalKind::CodeReused => "no license, since a used code opens no other one",
-        SignalKind::LicenseMoved => "the licenses, because people moved them",
-        SignalKind::LicenseSuspended => "nothing, since people suspended the licenses",
+        SignalKind::CodeReused => "no license, since a used code cannot activate another one",
+        SignalKind::LicenseMoved => "the licenses, because operators transferred them",
+        SignalKind::LicenseSuspended => "nothing, since operators suspended the licenses",
         SignalKind::Resumed | SignalKind::Rekeyed | SignalKind::HeardAgain | SignalKind::ChallengePassed => {
-            "what every terminal may do"
+            "only what any terminal may do"
         }
-        SignalKind::Fork => "what each license allows, until the first terminal speaks",
-        SignalKind::Replayed => "nothing, since none counts again",
+        SignalKind::Fork => "what each license allows, until the original terminal sends a message",
+        SignalKind::Replayed => "nothing, since replayed messages are not counted again",
         SignalKind::NotAuthentic => "nothing, and each costs a node one decryption",
-        SignalKind::Malformed => "nothing, since they are refused unread",
+        SignalKind::Malformed => "nothing, since they are rejected without being processed",
         SignalKind::DowngradeRefused => "no session, since retired suites are never accepted",
         SignalKind::RateExceeded => "nothing, since they are refused before they reach the log",
         SignalKind::Disobeyed => "heartbeats without a license token",
-        SignalKind::Tampered => "terminals that only take software updates",
+        SignalKind::Tampered => "terminals that only accept software updates",
         SignalKind::Moved => "one license in two places, one at a time",
         SignalKind::FirmwareLowered => "firmware that no update forbids",
-        SignalKind::Silent => "time, until their license tokens end",
+        SignalKind::Silent => "time, until their license tokens expire",
         SignalKind::ChallengeFailed => "what each license allows to a suspect terminal",
-        SignalKind::PartExchanged => "a part of his own in a terminal that goes on",
+        SignalKind::PartExchanged => "a replaced component in a terminal that keeps working",
         SignalKind::ServiceRateLimited => "nothing, since requests above the limit are refused",
         SignalKind::ServiceShared | SignalKind::ServiceOutdatedToken => "at most the sessions of one device",
         SignalKind::ServiceWithoutHeartbeats | SignalKind::ServiceCrowdedAddress => {
-            "what each license allows, until its license token ends"
+            "what each license allows, until its license token expires"
         }
         SignalKind::Flag => "what each license allows, until the policy for its own flag acts",
     }

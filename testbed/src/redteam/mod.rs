@@ -88,13 +88,18 @@ async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Environment, O
     let nats_server = nats_server(plan.fetch)?;
     let temporary = match plan.dir {
         Some(_) => None,
-        None => Some(tempfile::tempdir().context("making a folder for the suite")?),
+        None => Some(tempfile::tempdir().context("creating a directory for the suite")?),
     };
     let dir = plan.dir.clone().or_else(|| temporary.as_ref().map(|dir| dir.path().join("suite")));
-    let dir = dir.context("the suite has no folder")?;
+    let dir = dir.context("the suite has no directory")?;
     control::files::create_dir(&dir)?;
     control::files::close_dir(&dir)?;
-    say(&format!("starting {} nodes and {} honest terminals in {}", plan.nodes, plan.honest, dir.display()));
+    say(&format!(
+        "starting {} nodes and {} legitimate terminals in {}",
+        plan.nodes,
+        plan.honest,
+        dir.display()
+    ));
 
     Ok((Environment::set_up(&nats_server, dir, plan.nodes, plan.honest).await?, temporary))
 }

@@ -113,23 +113,24 @@ impl Report {
         let mut not_held = Vec::new();
         for attack in &attacks {
             let name = &attack.name;
-            not_held
-                .extend(attack.error.iter().map(|error| format!("{name} did not run to its end: {error}")));
+            not_held.extend(attack.error.iter().map(|error| format!("{name} did not complete: {error}")));
             if !attack.found {
-                not_held.push(format!("{name} was not found"));
+                not_held.push(format!("{name} was not detected"));
             }
             if attack.flags.iter().any(|flag| flag.evidence.is_empty()) {
-                not_held.push(format!("{name} was found without evidence"));
+                not_held.push(format!("{name} was detected without evidence"));
             }
             not_held.extend(attack.harmed.iter().map(|harm| format!("{name}: {harm}")));
             let seen = attack.below.iter().filter(|below| !below.unseen);
-            not_held.extend(seen.map(|below| format!("{name} set off `{}` too early", below.scenario)));
+            not_held.extend(seen.map(|below| format!("{name} triggered `{}` too early", below.scenario)));
             if attack.found && attack.below.is_empty() && attack.no_threshold.is_none() {
-                not_held.push(format!("{name} was not played below a threshold"));
+                not_held.push(format!("{name} was not run below a threshold"));
             }
         }
         let wrong = thresholds.iter().filter(|threshold| !threshold.holds);
-        not_held.extend(wrong.map(|wrong| format!("`{}` does not begin where it says", wrong.scenario)));
+        not_held.extend(
+            wrong.map(|wrong| format!("`{}` does not trigger at its stated threshold", wrong.scenario)),
+        );
         Report { ok: not_held.is_empty(), attacks, thresholds, seconds, not_held }
     }
 }
@@ -141,9 +142,9 @@ impl fmt::Display for Report {
             "detected",
             "stopped",
             "flag after",
-            "followed by",
+            "response",
             "after",
-            "honest harmed",
+            "legitimate harmed",
         ]);
         for attack in &self.attacks {
             table.row([
@@ -244,10 +245,10 @@ mod tests {
         assert_eq!(
             report.not_held,
             [
-                "replay was not found",
+                "replay was not detected",
                 "replay: dev_1 is restricted",
-                "replay set off `replay` too early",
-                "replay was not played below a threshold"
+                "replay triggered `replay` too early",
+                "replay was not run below a threshold"
             ]
         );
         assert!(!report.ok);

@@ -134,7 +134,7 @@ fn case(signals: &str) -> Result<Case> {
         "[[case]]\nname = \"a threshold\"\nraises = \"nothing\"\nactive = 1\nsignals = [{signals}]\n"
     );
     let cases = cases::read(&text).map_err(|error| anyhow!("{error}"))?;
-    cases.into_iter().next().ok_or_else(|| anyhow!("a text of one case has none"))
+    cases.into_iter().next().ok_or_else(|| anyhow!("the generated test case is missing"))
 }
 
 #[cfg(test)]

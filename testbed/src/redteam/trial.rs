@@ -268,7 +268,7 @@ impl<'a> Trial<'a> {
             self.restricted += restricted;
             if !matches!(told, Some(Legitimacy::Legitimate | Legitimacy::Suspect)) {
                 let told = told.map_or_else(|| "nothing".to_owned(), |told| told.to_string());
-                harmed.insert(format!("{} is told {told}", victim.device));
+                harmed.insert(format!("{} was told that it is {told}", victim.device));
             }
         }
         let town = self.environment.town.iter().map(|terminal| terminal.device);
@@ -299,7 +299,7 @@ impl<'a> Trial<'a> {
         });
         harmed.extend(accused.map(|flag| format!("{} on {}", flag.kind, flag.subject)));
         let unheard = self.environment.unheard(HEARD_WITHIN).await?;
-        harmed.extend(unheard.iter().map(|device| format!("{device} is not answered")));
+        harmed.extend(unheard.iter().map(|device| format!("{device} gets no replies")));
         Ok(harmed)
     }
 }

@@ -63,7 +63,7 @@ impl AuthorizerProcess {
     /// Sends SIGTERM, and waits for the exit.
     pub async fn stop(&mut self) -> Result<()> {
         let status = self.take_process()?.stop(STOP_WITHIN).await?;
-        ensure!(status.success(), "the authorizer ended with {status}; see {}", self.log().display());
+        ensure!(status.success(), "the authorizer exited with {status}; see {}", self.log().display());
         Ok(())
     }
 
@@ -73,7 +73,7 @@ impl AuthorizerProcess {
     }
 
     pub fn process(&self) -> Result<&Child> {
-        self.process.as_ref().context("the authorizer does not run")
+        self.process.as_ref().context("the authorizer is not running")
     }
 
     #[must_use]
@@ -103,6 +103,6 @@ impl AuthorizerProcess {
     }
 
     fn take_process(&mut self) -> Result<Child> {
-        self.process.take().context("the authorizer does not run")
+        self.process.take().context("the authorizer is not running")
     }
 }

@@ -73,7 +73,7 @@ async fn handle(
 ) -> Response {
     let response = proxy.respond(peer, method, &uri, &headers, body).await;
     response.unwrap_or_else(|error| {
-        (StatusCode::BAD_GATEWAY, format!("the authorizer does not answer: {error:#}\n")).into_response()
+        (StatusCode::BAD_GATEWAY, format!("the authorizer is not responding: {error:#}\n")).into_response()
     })
 }
 

@@ -57,7 +57,7 @@ impl Attacker<'_> {
     /// Genuine terminals, which send heartbeats, flood the service until they are restricted.
     pub async fn flood(&self, terminals: &[Terminal]) -> Result<Option<Flood>> {
         if terminals.is_empty() {
-            (self.say)("the flood is skipped for lack of terminals");
+            (self.say)("skipping the flood: too few terminals");
             return Ok(None);
         }
         (self.say)(&format!("the service is flooded by {}", counted(terminals.len(), "genuine terminal")));
@@ -118,10 +118,10 @@ impl Attacker<'_> {
     /// One machine plays copies of terminals that are online elsewhere. The caller counts the requests of their owners.
     pub async fn simulate(&self, terminals: &[Terminal]) -> Result<Option<Simulator>> {
         if terminals.is_empty() {
-            (self.say)("the simulator is skipped for lack of terminals");
+            (self.say)("skipping the simulator: too few terminals");
             return Ok(None);
         }
-        (self.say)(&format!("one machine plays copies of {} terminals", terminals.len()));
+        (self.say)(&format!("one machine simulates copies of {} terminals", terminals.len()));
         let traffic =
             Traffic::start(terminals.iter().map(|terminal| terminal.copy_at(SIMULATOR_ADDRESS)).collect(), 1);
         let is_on_address = |flag: &FlagView| {

@@ -134,7 +134,7 @@ impl fmt::Display for ServiceReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ServiceReport { uninvolved, shared_identity: shared, revocation, .. } = self;
         let not = |is_so: bool| if is_so { "" } else { "NOT " };
-        let skipped = format!("skipped for lack of terminals; give --devices {DEVICES_FOR_ALL} or more");
+        let skipped = format!("skipped: too few terminals; use --devices {DEVICES_FOR_ALL} or more");
         writeln!(
             f,
             "players      {} uninvolved, {} requests, {} lost; {} served while the leader was down",

@@ -148,7 +148,7 @@ async fn flash_alone(
         }
     }
     live(&mut first, &at_home).await?;
-    told.context("the copy was never answered")
+    told.context("the copy never got a reply")
 }
 
 /// One heartbeat of a legitimate terminal. It proves what the cluster asks for; nobody types the code.

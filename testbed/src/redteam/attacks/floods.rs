@@ -49,7 +49,7 @@ pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
 /// It has no key, and names a legitimate terminal.
 pub async fn garbage(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("flood-garbage")?;
-    let victim = trial.environment.town.first().context("there is no honest terminal")?.device;
+    let victim = trial.environment.town.first().context("there is no legitimate terminal")?.device;
     let lines = trial.environment.lines(1).await?;
     trial.begin()?;
     let (below, rest) = trial.split(&scenario);

@@ -23,7 +23,7 @@ pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
             let mut record = std::fs::read(board.otp()).context("reading a record")?;
             let middle = record.len() / 2;
             record[middle] ^= 1;
-            std::fs::write(board.otp(), record).context("burning a record")?;
+            std::fs::write(board.otp(), record).context("writing an OTP record")?;
         }
         boards.push(owner.lot.boot_copy(&board, board.dir.join("flash"), Login::Gate(Some(network(90))))?);
     }

@@ -16,13 +16,13 @@ const CAPTURED_WITHIN: Duration = Duration::from_secs(20);
 const RETIRED: SuiteSet = SuiteSet::from_bits(1 << 3);
 
 pub async fn replay_at_once(trial: &mut Trial<'_>) -> Result<()> {
-    let victim = trial.environment.town.first().context("there is no honest terminal")?.device;
+    let victim = trial.environment.town.first().context("there is no legitimate terminal")?.device;
     let captured = capture(trial, victim).await?;
     replay(trial, &captured).await
 }
 
 pub async fn replay_after_rekey(trial: &mut Trial<'_>) -> Result<()> {
-    let victim = trial.environment.town.get(1).context("there is only one honest terminal")?.device;
+    let victim = trial.environment.town.get(1).context("there is only one legitimate terminal")?.device;
     let captured = capture(trial, victim).await?;
     let old = captured.first().context("nothing was captured")?.name.1;
     trial.environment.order(OperationKind::Rekey, victim).await?;
@@ -52,7 +52,7 @@ async fn capture(trial: &Trial<'_>, victim: DeviceId) -> Result<Vec<CapturedHear
 }
 
 pub async fn forged_tags(trial: &mut Trial<'_>) -> Result<()> {
-    let victim = trial.environment.town.get(2).context("there are two honest terminals")?.device;
+    let victim = trial.environment.town.get(2).context("there are only two legitimate terminals")?.device;
     let genuine = capture(trial, victim).await?;
     let genuine = &genuine.first().context("nothing was captured")?.payload;
     let scenario = trial.scenario("forgery")?;

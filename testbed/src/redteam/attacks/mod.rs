@@ -27,7 +27,10 @@ pub(super) async fn boot_twice(
 ) -> Result<ScriptedTerminal> {
     first.start(at_home).await?;
     let copy = first.clone();
-    ensure!(first.resume(at_home).await? == SessionAnswer::Granted, "a terminal does not boot again");
+    ensure!(
+        first.resume(at_home).await? == SessionAnswer::Granted,
+        "a terminal failed to resume after a reboot"
+    );
     first.beat(at_home).await?;
     Ok(copy)
 }
@@ -35,7 +38,7 @@ pub(super) async fn boot_twice(
 pub(super) const ALL: &[Attack] = &[
     Attack {
         name: "copy-at-once",
-        does: "a terminal is copied with everything in it, and both speak",
+        does: "a terminal is cloned completely, and both send messages",
         raises: &[FlagKind::Clone],
         size: 1,
         below: &[],
@@ -43,7 +46,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "copy-after-power-cut",
-        does: "a terminal loses power, and its copy speaks first",
+        does: "a terminal loses power, and its clone connects first",
         raises: &[FlagKind::Clone],
         size: 1,
         below: &[],
@@ -51,7 +54,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "replay-at-once",
-        does: "heartbeats of an honest terminal are captured, and sent again",
+        does: "a legitimate terminal's heartbeats are captured and replayed",
         raises: &[FlagKind::Replay],
         size: 25,
         below: &["replay"],
@@ -59,7 +62,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "replay-after-rekey",
-        does: "captured heartbeats are sent again after their terminal took new keys",
+        does: "captured heartbeats are replayed after their terminal has re-keyed",
         raises: &[FlagKind::Replay, FlagKind::Forgery],
         size: 25,
         below: &["replay"],
@@ -67,7 +70,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "forged-tags",
-        does: "messages in the name of an honest terminal, whose tags do not hold",
+        does: "messages with invalid authentication tags impersonate a legitimate terminal",
         raises: &[FlagKind::Forgery],
         size: 300,
         below: &["forgery"],
@@ -75,7 +78,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "downgrade",
-        does: "a terminal offers a cipher suite that was retired, again and again",
+        does: "a terminal repeatedly offers a retired cipher suite",
         raises: &[FlagKind::Downgrade],
         size: 30,
         below: &["downgrade"],
@@ -107,7 +110,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "reused-code",
-        does: "a code that opened a license is typed into other terminals",
+        does: "a redeemed code is entered on other terminals",
         raises: &[FlagKind::CodeReuse],
         size: 3,
         below: &["code-passed-around"],
@@ -115,7 +118,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "reused-code-one-place",
-        does: "such a code is typed into many terminals beside the one that owns it",
+        does: "a redeemed code is entered on many terminals that share the owner's connection",
         raises: &[FlagKind::CodeReuse],
         size: 8,
         below: &["code-used-again"],
@@ -131,7 +134,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "licenses-moved",
-        does: "somebody has the licenses of others moved to his own terminals, one after the other",
+        does: "an attacker has other customers' licenses transferred to their own terminals, one by one",
         raises: &[FlagKind::CodeReuse],
         size: 8,
         below: &["licenses-moved-to-one-address"],
@@ -139,7 +142,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "flood-one",
-        does: "one terminal speaks far more often than it may",
+        does: "one terminal sends far more messages than its rate limit allows",
         raises: &[FlagKind::Flood],
         size: 1_200,
         below: &["flood-device"],
@@ -147,7 +150,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "flood-many",
-        does: "many terminals of one connection speak too often, each a little",
+        does: "many terminals on one connection each slightly exceed their rate limit",
         raises: &[FlagKind::Flood],
         size: 30_000,
         below: &["flood-source"],
@@ -155,7 +158,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "garbage",
-        does: "a connection sends bytes that are no message",
+        does: "a connection sends malformed messages",
         raises: &[FlagKind::Flood],
         size: 500,
         below: &["flood-garbage"],
@@ -163,7 +166,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "zombie",
-        does: "a restricted terminal reads its order, and goes on",
+        does: "a restricted terminal receives the command and ignores it",
         raises: &[FlagKind::Zombie],
         size: 1,
         below: &[],
@@ -171,7 +174,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "region-teleport",
-        does: "a terminal speaks from two regions in turn",
+        does: "a terminal alternates between two regions",
         raises: &[FlagKind::ImpossibleTravel],
         size: 12,
         below: &["impossible-travel"],
@@ -179,7 +182,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "firmware-rollback",
-        does: "a terminal is set back to older firmware again and again",
+        does: "a terminal is repeatedly rolled back to older firmware",
         raises: &[FlagKind::Rollback],
         size: 8,
         below: &["firmware-lowered-again"],
@@ -187,7 +190,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-one-address",
-        does: "one machine plays many copied terminals",
+        does: "one machine simulates many copied terminals",
         raises: &[FlagKind::Simulator],
         size: 5,
         below: &["simulator-forks"],
@@ -195,7 +198,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-one-source",
-        does: "one machine plays many copied terminals, through the password of a shop",
+        does: "one machine simulates many copied terminals, using a shop's NATS password",
         raises: &[FlagKind::Simulator],
         size: 25,
         below: &["simulator-source"],
@@ -203,7 +206,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-other-hardware",
-        does: "one machine plays many terminals, with hardware that differs from what was burned",
+        does: "one machine simulates many terminals, with hardware that differs from what was provisioned",
         raises: &[FlagKind::Simulator],
         size: 35,
         below: &["simulator-new-boards", "simulator-hardware"],
@@ -211,7 +214,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-beside-originals",
-        does: "one machine plays a few copied terminals, and the first ones go on",
+        does: "one machine simulates a few copied terminals, while the originals stay in use",
         raises: &[FlagKind::Simulator],
         size: 4,
         below: &["simulator-clones"],
@@ -219,7 +222,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-spread",
-        does: "copied terminals are played behind an address each",
+        does: "copied terminals are simulated, each from its own address",
         raises: &[FlagKind::LotLeak, FlagKind::Simulator],
         size: 5,
         below: &["lot-leaks"],
@@ -227,7 +230,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "altered-record",
-        does: "an OTP record is burned onto another board, and one is altered",
+        does: "an OTP record is copied to another board, and another record is altered",
         raises: &[FlagKind::Tamper],
         size: 2,
         below: &[],
@@ -235,7 +238,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "leaked-lot-secret",
-        does: "somebody with the lot's secret reports honest terminals as altered",
+        does: "an attacker with the lot's secret sends tamper reports about legitimate terminals",
         raises: &[FlagKind::LotLeak],
         size: 10,
         below: &["lot-records-altered"],
@@ -252,7 +255,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-among-others",
-        does: "one machine plays copies of forty terminals, behind an address that 61 others use",
+        does: "one machine simulates copies of forty terminals, behind an address that 61 others use",
         raises: &[FlagKind::Simulator],
         size: 40,
         below: &["simulator-among-others"],
@@ -260,7 +263,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-without-proof",
-        does: "one machine plays terminals that cannot prove anything when they are asked",
+        does: "one machine simulates terminals that cannot answer a challenge",
         raises: &[FlagKind::Simulator],
         size: 6,
         below: &["simulator-unproven"],
@@ -268,7 +271,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "simulators-few",
-        does: "one machine plays copies of two terminals that are switched off",
+        does: "one machine simulates copies of two terminals that are switched off",
         raises: &[FlagKind::Simulator],
         size: 2,
         below: &["simulator-old-copies"],
@@ -276,7 +279,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "copy-later",
-        does: "a copy of a terminal waits for hours, while the first one boots again and again",
+        does: "a copy of a terminal waits for hours, while the original reboots repeatedly",
         raises: &[FlagKind::Clone],
         size: 1,
         below: &[],
@@ -284,7 +287,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "copy-boots-together",
-        does: "a terminal and its copy boot at the same time, before either is heard",
+        does: "a terminal and its copy boot at the same time, before either sends a heartbeat",
         raises: &[FlagKind::Clone],
         size: 1,
         below: &[],
@@ -300,7 +303,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "copy-of-flash-mute",
-        does: "such a copy says that its software answers no challenges",
+        does: "a flash-only copy claims that its software does not support challenges",
         raises: &[FlagKind::Clone],
         size: 1,
         below: &[],
@@ -316,7 +319,7 @@ pub(super) const ALL: &[Attack] = &[
     },
     Attack {
         name: "silence",
-        does: "a terminal is kept silent, so that its order does not reach it",
+        does: "a terminal is kept silent, so that it does not receive its command",
         raises: &[FlagKind::Silence],
         size: 1,
         below: &[],

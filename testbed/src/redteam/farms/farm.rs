@@ -37,10 +37,10 @@ impl Origin {
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
-            Origin::OldCopies => "copies of terminals that are off",
-            Origin::CopiesOfMany => "copies of terminals that go on, from many places",
-            Origin::CopiesOfOneShop => "copies of terminals that go on, from one shop",
-            Origin::OtherHardware => "burned records on other hardware",
+            Origin::OldCopies => "copies of switched-off terminals",
+            Origin::CopiesOfMany => "copies of terminals in use, from many sites",
+            Origin::CopiesOfOneShop => "copies of terminals in use, from one shop",
+            Origin::OtherHardware => "genuine OTP records on other hardware",
         }
     }
 }

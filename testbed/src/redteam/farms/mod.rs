@@ -27,9 +27,9 @@ use town::Town;
 
 /// Plays one world for each farm, with the seeds from `seed` on. `progress` gets the number of worlds that are done.
 pub fn measure(farms: u64, seed: u64, progress: impl FnMut(u64)) -> Result<FarmsReport> {
-    let town = Town::found().context("making the town")?;
+    let town = Town::found().context("creating the legitimate fleet")?;
     let worlds = parallel::map(farms, |number| world::play(&town, seed.wrapping_add(number)), progress);
-    Ok(FarmsReport::of(seed, &town, worlds.into_iter().collect::<Result<_>>().context("playing a world")?))
+    Ok(FarmsReport::of(seed, &town, worlds.into_iter().collect::<Result<_>>().context("simulating a farm")?))
 }
 
 #[cfg(test)]

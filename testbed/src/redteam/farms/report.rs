@@ -101,7 +101,7 @@ impl FarmsReport {
 
 impl fmt::Display for FarmsReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = Table::with_head(&["farms with", "farms", "found", "terminals", "named"]);
+        let mut table = Table::with_head(&["farm type", "farms", "detected", "terminals", "identified"]);
         for (origin, share) in &self.by_origin {
             let numbers = [share.farms, share.found, share.terminals, share.terminals_named];
             table.row(
@@ -110,20 +110,20 @@ impl fmt::Display for FarmsReport {
         }
         write!(f, "{table}")?;
         for (scenario, farms) in &self.by_scenario {
-            writeln!(f, "found first by {scenario}: {farms}")?;
+            writeln!(f, "first detected by {scenario}: {farms}")?;
         }
         let mut wrong = BTreeMap::<_, u64>::new();
         for WrongFinding { kind, scenario, is_victim, .. } in &self.wrong {
-            let whom = if *is_victim { "places whose own terminals were copied" } else { "somebody else" };
+            let whom = if *is_victim { "sites whose terminals were copied" } else { "other subjects" };
             *wrong.entry((kind, scenario.as_deref().unwrap_or("the protocol"), whom)).or_default() += 1;
         }
         for ((kind, by, whom), findings) in wrong {
-            writeln!(f, "wrong: {findings} {kind} findings by {by} about {whom}")?;
+            writeln!(f, "false positives: {findings} {kind} flags by {by} on {whom}")?;
         }
         writeln!(
             f,
-            "{} of {} farms found ({:.1} %), and {:.1} % of their terminals named; the others had {} terminals behind one \
-             address at most",
+            "{} of {} farms detected ({:.1} %), and {:.1} % of all farm terminals identified; the missed farms had \
+             at most {} terminals behind one address",
             self.found,
             self.farms,
             self.share * 100.0,
@@ -132,13 +132,13 @@ impl fmt::Display for FarmsReport {
         )?;
         writeln!(
             f,
-            "{} wrong findings, beside {} honest places with {} terminals for {} days each",
+            "{} false positives among {} legitimate sites with {} terminals, over {} days per farm",
             self.wrong.len(),
             self.places,
             self.terminals,
             self.days,
         )?;
         let met = if self.met { "met" } else { "NOT met" };
-        write!(f, "the goal of {:.0} % of the farms and no wrong finding is {met}", self.goal * 100.0)
+        write!(f, "the goal of {:.0} % detection with no false positives is {met}", self.goal * 100.0)
     }
 }

@@ -156,7 +156,7 @@ impl Town {
             };
             let activations: Vec<_> = some.iter_mut().map(activate).collect();
             for (terminal, outcome) in some.iter_mut().zip(self.log.commit(&activations)?) {
-                ensure!(terminal.enter(&outcome), "an honest terminal was refused: {outcome:?}");
+                ensure!(terminal.enter(&outcome), "a legitimate terminal was refused: {outcome:?}");
             }
             let heartbeats: Vec<_> = some.iter_mut().map(|one| one.heartbeat(chance).into()).collect();
             self.log.commit(&heartbeats)?;
@@ -178,7 +178,7 @@ impl Town {
             }
             let outcomes = self.log.commit(&resumptions)?;
             for (at, outcome) in some.iter().zip(&outcomes) {
-                ensure!(self.honest[*at].enter(outcome), "an honest terminal was refused: {outcome:?}");
+                ensure!(self.honest[*at].enter(outcome), "a legitimate terminal was refused: {outcome:?}");
             }
             let heartbeats = some.iter().map(|at| self.honest[*at].heartbeat(chance).into());
             let heartbeats: Vec<Event> = heartbeats.collect();

@@ -170,6 +170,6 @@ impl Script for BelowThresholds {
                 flags.iter().any(|flag| flag.rule == *scenario && subjects.contains(&flag.subject));
             outcome.require(!is_raised, &format!("`{scenario}` raised a flag below its threshold"));
         }
-        outcome.note = format!("played just below {} scenarios", self.0.len());
+        outcome.note = format!("ran just below {} scenarios", self.0.len());
     }
 }

@@ -104,13 +104,13 @@ pub static CASES: [ServiceCase; 12] = [
     attack(
         "service-simulator-owners-on",
         &[FlagKind::Simulator],
-        "one machine plays 100 copied identities whose owners are online",
+        "one machine simulates 100 copied identities whose owners are online",
         |layout| Box::new(Simulator::new(layout, false)),
     ),
     attack(
         "service-simulator-owners-off",
         &[FlagKind::Simulator],
-        "one machine plays 100 copied identities whose owners are switched off",
+        "one machine simulates 100 copied identities whose owners are switched off",
         |layout| Box::new(Simulator::new(layout, true)),
     ),
     attack("service-forgery", &[], "2,000 requests a second with forged or no credentials", |_| {
@@ -127,7 +127,7 @@ pub static CASES: [ServiceCase; 12] = [
     },
     ServiceCase {
         name: "service-legitimate",
-        does: "the legitimate players go on until both regional outages are over",
+        does: "the legitimate players keep playing until both regional outages are over",
         raises: &[],
         below: &[],
         script: None,
