@@ -316,8 +316,13 @@ impl Core {
         }
     }
 
-    /// Hands the leadership over, if this node has it and there is somebody to take it.
+    /// Transfers leadership to another voter if this node is the leader. Does nothing if this node is the only voter.
     pub async fn step_down(&self, within: Duration) {
+        let own = *self.raft.node_id();
+        let is_only_voter = self.raft.metrics().borrow_watched().membership_config.voter_ids().all(|node| node == own);
+        if is_only_voter {
+            return;
+        }
         let reports = self.reports().borrow().clone();
         if self.raft.is_leader() && !transfer::step_down(&self.raft, &reports, within).await {
             tracing::warn!("stopping while still the leader: no other node took over in time");
