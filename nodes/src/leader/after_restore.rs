@@ -1,10 +1,12 @@
-//! The first start after `muster cluster restore`.
+//! Handles the first start after `muster cluster restore`.
 //!
-//! - Backups are of different moments, and a node cannot follow a leader that lacks what it knows as committed. So a
-//!   restored node stands for election only once all voters have answered and none has a longer log.
-//! - A rebuilt node also waits until all voters were rebuilt with the same members, and then logs that the others are gone.
-//! - It then starts a new generation. Until then it serves no terminal, since it would take the sessions that the restore
-//!   lost for copies.
+//! - The nodes' backups were taken at different times, and a node cannot follow a leader that lacks entries that it
+//!   knows to be committed. A restored node therefore stands for election only once all voters have answered and none
+//!   has a longer log.
+//! - A rebuilt node also waits until all voters have been rebuilt with the same members, and then logs the removal of
+//!   the other members.
+//! - The node then starts a new generation. Until then it serves no terminals, since it would mistake the sessions lost
+//!   in the restore for clones.
 
 use crate::clock_guard::ClockGuard;
 use crate::peers::{PeerReply, PeerRequest, PeerTransport, Roster};
@@ -31,7 +33,8 @@ use std::time::Duration;
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A follower proposes after this many checks with a leader, so that a restored leader comes first and one generation starts.
+/// A follower proposes only after this many checks with a leader present, so that a restored leader goes first and only
+/// one generation starts.
 const FOLLOWER_CHECKS: u64 = 20;
 
 /// The event that starts a new generation.
@@ -42,7 +45,7 @@ pub fn new_generation(fold: &Projector, cluster: ClusterId, now: Timestamp) -> E
 }
 
 pub struct AfterRestore {
-    /// The note that the restore left.
+    /// The marker file that the restore wrote.
     pub file: PathBuf,
     /// True until the generation has started.
     pub is_pending: Arc<AtomicBool>,
@@ -62,16 +65,16 @@ pub struct AfterRestore {
 #[derive(Default)]
 struct PeerLogs {
     silent: Vec<NodeId>,
-    /// They were not rebuilt, or with other members or another end.
+    /// Voters that were not rebuilt, or were rebuilt with different members or a different last entry.
     mismatched: Vec<NodeId>,
     is_any_longer: bool,
-    /// The voters that do not answer are too many to go on without.
+    /// Too many voters are unreachable to proceed.
     lacks_majority: bool,
 }
 
 impl AfterRestore {
     pub async fn run(self) {
-        // A damaged note, or a clock that was set back since, must not keep the node from serving.
+        // A damaged marker file, or a clock set back since the restore, must not keep the node from serving.
         let now = generation_at(self.clock_guard.now());
         let note = json_file::read::<RestoreNote>(&*self.disk, &self.file).ok().flatten();
         let note = note.unwrap_or(RestoreNote { generation: now, ..RestoreNote::default() });
@@ -111,7 +114,7 @@ impl AfterRestore {
                 Ok(PeerReply::Vote(answer)) => {
                     let term = answer.last_log_id.map_or(0, |last| last.leader_id.term);
                     match note.rebuilt_in_term {
-                        // A later term is that of a leader which the new members have elected.
+                        // A later term belongs to a leader that the new members have elected.
                         Some(own) if term != own && term < own + REBUILD_TERMS => {
                             peers
                                 .mismatched

@@ -1,6 +1,6 @@
-//! Whether automation runs. It stops when the members' states differ at the same index, or when a committed
-//! checkpoint has another root than this node's log, since then it is unknown which one is wrong. States of different
-//! levels are not compared, since they differ during a rolling upgrade.
+//! The safety switch for automation. Automation stops when members' states differ at the same index, or when a
+//! committed checkpoint's root differs from that of this node's log, since it is then unknown which side is wrong.
+//! States of different feature levels are not compared, since they differ during a rolling upgrade.
 
 use crate::applied_tree::{CheckpointComparison, Difference};
 use crate::shared_projector::{LevelDigest, StateDigest};
@@ -13,9 +13,10 @@ use tokio::sync::watch;
 pub enum Automation {
     #[default]
     Running,
-    /// Until this process restarts. First find out which member is wrong, and let it fold its log again.
+    /// Stopped until this process restarts. First find out which member is wrong, and have it replay its log.
     Stopped { peer: NodeId, index: LogIndex, own: StateDigest, theirs: StateDigest },
-    /// Until this process restarts. `muster log verify` on every member's log shows whose entries were altered.
+    /// Stopped until this process restarts. Running `muster log verify` on every member's log shows whose entries were
+    /// altered.
     LogDiffers(Box<Difference>),
     /// The checkpoint that this entry carries was not signed with the cluster's checkpoint key.
     CheckpointForged { index: LogIndex, why: CheckpointError },
@@ -41,7 +42,7 @@ impl AutomationSwitch {
         self.0.subscribe()
     }
 
-    /// Compares a peer's digests with this node's at the indices that both know at one level.
+    /// Compares a peer's digests with this node's, at the indices where both have a digest of the same feature level.
     pub fn compare(&self, peer: NodeId, own: &[LevelDigest], theirs: &[LevelDigest]) {
         let Some(difference) = first_difference(peer, own, theirs) else { return };
         self.stop(difference);

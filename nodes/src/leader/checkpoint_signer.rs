@@ -1,8 +1,9 @@
-//! Signs the head of the log and proposes it as an event: the leader at an interval, any node when it is asked.
+//! Signs the head of the log and proposes it as a checkpoint event. The leader does so periodically, and any node on
+//! request.
 //!
-//! A node signs only entries that it applied, which are committed. Every member has the checkpoint key, so it does
-//! not matter who signs, and a leader that was replaced meanwhile does no harm. Every node compares the root with its
-//! own (`applied_tree`).
+//! A node signs only entries that it has applied, which are committed. Every member has the checkpoint key, so it does
+//! not matter which one signs, and a deposed leader does no harm. Every node compares the root with its own
+//! (`applied_tree`).
 
 use super::levels::MemberLevels;
 use crate::applied_tree::Head;
@@ -52,7 +53,7 @@ pub struct CheckpointSigner {
 }
 
 impl CheckpointSigner {
-    /// Signs all that was applied here, and gets it committed.
+    /// Signs a checkpoint over all entries applied on this node, and commits it.
     pub async fn checkpoint(&self) -> Result<CheckpointView, SignCheckpointError> {
         let tree = self.projector.tree();
         if tree.compared().borrow().difference.is_some() {
@@ -87,7 +88,7 @@ impl CheckpointSigner {
         let Head { size, root } = self.projector.tree().head().ok_or(SignCheckpointError::TreeUnknown)?;
         let generation = self.projector.read(|fold| fold.generation());
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
-        // Members of level 9 do not know an origin that names the generation.
+        // Members at feature level 9 do not support an origin that includes the generation.
         let signature = match self.projector.read(|fold| self.levels.all_know(fold, 10)) {
             true => checkpoint.signature(&self.key),
             false => checkpoint.signature_for_older_members(&self.key),

@@ -1,4 +1,4 @@
-//! Compares raft's timers with the measured distances.
+//! Checks Raft's timers against the measured round-trip times.
 
 use crate::config::RaftTimers;
 use crate::peers::Roster;

@@ -1,9 +1,9 @@
-//! The duties of a leader: it commits a tick when nothing else happens, orders the operations that the projector wants,
-//! names the cluster in its first event, signs the head of the log at an interval, and wraps secrets again under a
-//! newer key.
+//! The leader's background work. It commits a tick when the log is idle, issues the commands that the projector
+//! requests, names the cluster in its first event, signs checkpoints periodically, and rewraps secrets under a newer
+//! key.
 //!
-//! It proposes ordinary events. The projector drops repetitions, so a new leader can repeat what its predecessor may have
-//! done.
+//! All of these are ordinary events. The projector drops duplicates, so a new leader can safely repeat what its
+//! predecessor may have done.
 
 use super::automation::AutomationSwitch;
 use super::checkpoint_signer::CheckpointSigner;
@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// A tick is committed when nothing else was for this long, so that timers run.
+/// A tick is committed after the log has been idle for this long, so that timers fire.
 const TICK_AFTER: Duration = Duration::from_secs(1);
 /// How often a leader checks whether anything was committed.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -41,12 +41,13 @@ pub struct Duties {
     pub adopt_shipped: bool,
     pub checkpoint_signer: Arc<CheckpointSigner>,
     pub rewrapper: Rewrapper,
-    /// A checkpoint is signed this often; none is never.
+    /// The checkpoint interval. `None` disables periodic checkpoints.
     pub checkpoint_every: Option<Duration>,
 }
 
 impl Duties {
-    /// Runs for ever: waits until this node leads, and then does a leader's duties until another node leads.
+    /// Waits until this node is the leader, performs the leader's duties until it loses leadership, and repeats
+    /// forever.
     pub async fn run(mut self) {
         while self.leadership.leads().await {
             tracing::info!("this node is now the leader");
@@ -105,7 +106,8 @@ impl Duties {
         self.propose(vec![created.into()]).await;
     }
 
-    /// Raises the level, and adopts the shipped rules in a new cluster; true once there is nothing left to do.
+    /// Raises the feature level, and adopts the shipped rules in a new cluster. Returns true once there is nothing left
+    /// to do.
     async fn found(&self) -> bool {
         let levels = &self.checkpoint_signer.levels;
         let events = self.projector.read(|fold| founding_events(fold, levels, self.adopt_shipped));
@@ -118,7 +120,7 @@ impl Duties {
     }
 
     async fn tick(&self) {
-        // Finds wanted operations again whose proposal was lost.
+        // Retries requested commands whose proposal was lost.
         self.name_the_cluster().await;
         let wanted = self.projector.read(all_wanted);
         if wanted.is_empty() || !self.automation.is_running() {
@@ -161,7 +163,7 @@ impl Duties {
                 effect: Effect::Dispatch { .. } | Effect::Notice(_) | Effect::Compare(_),
                 ..
             }) => Vec::new(),
-            // Some effects were missed, so the projector is asked for all wanted operations.
+            // Some effects were missed, so ask the projector for all requested commands.
             Err(_) => self.projector.read(all_wanted),
         }
     }
@@ -182,7 +184,7 @@ impl Duties {
     }
 }
 
-/// Everything that the policies want now.
+/// The events for all commands that the policies currently request.
 fn all_wanted(fold: &Projector) -> Vec<Event> {
     let orders = fold.wanted_operations().into_iter().map(order_of);
     orders.chain(fold.wanted_bans().into_iter().map(ban_of)).collect()
@@ -198,7 +200,7 @@ fn ban_of(want: WantBan) -> Event {
     SourceBanned { source, until, cause }.into()
 }
 
-/// Waits until then; for ever without a time.
+/// Sleeps until `due`, or forever if it is `None`.
 async fn until(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due).await,

@@ -1,6 +1,6 @@
-//! Raises the level once every member knows it, and adopts the shipped scenarios and policies in a new cluster. The
-//! configuration decides the second (`limits.adopt_shipped`, written by `cluster init`), so that an older cluster keeps its
-//! behaviour until an operator adopts some.
+//! Raises the feature level once every member supports it, and adopts the shipped detection rules and policies in a new
+//! cluster. Adoption depends on `limits.adopt_shipped`, which `cluster init` writes, so that an older cluster keeps its
+//! behavior until an operator adopts rules.
 
 use super::levels::MemberLevels;
 use events::vocabulary::{Event, LevelRaised, PoliciesAdopted, ScenariosAdopted};
@@ -12,7 +12,7 @@ const REASON: &str = "shipped with this version; `muster policy adopt` takes oth
 const SCENARIOS_REASON: &str =
     "shipped with this version; `muster scenario adopt` takes others in their place";
 
-/// The events that are still to be proposed, if all members know them.
+/// The events that remain to be proposed, provided that all members support them.
 #[must_use]
 pub fn founding_events(fold: &Projector, levels: &MemberLevels, adopt_shipped: bool) -> Vec<Event> {
     if fold.cluster().is_none() || levels.below(SNAPSHOT_VERSION).is_some() {

@@ -1,8 +1,8 @@
-//! Keeps the leader in the first healthy region of `raft.leader_regions`. A verdict takes a round trip to the leader
-//! and one from there to the nearest majority, so the leader's place matters.
+//! Keeps the leader in the first healthy region of `raft.leader_regions`. The leader's location affects latency: a
+//! verdict takes one round trip to the leader and one from there to the nearest majority.
 //!
-//! A leader in another region hands over once a member in a better region has been healthy for a while. If a person
-//! moved the leadership, it stays there for the time that the person gave.
+//! A leader transfers leadership once a member in a more preferred region has been healthy for a while. If an operator
+//! moved the leadership, it stays there for the duration that the operator specified.
 
 use super::room::has_room;
 use super::transfer;
@@ -25,12 +25,12 @@ const WELL_FOR: Duration = Duration::from_secs(20);
 /// A successor may be at most this many entries behind, so that it can lead at once.
 const BEHIND_MAX: LogIndex = 500;
 
-/// The place of a region in the order of preference; regions that are not listed come last.
+/// The rank of a region in the order of preference. Unlisted regions come last.
 pub(super) fn place_of(region: &str, order: &[RegionName]) -> usize {
     order.iter().position(|wanted| wanted.as_str() == region).unwrap_or(order.len())
 }
 
-/// Until when a person wants this member to lead.
+/// The time until which an operator has pinned leadership to this member.
 #[derive(Clone, Debug, Default)]
 pub struct LeadershipHold(Arc<Mutex<Option<Instant>>>);
 
@@ -48,9 +48,9 @@ pub struct LeaderHome {
     pub raft: MusterRaft,
     pub reports: watch::Receiver<Arc<PeerReports>>,
     pub roster: Arc<Roster>,
-    /// This member's own.
+    /// This member's region.
     pub region: RegionName,
-    /// The best first; without any, the leader may be anywhere.
+    /// Regions in order of preference. If empty, the leader may be anywhere.
     pub order: Vec<RegionName>,
     pub held: LeadershipHold,
     pub transport: Arc<dyn PeerTransport>,
@@ -81,7 +81,7 @@ impl LeaderHome {
         }
     }
 
-    /// Whether a member says that its disk is nearly full: it would hand the leadership back.
+    /// Whether a member reports a nearly full disk, in which case it would transfer leadership back.
     async fn lacks_room(&self, node: NodeId) -> bool {
         let peer = self.roster.peers().into_iter().find(|peer| peer.node == node);
         match peer {

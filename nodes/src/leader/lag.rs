@@ -1,12 +1,12 @@
 //! Decides whether this node's state is fresh enough to serve terminals.
 //!
 //! ```text
-//!   leader's report: applied 900 ──▶ goal 900 ──reached──▶ fresh, next report is the next goal
-//!                                       └── not reached within LAG_MAX ──▶ stale, until it reached what the newest one says
+//!   leader reports applied 900 ──▶ goal 900 ──reached──▶ fresh; the next report is the next goal
+//!                                     └── not reached within LAG_MAX ──▶ stale, until it reaches the newest report
 //! ```
 //!
-//! A node that is minutes behind would refuse newly issued codes for good, and give out tickets that other nodes
-//! refuse.
+//! A node that is minutes behind would permanently reject newly issued codes, and issue tickets that other nodes
+//! reject.
 
 use events::ids::LogIndex;
 use std::time::Duration;
@@ -28,11 +28,11 @@ struct Goal {
 }
 
 impl Lag {
-    /// Judges by this node's applied index and the one that the leader reported last.
+    /// Compares this node's applied index with the one that the leader last reported.
     pub(super) fn is_fresh(&mut self, own: LogIndex, leaders: LogIndex, now: Instant) -> bool {
         let goal = *self.goal.get_or_insert(Goal { index: leaders, since: now });
         if own >= goal.index {
-            // A node that was stale is fresh only once it reached what is known now.
+            // A stale node becomes fresh only once it reaches the latest reported index.
             self.fresh |= own >= leaders;
             self.goal = (own < leaders).then_some(Goal { index: leaders, since: now });
         } else if now.duration_since(goal.since) >= LAG_MAX {

@@ -1,13 +1,14 @@
-//! Which events all members know. A node proposes no other, since a member halts at an event that it cannot read.
+//! Tracks the feature levels that all members support. A node proposes no events above them, since a member halts at an
+//! event that it cannot read.
 //!
-//! | level | all members know it |
+//! | Feature level | Supported by all members |
 //! |---|---|
-//! | 9 | always: no release had a lower one |
-//! | 10 | once each has reported it, or the log holds a `LevelRaised` |
-//! | from 11 on | once the log holds its `LevelRaised`, which the leader writes when each has reported it |
+//! | 9 | Always: no release had a lower level |
+//! | 10 | Once every member has reported it, or the log contains a `LevelRaised` |
+//! | 11 and later | Once the log contains its `LevelRaised`, which the leader writes when every member has reported it |
 //!
-//! A member that is cut off or repairs its log reports nothing. So the last report is remembered, also over restarts
-//! of this node: a lost member must not block functions that all others know.
+//! A member that is partitioned or repairing its log reports nothing. Its last report is therefore persisted across
+//! restarts of this node, so that a lost member does not block features that all others support.
 
 use crate::peers::watch::PeerReports;
 use crate::storage::disk::Disk;
@@ -26,7 +27,7 @@ pub const LEVELS_FILE: &str = "levels.json";
 type Levels = BTreeMap<NodeId, Option<u16>>;
 
 pub struct MemberLevels {
-    /// None: not heard yet.
+    /// `None` for a member that has not reported yet.
     of: Mutex<Levels>,
     disk: Arc<dyn Disk>,
     file: PathBuf,

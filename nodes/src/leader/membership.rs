@@ -1,11 +1,11 @@
-//! Brings raft's membership to what people decided, one step at a time, wherever the leader is.
+//! Reconciles Raft's membership with the changes that operators requested, one step at a time, on the current leader.
 //!
 //! ```text
-//!   MemberAdded   ──▶ learner: is given the log ──▶ has it ──▶ voter
-//!   MemberRemoved ──▶ not before the others are a majority without it ──▶ gone
+//!   MemberAdded   ──▶ learner, receives the log ──▶ caught up ──▶ voter
+//!   MemberRemoved ──▶ wait until the others form a majority without it ──▶ removed
 //! ```
 //!
-//! Decisions are in the log, so the next leader continues a change that a lost leader began.
+//! The requests are in the log, so a new leader continues a change that its predecessor started.
 
 use super::transfer;
 use crate::peers::Roster;
@@ -43,7 +43,7 @@ struct MembershipState {
     own: NodeId,
     voters: BTreeSet<NodeId>,
     learners: BTreeSet<NodeId>,
-    /// A leader was lost between the two steps of a change.
+    /// The membership is in joint consensus: a leader failed between the two steps of a change.
     is_joint: bool,
     /// Members that answer, this one among them.
     alive: BTreeSet<NodeId>,
@@ -65,7 +65,7 @@ enum Step {
 enum NextStep {
     Nothing,
     Do(Step),
-    /// This member is to be removed, but the others are no majority without it.
+    /// This member is to be removed, but the others do not form a majority without it.
     NotWithout(NodeId),
 }
 

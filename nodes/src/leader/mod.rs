@@ -1,17 +1,17 @@
-//! Who may lead, and what only a leader does.
+//! Leader eligibility and placement, and the tasks that only the leader runs.
 //!
 //! ```text
-//!   peers/watch ──reports──▶ clock_guard   may this node stamp? (protocol.md rule 10)
-//!                       └──▶ automation    do all nodes hold the same state? else automation stops
-//!                       └──▶ serving       can this node commit what it takes in?
-//!                       └──▶ levels        which events do all members know?
-//!   raft metrics ──────────▶ duties        tick when idle, order what the fold wants, name the cluster once
-//!   raft/tree ─────────────▶ checkpoint_signer        sign the head of the log: at an interval, and when asked
-//!   configured regions ────▶ home          hand over to where the leader should be
-//!                      └──▶ succession    ask for votes in turn when the leader falls silent
-//!   free disk space ───────▶ room          hand over to a member that has room
-//!   decided members ───────▶ membership    bring raft's own membership to what people decided
-//!   keyring ───────────────▶ rewrap        wrap secrets again under a newer key
+//!   peers/watch ──reports──▶ clock_guard   may this node timestamp entries? (protocol.md rule 10)
+//!                       └──▶ automation    do all nodes have the same state? If not, automation stops
+//!                       └──▶ serving       can this node commit the messages that it accepts?
+//!                       └──▶ levels        which feature levels do all members support?
+//!   Raft metrics ──────────▶ duties        tick when idle, issue the projector's commands, name the cluster once
+//!   raft/tree ─────────────▶ checkpoint_signer   sign the head of the log, periodically and on request
+//!   configured regions ────▶ home          transfer leadership to the preferred region
+//!                      └──▶ succession    stand for election in a fixed order when the leader fails
+//!   free disk space ───────▶ room          transfer leadership to a member with enough disk space
+//!   requested members ─────▶ membership    reconcile Raft's membership with operators' requests
+//!   keyring ───────────────▶ rewrap        rewrap secrets under a newer key
 //! ```
 
 pub mod after_restore;

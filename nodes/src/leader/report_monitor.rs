@@ -1,5 +1,4 @@
-//! Judges each round of peers' reports (this node's clock, and whether all states are equal), and each committed
-//! checkpoint.
+//! Checks each round of peer reports for clock skew and state divergence, and verifies each committed checkpoint.
 
 use super::automation::AutomationSwitch;
 use super::levels::MemberLevels;
@@ -31,7 +30,7 @@ impl ReportMonitor {
     pub async fn run(mut self) {
         let mut before = self.clock_guard.verdict();
         let mut compared = self.projector.tree().compared();
-        // So that checkpoints of the recovered log are judged too.
+        // Also verify the checkpoints in the recovered log.
         compared.mark_changed();
         loop {
             tokio::select! {

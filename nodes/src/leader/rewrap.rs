@@ -14,7 +14,7 @@ use events::vocabulary::shared::Wrapped;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Devices that are looked at in one step, while apply waits.
+/// The number of devices examined in one step, during which no entries are applied.
 const LOOKED_AT: Slot = 4096;
 /// Devices rewrapped by one event.
 const REWRAPPED_AT_ONCE: usize = 512;
@@ -22,7 +22,7 @@ const REWRAPPED_AT_ONCE: usize = 512;
 pub const REST: Duration = Duration::from_millis(100);
 /// The pause after a step that failed.
 pub const AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// The pause after all were looked at. A member with the older keyring may have wrapped another secret under the old
+/// The pause after a full pass. A member with the older keyring may since have wrapped another secret under the old
 /// key.
 pub const FROM_THE_FIRST_AFTER: Duration = Duration::from_secs(600);
 
@@ -41,7 +41,7 @@ struct StaleSecrets {
 }
 
 impl Rewrapper {
-    /// One step from `slot` on; where the next one begins.
+    /// Runs one step starting at `slot`, and returns the first slot of the next step.
     pub async fn step(&self, slot: Slot) -> Result<Option<Slot>, ProposeError> {
         let StaleSecrets { devices, lots, next } = self.find(slot);
         let event = SecretsRewrapped {
@@ -90,7 +90,7 @@ impl Rewrapper {
         Some(RewrappedLot { lot, tamper_key: self.rewrap(Purpose::TamperKey, lot.as_bytes(), old)? })
     }
 
-    /// None if the secret does not open, since writing it again would not help.
+    /// Returns `None` if the secret cannot be decrypted, since writing it again would not help.
     fn rewrap(&self, purpose: Purpose, subject: &[u8], old: &Wrapped) -> Option<Wrapped> {
         match self.keyring.unwrap(purpose, subject, 0, old) {
             Ok(secret) => {

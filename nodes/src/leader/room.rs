@@ -1,5 +1,5 @@
-//! Hands the leadership over while this node's disk is nearly full, since a full disk ends a node, and the end of a leader
-//! interrupts verdicts. If no other member has room, this node goes on to lead.
+//! Transfers leadership while this node's disk is nearly full, since a full disk stops a node, and losing the leader
+//! interrupts verdicts. If no other member has enough space, this node remains the leader.
 
 use super::transfer;
 use crate::peers::watch::{ASK_EVERY, PeerReports};

@@ -30,9 +30,9 @@ pub struct ServingMonitor {
     pub reports: watch::Receiver<Arc<PeerReports>>,
     pub disk_space: watch::Receiver<DiskSpace>,
     pub disk_state: watch::Receiver<DiskState>,
-    /// How far this node's fold is.
+    /// This node's applied index.
     pub applied: watch::Receiver<LogIndex>,
-    /// A leader that no majority answered for this long does not serve.
+    /// A leader stops serving if it has not heard from a majority for this long.
     pub quorum_within: Duration,
 }
 

@@ -1,14 +1,14 @@
-//! Decides when this member stands for election after the leader falls silent.
+//! Decides when this member stands for election after the leader stops responding.
 //!
 //! ```text
-//!   the leader's last word ── election_ms_max ──▶ members would vote for another ── a heartbeat more ──▶ the first in turn
-//!   asks for votes ── two round trips ──▶ the second in turn does, if nobody asked meanwhile
+//!   leader's last message ── election_ms_max ──▶ members would grant votes ── one heartbeat ──▶ the first in order
+//!   requests votes ── two round trips ──▶ the second in order does, unless another member already has
 //! ```
 //!
-//! openraft's own timer waits a random time, about as long again, so that distant members do not split the votes.
-//! Fixed turns avoid that wait. Each member asks first whether it would be elected (pre-vote), and members that still
-//! hear the leader refuse, so a member with a bad connection disturbs nobody. A member whose clock is off lets its turn
-//! pass (protocol.md rule 10). If the turns elect no leader, openraft's timer does.
+//! openraft's own timer adds a random delay of about the same length, so that distant members do not split the vote. A
+//! fixed order avoids that delay. Each member runs a pre-vote first, which members that still hear from the leader
+//! reject, so a member with a bad connection causes no disruption. A member with a skewed clock skips its turn
+//! (protocol.md rule 10). If no leader is elected this way, openraft's timer takes over.
 
 use super::home::place_of;
 use crate::clock_guard::ClockGuard;
@@ -47,7 +47,7 @@ pub struct Succession {
 }
 
 impl Succession {
-    /// Runs for ever.
+    /// Never returns.
     pub async fn run(self) {
         // Shorter than the silence after which a member stands for election.
         let look_every = Duration::from_millis(self.timers.election_ms_max);
@@ -82,7 +82,7 @@ impl Succession {
     }
 }
 
-/// The place of a voter among the possible successors of this leader, the preferred region first.
+/// The rank of a voter among this leader's possible successors, with the preferred region first.
 fn turn_of(own: NodeId, leader: NodeId, members: &[Member], timers: &RaftTimers) -> Option<u64> {
     let place = |member: &Member| (place_of(&member.region, &timers.leader_regions), member.id);
     let heirs = || members.iter().filter(|member| member.votes && member.id != leader);

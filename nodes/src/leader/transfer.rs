@@ -1,5 +1,5 @@
-//! Hands the leadership over: before a planned stop, at an operator's request, or because the clock is off or the disk
-//! nearly full.
+//! Transfers leadership: before a planned shutdown, at an operator's request, or because of clock skew or a nearly full
+//! disk.
 
 use crate::clock_guard::ClockVerdict;
 use crate::peers::watch::PeerReports;
@@ -8,8 +8,8 @@ use events::ids::{LogIndex, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 
-/// Asks the voter with the longest log to lead. Does nothing if this node does not lead, is alone, or knows no voter
-/// that may stamp: a node whose clock is off is never asked (protocol.md rule 10). Returns the voter that it asked.
+/// Asks the voter with the longest log to take over, and returns that voter. Does nothing if this node is not the
+/// leader, is alone, or knows no eligible voter. A node with a skewed clock is never eligible (protocol.md rule 10).
 pub async fn hand_over(raft: &MusterRaft, reports: &PeerReports) -> Option<NodeId> {
     hand_over_to(raft, reports, None).await
 }
@@ -36,7 +36,8 @@ pub async fn hand_over_among(
     }
 }
 
-/// Hands over and waits until another node leads, at most `within`. False if this node still leads after that.
+/// Transfers leadership and waits at most `within` for another node to take over. Returns false if this node is still
+/// the leader.
 pub async fn step_down(raft: &MusterRaft, reports: &PeerReports, within: Duration) -> bool {
     if hand_over(raft, reports).await.is_none() {
         return !raft.is_leader();

@@ -1,7 +1,7 @@
-//! Calls members at the addresses in this node's configuration, whatever the log said when the cluster was formed.
+//! Connects to members at the addresses in this node's configuration, which override those recorded in the log.
 //!
-//! The addresses in the log never change. After a member moved to another host, operators edit every node's
-//! configuration, which then applies to all calls, those of raft included.
+//! The addresses in the log never change. When a member moves to another host, operators edit every node's
+//! configuration, which then applies to all RPCs, including Raft's.
 
 use crate::config::MemberConfig;
 use crate::peers::{PeerAddress, PeerRequest, PeerTransport, Reply};

@@ -1,12 +1,12 @@
-//! Fills the gaps that snapshots left in this node's history from its peers, so that every node ends with the whole log.
+//! Fetches from peers the history that this node skipped by installing snapshots, so that every node has the whole log.
 //!
 //! ```text
-//!   a gap ─▶ ranges from peers ─▶ closed ─▶ a checkpoint covers it ─┬─▶ its root is that of the history here: proven
-//!     ▲                                        (history_verifier.rs)        └─▶ it is not: set aside
-//!     └────────────── from another peer ◀───────────────────────────────────┘
+//!   gap ─▶ fetch ranges from peers ─▶ gap closed ─▶ wait for a checkpoint ─┬─▶ roots match: verified
+//!    ▲                                              (history_verifier.rs)  └─▶ roots differ: set aside
+//!    └────────────── retry with another peer ◀─────────────────────────────────┘
 //! ```
 //!
-//! It is not urgent, so it fetches one range at a time with a pause after each, and asks again later if no peer has a
+//! Backfill has low priority: it fetches one range at a time, pauses after each, and retries later if no peer has a
 //! range.
 
 use super::blocking::blocking;
@@ -58,7 +58,7 @@ impl BackfillTask {
             let verdict = tokio::select! {
                 opened = missing.wait_for(|missing| *missing > 0) => match opened {
                     Ok(_) => None,
-                    // Its sender lives in `self`.
+                    // The sender lives in `self`.
                     Err(_) => return,
                 },
                 verdict = self.verifier.verdict() => Some(verdict),
@@ -81,7 +81,7 @@ impl BackfillTask {
         // Read after opening, which may have found damage and opened gaps again.
         let Some(gap) = self.gaps.first() else { return Ok(()) };
         while let Some(from) = backfill.missing_from(gap) {
-            // Its sender lives in the core, which ends this task.
+            // The sender lives in the core, which ends this task.
             let _ = self.disk_space.clone().wait_for(DiskSpace::is_enough).await;
             let Some((whence, entries)) = self.find(from).await else {
                 return Err(format!(
@@ -105,8 +105,9 @@ impl BackfillTask {
         Ok(())
     }
 
-    /// Entries from `from` on, and their origin. This node may have set aside the last copy of them, so that is tried
-    /// first, unless fetched history was found false, which may have come from there.
+    /// Returns entries starting at `from`, and their origin. Files that this node set aside may hold the last copy, so
+    /// they are tried first, unless fetched history failed verification: the bad entries may have come from those
+    /// files.
     async fn find(&mut self, from: LogIndex) -> Option<(String, Vec<LogEntry>)> {
         let peers = self.roster.peers();
         if let Some((peer, entries)) = fetch(&*self.transport, self.ranking.order(&peers), from).await {
@@ -121,8 +122,7 @@ impl BackfillTask {
         (!salvaged.is_empty()).then(|| ("quarantined files".to_owned(), salvaged))
     }
 
-    /// The fetched history differs from the signed checkpoint. It is unknown which entry is false, so all of it is
-    /// set aside.
+    /// Sets aside all fetched history after it contradicted the signed checkpoint, since the bad entry is unknown.
     async fn disbelieve(&mut self, signed: &CheckpointView) {
         self.measures.histories_disbelieved.inc();
         let from = self.ranking.doubt();

@@ -22,7 +22,7 @@ pub(super) async fn run(
     let mut last = None;
     loop {
         let (data, disk) = (config.data_directory.clone(), disk.clone());
-        // If the file cannot be read, the backup that is known grows older.
+        // If the file cannot be read, keep reporting the age of the last known backup.
         last = blocking(move || LastBackup::read(&*disk, &data)).await.unwrap_or(last);
         let age = last.map(|last| clock.now().millis_since(last.taken_at) / 1_000);
         *measures.backup_age_seconds.lock() = age;

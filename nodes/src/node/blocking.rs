@@ -1,4 +1,4 @@
-//! Work that waits for the disk, on a thread for blocking work.
+//! Runs disk I/O on the blocking thread pool.
 
 use super::NodeError;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ pub(super) async fn blocking<T: Send + 'static, E: Into<NodeError> + Send + 'sta
     done.map_err(|e| NodeError::Failed(e.to_string()))?.map_err(Into::into)
 }
 
-/// Returns a function for long work to call after each piece: it pauses `rest_ratio` times as long as the piece took,
-/// and returns whether to continue. That is false once the second value is dropped.
+/// Returns a throttle that a long job calls after each step. It sleeps `rest_ratio` times as long as the step took, and
+/// returns whether to continue, which is false once the second return value has been dropped.
 pub(super) fn at_leisure(rest_ratio: u32) -> (impl FnMut() -> bool + Send + 'static, Arc<()>) {
     let (wanted, mut since) = (Arc::new(()), Instant::now());
     let is_wanted = Arc::downgrade(&wanted);

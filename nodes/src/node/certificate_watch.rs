@@ -1,4 +1,4 @@
-//! Warns before a certificate ends that this node uses, or that nats-servers and operators show it.
+//! Warns before a certificate expires, whether it is this node's own or one that NATS servers or operators present.
 
 use crate::certificate_ends::{Nearness, SeenCertificates, Validity};
 use crate::clock::Clock;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// One health issue names so many certificates at most.
+/// The maximum number of certificates listed in one health issue.
 const NAMED_MAX: usize = 5;
 
 /// Certificates by their description.
@@ -43,8 +43,8 @@ fn look(config: &NodeConfig, now: Timestamp, measures: &Measures) {
     }
 }
 
-/// The certificates without which the cluster does not work. A file of authorities may hold many that nobody needs, so only
-/// those count that signed something in use.
+/// The certificates that the cluster depends on. A CA bundle may contain many unused certificates, so only those that
+/// signed a certificate in use are included.
 fn of_cluster(config: &NodeConfig, seen: &SeenCertificates, now: Timestamp) -> Named {
     let mut named = Named::new();
     let mut add = |whose: Option<String>, chain: &[Validity], authorities: Option<&Path>| {
@@ -62,7 +62,7 @@ fn of_cluster(config: &NodeConfig, seen: &SeenCertificates, now: Timestamp) -> N
     }
     let servers = seen.nats.lock().clone();
     for (address, chain) in servers {
-        // After its end it is another trouble.
+        // An expired certificate is reported as a different health issue.
         let is_valid = chain.iter().all(|it| now < it.end);
         let whose = is_valid.then(|| format!("the certificate of the nats-server {address}"));
         add(whose, &chain, config.nats.ca_file.as_deref());
@@ -82,7 +82,7 @@ fn name_of(file: &Path) -> String {
     std::fs::canonicalize(file).as_deref().unwrap_or(file).display().to_string()
 }
 
-/// Those that end first are named first.
+/// Lists the certificates that expire soonest first.
 fn in_words(named: &Named, nearness: Nearness, now: Timestamp) -> Option<String> {
     let mut near: Vec<_> = named.iter().filter(|(_, it)| it.nearness(now) == nearness).collect();
     near.sort_by_key(|(_, it)| it.end);

@@ -17,8 +17,8 @@ use crate::webhooks::Receiver;
 use events::keyring::Keyring;
 use std::sync::Arc;
 
-/// Loads each file as the start of a node does. The error names the first file that is missing or invalid. Returns
-/// warnings, with which a node starts nevertheless.
+/// Loads each file as node startup does. The error names the first missing or invalid file. Returns warnings, which do
+/// not prevent startup.
 pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
     let keyring = load_files(config)?;
     let roster = Roster::open(config, Arc::new(OsDisk));
@@ -43,8 +43,8 @@ pub(super) fn load_files(config: &NodeConfig) -> Result<Keyring, NodeError> {
     Ok(keyring)
 }
 
-/// Whether certificate, data folder, keyring and regions are those of this member. Each may be valid by itself. The
-/// keyring is tried on the newest `segments_max` segments.
+/// Checks that the certificate, data directory, keyring and regions all belong to this member, even if each is valid on
+/// its own. The keyring is tested against the newest `segments_max` segments.
 pub(super) fn belong_together(
     config: &NodeConfig,
     keyring: &Keyring,
@@ -60,14 +60,14 @@ pub(super) fn belong_together(
         Err(StorageError::Key { path, source }) => {
             return Err(NodeError::OldKeyring { file: config.keyring.clone(), segment: path, why: source });
         }
-        // Whoever checks may be another user than the node.
+        // The check may run as a different user than the node.
         Err(error @ StorageError::Io { .. }) => {
             warnings.push(format!("the data directory was not checked: {error}"))
         }
         Err(error) => return Err(error.into()),
     }
     if let Err(foreign) = check_member(&config.peers, config.cluster, config.node) {
-        // A node without peers shows its certificate to no member.
+        // A node without peers never presents its certificate to a member.
         match roster.peers().is_empty() {
             true => warnings.push(foreign.to_string()),
             false => return Err(foreign.into()),
@@ -89,7 +89,8 @@ fn regions_that_do_not_fit(config: &NodeConfig, members: &[Member]) -> Vec<Strin
             config.region, own.region
         ));
     }
-    // Regions after the last one with a member change nothing: `muster cluster extend` names them before their node is added.
+    // Regions listed after the last one that has a member have no effect: `muster cluster extend` lists them before
+    // their node is added.
     let order = &config.raft.leader_regions;
     let has_member = |region: &str| members.iter().any(|member| member.region == region);
     let counting = order.iter().rposition(|region| has_member(region.as_str())).unwrap_or(order.len());
@@ -103,8 +104,8 @@ fn regions_that_do_not_fit(config: &NodeConfig, members: &[Member]) -> Vec<Strin
     misfits
 }
 
-/// Why the archive cannot be written. A node starts without it and keeps its whole log, which nobody would notice
-/// before the disk is full. So it is a warning and no error.
+/// Returns the reason if the archive is not writable. This is only a warning: the node still starts and keeps its whole
+/// log, which would otherwise go unnoticed until the disk is full.
 fn archive_is_shut(retention: &RetentionConfig) -> Option<String> {
     let dir = &retention.archive_directory;
     let probe = dir.join(format!(".muster-check-{}", std::process::id()));

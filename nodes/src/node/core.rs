@@ -1,5 +1,5 @@
-//! The part of a node that needs no sockets: disk, fold, raft, and the tasks around them. It calls other members
-//! through a [`PeerTransport`], and they call it through its [`PeerService`].
+//! The part of a node that needs no sockets: storage, the projector, Raft and their background tasks. It calls other
+//! members through a [`PeerTransport`], and they call it through its [`PeerService`].
 
 mod open;
 mod parts;
@@ -80,7 +80,7 @@ pub struct Core {
     checkpoint_signer: Arc<CheckpointSigner>,
     keyring: Arc<Keyring>,
     entropy: Arc<dyn Entropy>,
-    /// Separate from the archive that peers read, since each remembers its place in the files.
+    /// Separate from the reader that serves peers, since each reader caches its position in the files.
     history: Arc<NodeHistory>,
     past_changes: PastChanges,
     serving: watch::Sender<bool>,
@@ -88,7 +88,7 @@ pub struct Core {
     grown: LogGrowth,
     /// Run until the core is closed or dropped.
     tasks: Mutex<JoinSet<()>>,
-    /// The first task that ended although it never should.
+    /// The name of the first task that exited unexpectedly.
     ended: watch::Sender<Option<&'static str>>,
     gaps: Arc<GapTracker>,
     /// The tasks that maintain log and webhooks, by name. Taken by [`Core::run`].
@@ -210,7 +210,7 @@ impl Core {
         }
     }
 
-    /// The task of a node that was just restored. Such a node begins without standing for election.
+    /// The task that runs after a restore. A restored node does not stand for election at first.
     fn after_restore(&self) -> Option<AfterRestore> {
         let file = self.config.data_directory.join(RESTORED_FILE);
         self.disk.open_read(&file).ok()?;
@@ -232,7 +232,8 @@ impl Core {
         })
     }
 
-    /// A task that ends or panics ends the node, since a leader without its duties would look healthy.
+    /// Stops the node if the task exits or panics. Otherwise a leader that no longer runs its duties would look
+    /// healthy.
     fn must_not_end(
         &self,
         name: &'static str,
@@ -266,7 +267,7 @@ impl Core {
         &self.proposer
     }
 
-    /// The wire to the other members, each at its configured address.
+    /// The transport to the other members, at their configured addresses.
     #[must_use]
     pub fn transport(&self) -> Arc<dyn PeerTransport> {
         self.transport.clone()
@@ -283,13 +284,13 @@ impl Core {
         self.watch.reports()
     }
 
-    /// Whether what this node takes in can be committed now.
+    /// Whether messages that this node accepts can currently be committed.
     #[must_use]
     pub fn serving(&self) -> watch::Receiver<bool> {
         self.serving.subscribe()
     }
 
-    /// How much room is left to the log.
+    /// The disk space available to the log.
     #[must_use]
     pub fn disk_space(&self) -> watch::Receiver<DiskSpace> {
         self.disk_space.subscribe()
@@ -298,7 +299,7 @@ impl Core {
     /// Resolves once storage, raft or a watcher failed.
     pub async fn failed(&self) -> NodeError {
         let (mut leadership, mut ended) = (self.leadership.clone(), self.ended.subscribe());
-        // The cause comes first: a failed disk stops raft, and that ends the tasks.
+        // Report the root cause first: a disk failure stops Raft, which in turn ends the tasks.
         let failed = |consequence| NodeError::Failed(self.projector.halt_cause().unwrap_or(consequence));
         tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! Says when the disks of the data and of the archive will be full, from how their free space fell.
+//! Predicts when the data and archive disks will be full, from the decline of their free space.
 
 use crate::certificate_ends::roughly;
 use crate::config::NodeConfig;
@@ -11,10 +11,12 @@ use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 const LOOKS_A_DAY: usize = 24 * 60;
-/// The last hour shows a change soon. The last day also shows a disk that fills in rare steps, as an archive does.
+/// The one-hour window detects changes quickly. The one-day window detects a disk that fills in infrequent steps, as an
+/// archive does.
 const SPANS: [usize; 2] = [60, LOOKS_A_DAY];
 const LOOKS_MIN: usize = 15;
-/// A span is cut into so many parts. A fall in fewer than half of them is somebody's big file, and no trend.
+/// Each window is divided into this many parts. A decline in fewer than half of them is treated as a one-off large
+/// file, not a trend.
 const PARTS: usize = 5;
 const WARN_BEFORE: Duration = Duration::from_hours(14 * 24);
 const ALERT_BEFORE: Duration = Duration::from_hours(2 * 24);
@@ -36,12 +38,12 @@ pub(super) async fn run(config: Arc<NodeConfig>, disk: Arc<dyn Disk>, measures: 
         watch(|| usable_in(&retention.archive_directory, 0), tell).await;
     };
     let may_make_room = config.retention.as_ref().is_some_and(|retention| retention.make_room);
-    // Each by itself, since one may hang.
+    // Watch the disks independently, since either may hang.
     tokio::join!(watch(data, |forecast| tell_of_data(&measures, may_make_room, forecast)), archive);
 }
 
 fn tell_of_data(measures: &Measures, may_make_room: bool, forecast: Option<Forecast>) {
-    // While the archive works, the node makes room by itself.
+    // While archiving works, the node frees space automatically.
     let makes_room =
         may_make_room && measures.archive.lock().as_ref().is_some_and(|report| report.failure.is_none());
     for (trouble, is_soon) in [(&DISK_FULL_SOON, true), (&DISK_FILLING, false)] {
@@ -58,7 +60,7 @@ async fn watch<F: Future<Output = Option<u64>>>(
     loop {
         match usable_bytes().await {
             Some(bytes) => history.push(bytes),
-            // Writes report a failing disk.
+            // A failing disk is reported by the code that writes to it.
             None => history.clear(),
         }
         history.drain(..history.len().saturating_sub(LOOKS_A_DAY + 1));
@@ -70,12 +72,12 @@ async fn watch<F: Future<Output = Option<u64>>>(
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Forecast {
     usable_bytes: u64,
-    /// Not 0.
+    /// Never 0.
     bytes_a_look: u64,
 }
 
 impl Forecast {
-    /// `history` has the usable bytes at each look. None if they do not fall.
+    /// `history` holds the usable bytes at each sample. Returns `None` if they are not declining.
     fn of(history: &[u64]) -> Option<Self> {
         let last = |looks: usize| &history[history.len().saturating_sub(looks + 1)..];
         let bytes_a_look = SPANS.into_iter().map(|looks| steady_fall(last(looks))).max()?;
@@ -105,7 +107,8 @@ impl Forecast {
     }
 }
 
-/// Bytes a look: the median of the parts, or the mean if that is less, because somebody makes room now and then.
+/// The decline in bytes per sample: the median over the parts, or the mean if it is lower because space is freed
+/// periodically.
 fn steady_fall(history: &[u64]) -> u64 {
     if history.len() <= LOOKS_MIN {
         return 0;

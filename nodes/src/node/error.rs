@@ -1,4 +1,4 @@
-//! Why a node does not start, or cannot go on.
+//! Errors that prevent a node from starting or force it to stop.
 
 use crate::api::ApiError;
 use crate::bus::BusError;
@@ -62,7 +62,7 @@ pub enum NodeError {
     Recovery(String),
     #[error("the node cannot continue: {0}")]
     DiskFailed(String),
-    /// The next start repairs it.
+    /// The log is damaged, and the next start repairs it.
     #[error("the node cannot continue: {0}")]
     Condemned(String),
     #[error("the node cannot continue: {0}")]

@@ -1,10 +1,10 @@
-//! Compares history that peers gave with a signed checkpoint of the log, since index and term do not prove an entry's
+//! Verifies history fetched from peers against a signed checkpoint, since index and term do not prove an entry's
 //! contents.
 //!
-//! It computes the tree of all entries up to a checkpoint that covers the fetched ones, starting from what was proven
-//! before or is in the index of the tree, and compares its root with the signed one.
-//! If this node's own log contradicts a checkpoint too (automation
-//! stopped), a checkpoint proves nothing about fetched entries, and nothing is judged.
+//! The verifier computes the Merkle tree of all entries up to a checkpoint that covers the fetched ones, and compares
+//! its root with the signed root. It starts from the previously verified tree or from the tree index. If this node's
+//! own log also contradicts a checkpoint (automation is stopped), a mismatch proves nothing about the fetched entries,
+//! so verification is skipped.
 
 use super::blocking::blocking;
 use super::ranges::archive_lacks;
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 const REST_RATIO: u32 = 9;
 /// Bytes of history that are read at once.
 const HELD_BYTES: usize = 1024 * 1024;
-/// Entries that are not on the disk yet are looked for again after this time.
+/// The retry interval for entries that are not on disk yet.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -42,8 +42,8 @@ pub(super) enum Verdict {
 }
 
 impl HistoryVerifier {
-    /// Waits until there are fetched entries and a checkpoint that covers them. May be dropped at any time; call it
-    /// again once gaps were opened or closed.
+    /// Waits until there are fetched entries and a checkpoint that covers them. Cancel safe; call it again after gaps
+    /// open or close.
     pub async fn verdict(&self) -> Verdict {
         let Some(unproven) = self.gaps.to_prove() else { return std::future::pending().await };
         let signed = self.checkpoint_over(unproven.through).await;
@@ -66,14 +66,14 @@ impl HistoryVerifier {
         }
     }
 
-    /// What this node holds of history from `from` on, without a gap.
+    /// Returns the contiguous history that this node has, starting at `from`.
     pub async fn held(&self, from: LogIndex) -> Vec<LogEntry> {
         let history = self.history.again();
         blocking(move || history.range(from, HELD_BYTES)).await.unwrap_or_default()
     }
 
-    /// Whether `history` agrees with a signed checkpoint that covers the entries `first` to `last`, which are in
-    /// doubt. `None` if there is no such checkpoint, or the history has gaps.
+    /// Whether `history` matches a signed checkpoint that covers the unverified entries `first` to `last`. Returns
+    /// `None` if there is no such checkpoint or the history has gaps.
     pub async fn judge(&self, history: NodeHistory, (first, last): (LogIndex, LogIndex)) -> Option<bool> {
         let is_disputed = self.projector.tree().compared().borrow().difference.is_some();
         let signed = self.signed_over(last).filter(|_| !is_disputed)?;
@@ -88,7 +88,8 @@ impl HistoryVerifier {
         Some(tree.root() == signed.root)
     }
 
-    /// The largest known tree without entry `doubted`, so that older segments are not read: they may be in cold storage.
+    /// Returns the largest known tree that excludes entry `doubted`. This avoids reading older segments, which may be
+    /// in cold storage.
     async fn tree_before(&self, doubted: LogIndex, proven: Frontier) -> Frontier {
         let (index, history) = (self.index.clone(), self.history.again());
         let indexed =
@@ -105,7 +106,7 @@ impl HistoryVerifier {
             if let Some(signed) = self.signed_over(through).filter(|_| !is_disputed) {
                 return signed;
             }
-            // Its sender lives in the projector.
+            // The sender lives in the projector.
             let _ = compared.changed().await;
         }
     }
@@ -120,7 +121,7 @@ impl HistoryVerifier {
     }
 
     async fn tree_of(&self, signed: &CheckpointView, unproven: UnprovenHistory) -> Frontier {
-        // An archive of its own, since an archive remembers its place and the files that it knows.
+        // Use a separate reader, since a reader caches its position and its list of files.
         let (archive, mut tree) =
             (Arc::new(self.history.again()), self.tree_before(unproven.from, unproven.proven).await);
         let last = signed.size.saturating_sub(1);

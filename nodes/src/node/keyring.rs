@@ -1,4 +1,4 @@
-//! The keyring of this node, refused by name if it is another cluster's.
+//! Loads this node's keyring, and rejects one that belongs to another cluster.
 
 use super::NodeError;
 use crate::config::NodeConfig;

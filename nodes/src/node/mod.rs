@@ -1,15 +1,16 @@
-//! Starts the parts of one node in order, and stops them in the reverse order.
+//! Starts the components of a node in order, and stops them in reverse order.
 //!
 //! ```text
-//!   start   keyring ─▶ core (disk, fold, raft) ─▶ peers' wire ─▶ run ─▶ bus, ingress ─▶ API
-//!             └─ damaged log ─▶ peers' wire ─▶ repair from peers ─▶ core
-//!   stop    ingress drained ─▶ leadership handed over ─▶ API ─▶ raft ─▶ peers' wire ─▶ disk closed
+//!   start   keyring ─▶ core (storage, projector, Raft) ─▶ peer server ─▶ run ─▶ bus, ingress ─▶ API
+//!             └─ damaged log ─▶ peer server ─▶ repair from peers ─▶ core
+//!   stop    drain ingress ─▶ transfer leadership ─▶ API ─▶ Raft ─▶ peer server ─▶ close storage
 //! ```
 //!
-//! A node whose storage or raft failed stops at once and reports the cause. It neither answers nor retries.
+//! If storage or Raft fails, the node stops immediately and reports the cause. It neither replies nor retries.
 //!
 //! [`Node::start`], `Core::open` and `NatsBus::connect` return boxed futures. An `async fn` is compiled in each crate
-//! that awaits it, with that crate's optimisation and with all that it spawns: here, raft and every wire.
+//! that awaits it, at that crate's optimization level and with everything that it spawns: here, Raft and all network
+//! code.
 
 mod addresses;
 mod archive_watch;
@@ -80,7 +81,7 @@ pub async fn run(config: NodeConfig) -> Result<(), NodeError> {
             tracing::info!("stopping");
             node.stop().await
         }
-        // The disk has everything that counts, so the process ends at once.
+        // Everything important is already on disk, so the process exits immediately.
         Some(failed) => Err(failed),
     }
 }
@@ -95,7 +96,7 @@ struct StopSignal {
 impl StopSignal {
     fn listen() -> Result<Self, NodeError> {
         let heard = |kind| signal(kind).map_err(NodeError::io);
-        // Tools send SIGHUP after they rotated a log. Its handler stays after the listener is dropped.
+        // Log rotation tools send SIGHUP. The handler stays installed after the listener is dropped.
         drop(heard(SignalKind::hangup())?);
         Ok(StopSignal {
             terminate: heard(SignalKind::terminate())?,

@@ -1,5 +1,5 @@
-//! Connects anew to the NATS servers, as a terminal would. The node's own connection is old and stays open, so it shows
-//! neither an expired certificate nor a server that takes no more connections.
+//! Probes the NATS servers with fresh connections, as a terminal would connect. The node's own connection is
+//! long-lived, so it reveals neither an expired certificate nor a server at its connection limit.
 
 use crate::bus::{Bus, BusHealth, BusProbe, ServerProbe};
 use crate::certificate_ends::Validity;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const PROBE_EVERY: Duration = Duration::from_secs(5);
-/// The server reports each dropped answer, and nothing when the right is back.
+/// The server reports each dropped reply, but sends nothing when the permission is restored.
 const DROPS_FOR: Duration = Duration::from_secs(10);
 const FULL_FOR: Duration = Duration::from_secs(60);
 
@@ -38,7 +38,7 @@ pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
                 measures.certificates.nats.lock().insert(server.address.clone(), chain);
             }
             if let Some(full) = servers.iter().find(|server| is_full(server)) {
-                // Terminals come and go, so a full server accepts a probe now and then.
+                // Terminals connect and disconnect, so a server at its limit occasionally accepts a probe.
                 board.raise_for(
                     NATS_FULL.because(format!("{} ({})", NATS_FULL.cause, full.address)),
                     FULL_FOR,
@@ -62,7 +62,7 @@ pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
     }
 }
 
-/// `is_away`: the node has no connection itself.
+/// `is_away` is true if the node itself is disconnected.
 fn judge(servers: &[ServerProbe], is_away: bool) -> Option<Finding> {
     let failed: Vec<_> =
         servers.iter().filter_map(|server| Some((&server.address, server.outcome.as_ref().err()?))).collect();

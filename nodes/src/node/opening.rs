@@ -1,4 +1,4 @@
-//! Opens what is on a node's disk, in the order in which the parts need each other.
+//! Opens a node's on-disk data in dependency order.
 
 use super::NodeError;
 use super::blocking::blocking;
@@ -54,7 +54,7 @@ pub(super) async fn open_disk(
     blocking(open).await
 }
 
-/// Where the log of this node lies, and with which keys.
+/// The location and encryption keys of this node's log.
 pub(super) fn log_options(config: &NodeConfig, keys: SegmentKeys) -> LogOptions {
     let data = &config.data_directory;
     let (log, birth) = (data.join(LOG_FOLDER), EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE)));

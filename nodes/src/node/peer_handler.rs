@@ -1,4 +1,4 @@
-//! Handles calls of the other members.
+//! Handles RPCs from the other members.
 
 use super::blocking::blocking;
 use super::ranges::archive_lacks;
@@ -136,7 +136,8 @@ impl PeerHandler {
         self.proposer.propose_here(forwarded.batch).instrument(span).await
     }
 
-    /// A node whose clock is off may not stamp, so it takes no leadership that is handed to it (protocol.md rule 10).
+    /// A node with a skewed clock must not timestamp entries, so it rejects a leadership transfer (protocol.md rule
+    /// 10).
     async fn take_leadership(&self, rpc: TransferLeaderRequest<TypeConfig>) -> PeerReply {
         if let ClockVerdict::Off { by_millis } = self.clock_guard.verdict()
             && rpc.to_node_id() == self.raft.node_id()
@@ -171,7 +172,7 @@ impl PeerHandler {
                 return PeerReply::Refused(refusal.to_string());
             }
         };
-        // The transfer may have begun with a former version of this program.
+        // The transfer may have started under a previous version of this program.
         if let Some(refused) = refuse_other_level(&first_bytes(&data).await) {
             return refused;
         }
@@ -210,12 +211,12 @@ impl PeerHandler {
         }
     }
 
-    /// Only a leader that this node would follow may send a snapshot. This is checked before any byte is kept.
+    /// Accepts a snapshot only from a leader that this node would follow. The check runs before any data is stored.
     fn judge_vote(&self, chunk: &SnapshotChunk) -> Option<PeerReply> {
         let own = self.raft.metrics().borrow_watched().vote;
         match chunk.vote.partial_cmp(&own) {
             Some(Ordering::Greater | Ordering::Equal) if chunk.vote.committed => None,
-            // The answer tells the sender that it does not lead any more.
+            // The reply tells the sender that it is no longer the leader.
             Some(Ordering::Less) => {
                 Some(PeerReply::Snapshot(SnapshotReceipt::Installed(SnapshotResponse::new(own))))
             }
@@ -224,8 +225,8 @@ impl PeerHandler {
     }
 }
 
-/// During a rolling upgrade a leader may send a snapshot of another level, which this program cannot use. It is
-/// refused, and this node gets a snapshot once a member of its own level leads.
+/// During a rolling upgrade, a leader may send a snapshot of a different feature level, which this program cannot use.
+/// The node rejects it, and receives a snapshot once a member of its own level is the leader.
 fn refuse_other_level(first_bytes: &[u8]) -> Option<PeerReply> {
     let level = other_level(first_bytes)?;
     let why = format!(
@@ -235,7 +236,7 @@ fn refuse_other_level(first_bytes: &[u8]) -> Option<PeerReply> {
     Some(PeerReply::Refused(why))
 }
 
-/// The bytes that contain the level; empty if they cannot be read, which the installation will find too.
+/// The bytes that contain the feature level. Empty on a read error, which installing the snapshot will also hit.
 async fn first_bytes(data: &SnapshotBytes) -> Bytes {
     let data = data.clone();
     let read = tokio::task::spawn_blocking(move || data.piece(0, SNAPSHOT_LEVEL_BYTES)).await;

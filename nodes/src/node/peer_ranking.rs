@@ -1,9 +1,9 @@
-//! The order in which peers are asked for history, after some of them gave false entries.
+//! Orders peers for history requests, so that peers suspected of sending bad entries are asked last.
 //!
-//! Usually only a whole history is known to be false, not a single entry, so each peer that gave a part of it may
-//! have lied. Each gets one more doubt, and the peer with the fewest doubts is asked first. So a lying peer is sooner
-//! or later asked alone, or not at all. Nobody is left out, since a doubted peer may be the only one that has an
-//! entry.
+//! Verification usually fails for the fetched history as a whole, so every peer that supplied part of it is a suspect.
+//! Each suspect's count is incremented, and the peer with the lowest count is asked first. A faulty peer is therefore
+//! eventually either the only source or not used at all. No peer is excluded, since a suspect may have the only copy of
+//! an entry.
 
 use crate::peers::PeerAddress;
 use events::ids::NodeId;
@@ -16,16 +16,16 @@ const REST_MAX: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Default)]
 pub(super) struct PeerRanking {
-    /// How often each peer was among those that gave a false history.
+    /// How many times each peer contributed to a history that failed verification.
     times: BTreeMap<NodeId, u32>,
-    /// The peers that gave the unproven entries on this disk.
+    /// The peers that supplied the unverified entries on this disk.
     gave: BTreeSet<NodeId>,
-    /// False histories since the last proven one.
+    /// Failed verifications since the last successful one.
     in_a_row: u32,
 }
 
 impl PeerRanking {
-    /// Sorts peers; those with the fewest doubts come first.
+    /// Sorts peers, least suspected first.
     pub fn order<'a>(&self, peers: impl IntoIterator<Item = &'a PeerAddress>) -> Vec<&'a PeerAddress> {
         let mut ordered: Vec<_> = peers.into_iter().collect();
         ordered.sort_by_key(|peer| self.times.get(&peer.node).copied().unwrap_or(0));
@@ -36,13 +36,15 @@ impl PeerRanking {
         self.gave.insert(peer);
     }
 
-    /// Records that this peer's entries are certainly false. Returns whether earlier entries of it are on this disk.
+    /// Records that this peer's entries are definitely invalid. Returns whether earlier entries from it are on this
+    /// disk.
     pub fn refuse(&mut self, peer: NodeId) -> bool {
         *self.times.entry(peer).or_default() += 1;
         self.gave.contains(&peer)
     }
 
-    /// Records that the fetched history is false. Returns the peers that gave it, as far as this process knows.
+    /// Records that the fetched history failed verification. Returns the peers that supplied it, as far as this process
+    /// knows.
     pub fn doubt(&mut self) -> Vec<NodeId> {
         self.in_a_row += 1;
         let gave = std::mem::take(&mut self.gave);
@@ -52,19 +54,19 @@ impl PeerRanking {
         gave.into_iter().collect()
     }
 
-    /// Records that the fetched history was proven.
+    /// Records that the fetched history was verified.
     pub fn settle(&mut self) {
         self.gave.clear();
         self.in_a_row = 0;
     }
 
-    /// Whether the last history that was judged is false.
+    /// Whether the last verification failed.
     pub fn are_open(&self) -> bool {
         self.in_a_row > 0
     }
 
-    /// How long to wait before history is fetched again. There is no wait after the first false history, since
-    /// another peer is asked.
+    /// The backoff before history is fetched again. There is none after the first failure, since the retry uses another
+    /// peer.
     pub fn rest(&self) -> Duration {
         match self.in_a_row {
             0 | 1 => Duration::ZERO,
@@ -90,7 +92,7 @@ mod tests {
         ranking.gave(2);
         assert_eq!(ranking.doubt(), [1, 2]);
         assert_eq!(order(&ranking), [3, 1, 2]);
-        // Peer 3 lacks it, so peer 1, which lies, gives all of it alone.
+        // Peer 3 does not have it, so the faulty peer 1 supplies all of it.
         ranking.gave(1);
         ranking.doubt();
         assert_eq!(order(&ranking), [3, 2, 1]);

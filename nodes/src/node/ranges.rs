@@ -10,10 +10,10 @@ use events::log::record::EntryBody;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// A peer reads a range from its disk within this time.
+/// The timeout for a peer to read a range from its disk.
 const RANGE_WITHIN: Duration = Duration::from_secs(10);
 
-/// Entries from `from` on, and the peer that gave them: the first of `peers` that has them.
+/// Returns entries starting at `from`, and the peer that supplied them: the first of `peers` that has them.
 pub(super) async fn fetch<'a>(
     transport: &dyn PeerTransport,
     peers: impl IntoIterator<Item = &'a PeerAddress>,

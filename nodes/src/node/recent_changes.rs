@@ -1,7 +1,7 @@
-//! Stores the last changes, so that live watchers and webhooks continue where they were after a restart. A state from
-//! a snapshot does not contain the changes that led to it.
+//! Persists recent changes, so that live watchers and webhooks can resume after a restart. A state loaded from a
+//! snapshot does not include the changes that produced it.
 //!
-//! The files have the snapshots' format and encryption. If a file is missing or too old, watchers must read the state
+//! The files use the snapshot format and encryption. If a file is missing or too old, watchers must read the state
 //! again.
 
 use super::opening::segment_keys;
@@ -42,7 +42,7 @@ impl RecentChanges {
         Ok(RecentChanges { files, projector })
     }
 
-    /// Returns the changes from before the start to the feed. Blocks on the disk.
+    /// Restores the changes saved before this start into the feed. Blocks on disk I/O.
     pub fn recall(&self) {
         let kept = match self.files.load_newest() {
             Ok(loaded) => loaded.snapshot,
@@ -71,7 +71,7 @@ impl RecentChanges {
         let _ = tokio::task::spawn_blocking(move || own.keep()).await;
     }
 
-    /// Stores them whenever a snapshot was made, since the next start begins there. Runs for ever.
+    /// Saves the changes after each snapshot, since the next start resumes from there. Never returns.
     pub async fn run(self: Arc<Self>, raft: MusterRaft) {
         let mut metrics = raft.data_metrics();
         let mut last = metrics.borrow_watched().snapshot;

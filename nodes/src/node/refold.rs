@@ -1,7 +1,7 @@
-//! Folds the state again although this node's own history has gaps: missing entries are read from peers.
+//! Rebuilds the state by replay when this node's own history has gaps, reading the missing entries from peers.
 //!
-//! This is needed because a snapshot of another level cannot be used, and raft does not replay entries at or below
-//! the purge floor.
+//! This is needed because a snapshot of a different feature level cannot be used, and Raft does not replay entries at
+//! or below the purge floor.
 
 use super::NodeError;
 use super::blocking::blocking;
@@ -57,7 +57,7 @@ pub(super) async fn from_peers(
     Ok(machine)
 }
 
-/// Refuses a state from which raft cannot continue, and computes the tree of the log if it is not known.
+/// Rejects a state from which Raft cannot continue, and computes the log's Merkle tree if it is unknown.
 pub(super) async fn check_state(
     config: &Arc<NodeConfig>,
     history: Arc<NodeHistory>,
@@ -65,8 +65,8 @@ pub(super) async fn check_state(
     machine: Machine,
     gaps: &GapTracker,
 ) -> Result<Machine, NodeError> {
-    // A tree with altered entries of peers would contradict every checkpoint, and it would never be known who is
-    // right.
+    // A tree built from entries that a peer altered would contradict every checkpoint, with no way to tell which side
+    // is correct.
     let is_unproven = *gaps.unproven().borrow() > 0;
     let (dir, log) = (config.data_directory.join(SNAPSHOT_FOLDER), log.clone());
     blocking(move || {

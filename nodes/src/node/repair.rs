@@ -1,18 +1,18 @@
-//! Repairs a log that lost durable entries from peers, before raft starts.
+//! Repairs a log that lost durable entries by fetching them from peers, before Raft starts.
 //!
 //! ```text
-//!   damage ─▶ noted for good ─▶ every second: ask all members where they stand ─▶ a vote that takes nothing back
-//!                                  └─▶ ranges of committed entries, from whoever holds them ─▶ new segments
-//!                                        └─▶ once they reach all that may have been acknowledged: put into place
+//!   damage ─▶ record it durably ─▶ every second: poll the members' log status ─▶ choose a vote that does not regress
+//!                                    └─▶ fetch committed entries from any peer that has them ─▶ new segments
+//!                                          └─▶ once they cover all that may have been acknowledged: install them
 //! ```
 //!
-//! Fetched entries are kept while the repair waits for more. The vote with which it began stays valid, since this
-//! node votes for nobody meanwhile. A peer whose entries contradict the intact ones here is asked last from then on
-//! (peer_ranking.rs); if earlier entries came from it, they may be false too, and everything is fetched again.
+//! Fetched entries are kept while the repair waits for more. The vote chosen at the start stays valid, since this node
+//! does not vote in the meantime. A peer whose entries contradict the intact local ones is asked last from then on
+//! (peer_ranking.rs). If it supplied earlier entries, those may be invalid too, so everything is fetched again.
 //!
-//! Meanwhile [`RepairService`] answers peers: it serves intact entries and refuses everything else, votes and
-//! acknowledgements included. If it knows for sure where its own log ended, it tells another node that repairs, since
-//! two of them would otherwise wait for each other for ever.
+//! During the repair, [`RepairService`] serves intact entries to peers and rejects everything else, including votes and
+//! appends. If it knows for certain where its own log ended, it reports that to other nodes under repair, since two
+//! such nodes would otherwise wait for each other forever.
 
 use super::blocking::blocking;
 use super::core::CoreDeps;
@@ -41,20 +41,20 @@ pub struct Repair {
     need: RepairPlan,
     peers: Vec<PeerAddress>,
     ranking: PeerRanking,
-    /// What was fetched until the repair had to wait.
+    /// The entries fetched before the repair had to wait.
     begun: Option<Rebuild>,
 }
 
 /// Answers peers while the log is repaired.
 pub struct RepairService {
     archive: Arc<NodeHistory>,
-    /// None if this node does not know it itself.
+    /// `None` if this node does not know its own log status.
     standing: Option<LogStanding>,
 }
 
 impl Repair {
-    /// Returns the repair that lets the core open, or the original error. Noted damage is durable when this returns.
-    /// A node without peers cannot be repaired.
+    /// Returns the repair that would let the core open, or the original error. The damage is durably recorded when this
+    /// returns. A node without peers cannot be repaired.
     pub async fn after(failed: NodeError, deps: &CoreDeps) -> Result<Option<Repair>, NodeError> {
         let peers = deps.roster.peers();
         let damage = match &failed {
@@ -92,15 +92,15 @@ impl Repair {
         &self.need
     }
 
-    /// What answers peers meanwhile.
+    /// The service that answers peers during the repair.
     pub fn service(&self) -> Result<Arc<dyn PeerService>, NodeError> {
         let CoreDeps { config, keyring, disk, .. } = &self.deps;
         let archive = Arc::new(archive(config, keyring, disk.clone())?);
         Ok(Arc::new(RepairService { archive, standing: known_standing(&self.need) }))
     }
 
-    /// Repairs the log; returns once it can be opened. It asks for missing entries as long as it takes, since this
-    /// node must not return without them.
+    /// Repairs the log, and returns once it can be opened. Retries missing entries indefinitely, since this node must
+    /// not rejoin without them.
     pub async fn run(mut self) -> Result<(), NodeError> {
         let RepairPlan { file, offset, acknowledged, vote_is_known, .. } = &self.need;
         tracing::error!(
@@ -191,9 +191,9 @@ impl Repair {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// The vote with which the node returns. If a vote may be lost (always so if the log's end is lost), all others
-    /// must report their term: a candidate stores its term before it asks for votes, so a lost vote was not in a
-    /// later term.
+    /// The vote with which the node rejoins. If a vote may have been lost (always the case if the log's tail is lost),
+    /// all other members must report their term: a candidate persists its term before it requests votes, so a lost vote
+    /// cannot be from a later term.
     fn vote(&self, standings: &BTreeMap<NodeId, LogStanding>) -> Result<Option<VoteRecord>, AttemptError> {
         let left = self.need.vote.map(|(term, node, committed)| VoteRecord { term, node, committed });
         if self.need.vote_is_known {
@@ -215,8 +215,8 @@ impl Repair {
         }))
     }
 
-    /// Committed entries from `from` on, and the peer that gave them. Among the peers with the fewest doubts, the one
-    /// that knows the most committed entries is asked first.
+    /// Returns committed entries starting at `from`, and the peer that supplied them. Among the least suspected peers,
+    /// the one with the highest commit index is asked first.
     async fn fetch(
         &self,
         from: LogIndex,
@@ -273,8 +273,8 @@ fn takes_no_part() -> PeerReply {
     )
 }
 
-/// The standing of a damaged log, for another member's repair. It is known only if no later vote is lost and nothing
-/// after the named last entry was acknowledged.
+/// The status of a damaged log, for another member's repair. It is known only if no later vote was lost and nothing
+/// after the reported last entry was acknowledged.
 fn known_standing(need: &RepairPlan) -> Option<LogStanding> {
     let is_sure = need.vote_is_known && !need.tail_is_lost;
     let term = need.vote.map_or(0, |(term, ..)| term);

@@ -1,5 +1,5 @@
-//! What is checked before a restore: the node's files, the members of the restored cluster, and that no cluster is running. A
-//! node with older data must not join a cluster that goes on: it has forgotten its votes and what it acknowledged.
+//! Checks before a restore: the node's files, the members of the restored cluster, and that no cluster is running. A
+//! node with older data must not join a running cluster, because it has forgotten its votes and acknowledgements.
 
 use super::NodeError;
 use crate::config::NodeConfig;
@@ -15,11 +15,11 @@ use std::time::Duration;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
-/// A member that leads.
+/// A member that is currently the leader.
 pub struct RunningLeader {
     pub node: NodeId,
-    /// Without a majority the cluster does not work. But a leader of a released version remembers how long the log of this
-    /// node was, and would halt at a shorter one.
+    /// Without a majority the cluster is unavailable. However, a leader running a released version remembers the length
+    /// of this node's log, and would halt on seeing a shorter one.
     pub has_majority: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Copies closed segments to the archive, and removes those beyond the configured age or size, or beyond what the
-//! disk holds. It runs only if an operator configured an archive.
+//! Copies closed segments to the archive, and removes those that exceed the configured age or size, or the disk's
+//! capacity. Runs only if an operator has configured an archive.
 
 use super::blocking::blocking;
 use crate::clock::Clock;
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 /// The index of the fetched history in [`RetentionTask::logs`].
 const FETCHED: usize = 0;
-/// All headers of a sound archive are read at one of this many looks.
+/// All headers of a healthy archive are read once in this many passes.
 const LOOKS_PER_CHECK: u64 = 60;
 
 /// The logs of one node, oldest history first, each with its archive.
@@ -91,7 +91,7 @@ impl RetentionTask {
         let identity = self.identity.clone();
         blocking(move || identity.check()).await.map_err(|e| e.to_string())?;
         let mut holdings = Vec::new();
-        // The node's own log comes first, since it keeps an earlier history apart for both.
+        // The node's own log goes first, since it moves an earlier history aside on behalf of both logs.
         for (number, log) in self.logs.iter().enumerate().rev() {
             let (log, waits) = (log.clone(), number == FETCHED && *self.unproven.borrow() > 0);
             holdings.insert(
@@ -149,8 +149,8 @@ fn check(logs: &[Arc<Retention>], identity: &ArchiveIdentity) -> ArchiveReport {
     report
 }
 
-/// The configured limits, and with `make_room` one more: the log leaves a tenth of its possible space free, for snapshots and for the time
-/// in which somebody repairs a failing archive.
+/// The configured limits, plus one more with `make_room`: the log leaves a tenth of its available space free, for
+/// snapshots and to give an operator time to fix a failing archive.
 fn within_disk(config: &RetentionConfig, holdings: &[Holdings], free: u64, reserve: u64) -> RetentionConfig {
     if !config.make_room {
         return config.clone();

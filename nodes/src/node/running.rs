@@ -1,4 +1,4 @@
-//! A running node: its start and its end, in an order that loses no message.
+//! Starts and stops a node, in an order that loses no messages.
 
 use super::blocking::blocking;
 use super::check::belong_together;
@@ -39,7 +39,7 @@ pub struct NodeDeps {
 }
 
 impl NodeDeps {
-    /// Those of the operating system, and the configured NATS servers.
+    /// Uses the operating system's services and the configured NATS servers.
     pub async fn system(config: &NodeConfig) -> Result<Self, NodeError> {
         let name = format!("muster node {} ({})", config.node, config.name);
         // Without the auth callout the keyring is not needed here, and the start reports what is wrong with it.
@@ -193,18 +193,18 @@ impl Node {
         &self.core
     }
 
-    /// From which networks terminals connect, as far as this node was told.
+    /// The networks from which terminals connect, as reported to this node.
     #[must_use]
     pub fn networks(&self) -> &Networks {
         &self.networks
     }
 
-    /// Resolves once the node cannot go on.
+    /// Resolves when the node fails.
     pub async fn failed(&self) -> NodeError {
         self.core.failed().await
     }
 
-    /// Answers accepted messages, hands the leadership over, and closes the disk.
+    /// Replies to accepted messages, transfers leadership, and closes storage.
     pub async fn stop(self) -> Result<(), NodeError> {
         self.api.drain();
         drop(self.gate);

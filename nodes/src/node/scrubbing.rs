@@ -1,9 +1,10 @@
-//! Checks a node's whole log in the background, after each start and then daily: an open reads only what raft needs.
+//! Scrubs a node's whole log in the background, after each start and then daily. Opening the log reads only what Raft
+//! needs.
 //!
-//! Damage in entries that raft may still read ends the node, and the next start repairs it. Damage in older history
-//! is noted and logged at each start. The node continues, since its votes and acknowledgements do not depend on it,
-//! and repairs that segment with entries of its peers. Damaged history that was fetched to fill gaps is fetched again
-//! at once. A damaged snapshot is set aside, and a new one is made from the present state.
+//! Damage in entries that Raft may still read stops the node, and the next start repairs it. Damage in older history is
+//! recorded, and logged at each start. The node keeps running, since its votes and acknowledgements do not depend on
+//! that history, and repairs the segment with entries from its peers. Damaged backfilled history is fetched again
+//! immediately. A damaged snapshot is set aside, and a new one is built from the current state.
 
 use super::NodeError;
 use super::blocking::{at_leisure, blocking};
@@ -22,14 +23,14 @@ use tokio::sync::Notify;
 
 /// The time between two checks.
 const AGAIN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
-/// How often in a row damage is repaired and the log checked again, so that a failing disk does not keep this task
-/// busy for ever.
+/// The maximum number of consecutive repair-and-recheck cycles, so that a failing disk cannot keep this task busy
+/// forever.
 const MENDS_MAX: u32 = 3;
 /// Seconds of pause for each second of checking, so that ingest is not disturbed.
 const REST_RATIO: u32 = 9;
 
 pub(super) struct ScrubTask {
-    /// What was fetched to fill gaps, then the node's own log.
+    /// The backfilled history, followed by the node's own log.
     pub fetched: Arc<Scrub>,
     pub own: Arc<Scrub>,
     pub log: Arc<DurableLog>,
@@ -75,8 +76,8 @@ impl ScrubTask {
         }
     }
 
-    /// Notes all damage and repairs what it can. Returns whether anything was repaired, so that the log is checked
-    /// again.
+    /// Records all damage and repairs what it can. Returns whether anything was repaired, in which case the log is
+    /// checked again.
     async fn mend(&mut self, damaged: &[Corruption]) -> bool {
         self.measures.damaged_segments.set(i64::try_from(damaged.len()).unwrap_or(i64::MAX));
         for damage in damaged {
@@ -107,7 +108,7 @@ impl ScrubTask {
         }
     }
 
-    /// Checks fetched history until it is sound. It is checked again once damaged entries were fetched again.
+    /// Checks backfilled history until it is intact, repeating the check after damaged entries have been fetched again.
     async fn check_fetched(&self) {
         let own_damage = self.measures.damaged_segments.get();
         let mut missing = self.gaps.missing();
@@ -127,7 +128,7 @@ impl ScrubTask {
                     return tracing::error!(%damage, %why, "fetched history is damaged, and the damage cannot be recorded");
                 }
             }
-            // Its sender lives in `self`. While no peer has it, the node's own log is checked all the same.
+            // The sender lives in `self`. The node's own log is still checked while no peer has the missing entries.
             let whole = missing.wait_for(|missing| *missing == 0);
             if tokio::time::timeout(AGAIN_AFTER, whole).await.is_err() {
                 return;
@@ -136,11 +137,12 @@ impl ScrubTask {
         tracing::error!("fetched history is repeatedly damaged; check this node's disk");
     }
 
-    /// Notes damage for the next opening of that log, and opens its gaps again; false if it cannot be repaired.
+    /// Records the damage for the next time that log is opened, and reopens its gaps. Returns false if it cannot be
+    /// repaired.
     async fn note_fetched(&self, damage: Corruption) -> Result<bool, NodeError> {
         let (fetched, gaps) = (self.fetched.clone(), self.gaps.clone());
         let note = move || {
-            // Noted first, so that the task that fills the gaps finds the damage when it opens the log.
+            // Record the damage first, so that the backfill task finds it when it opens the log.
             let is_noted = DamageNote::note(&*fetched.disk, &fetched.dir, &damage)?.is_some();
             if is_noted { gaps.reopen().map(|()| true) } else { Ok(false) }
         };
@@ -151,7 +153,7 @@ impl ScrubTask {
         let (mut goes_on, _stop) = at_leisure(REST_RATIO);
         let scrub = scrub.clone();
         let check = move || scrub.run(&mut goes_on);
-        // A panic is logged by itself, and the next check finds the damage.
+        // A panic is already logged, and the next check will find the damage.
         tokio::task::spawn_blocking(check).await.unwrap_or(Ok(None))
     }
 
@@ -170,7 +172,7 @@ impl ScrubTask {
         matches!(blocking(move || DamageNote::read(&*own.disk, &own.dir)).await, Ok(Some(_)))
     }
 
-    /// Removes the note of damage after a repair.
+    /// Removes the damage record after a repair.
     async fn clear(&self) {
         let own = self.own.clone();
         if self.is_suspected().await

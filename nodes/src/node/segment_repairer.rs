@@ -1,9 +1,9 @@
-//! Mends damaged history in its place (storage/segment_repair.rs) with what peers have, beside the running node.
+//! Repairs damaged history in place (storage/segment_repair.rs) with entries from peers, while the node runs.
 //!
-//! Index and term do not prove an entry's contents. So fetched entries are compared with a signed checkpoint before
-//! they are put into place (history_verifier.rs), since false history would make the true history around it look false for
-//! ever. If no checkpoint covers them yet, or other history is missing too, they cannot be checked and are put into
-//! place nevertheless: raft does not need them, and with a hole nothing could ever be checked.
+//! Index and term do not prove an entry's contents, so fetched entries are verified against a signed checkpoint before
+//! they are installed (history_verifier.rs). Invalid entries would make the valid history around them fail verification
+//! forever. If no checkpoint covers them yet, or other history is missing too, they are installed unverified: Raft does
+//! not need them, and nothing could ever be verified while a hole remains.
 
 use super::blocking::blocking;
 use super::history_verifier::HistoryVerifier;
@@ -23,14 +23,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The pauses after attempts for which no peer had the entries. After a power cut of all nodes the peers may return
-/// later, and the next check is a day away.
+/// The backoff after attempts in which no peer had the entries. After a cluster-wide power failure the peers may come
+/// back later, and the next scrub is a day away.
 const AGAIN_AFTER_SECONDS: [u64; 8] = [1, 2, 4, 8, 15, 30, 60, 120];
 
 pub(super) struct SegmentRepairer {
     pub own: Arc<Scrub>,
     pub log: Arc<DurableLog>,
-    /// To the peers that have the damaged entries.
+    /// Used to fetch the damaged entries from peers.
     pub transport: Arc<dyn PeerTransport>,
     pub roster: Arc<Roster>,
     pub entropy: Arc<dyn Entropy>,
@@ -88,7 +88,7 @@ impl SegmentRepairer {
                 return Err(format!("no peer returned entry {from}"));
             }
         }
-        // Its sender lives in the core, which ends this task.
+        // The sender lives in the core, which ends this task.
         let _ = self.disk_space.wait_for(DiskSpace::is_enough).await;
         let (given, entropy) = (mend.given(), self.entropy.clone());
         let Some(mended) = blocking(move || mend.write(&*entropy)).await.map_err(|e| e.to_string())? else {
@@ -111,7 +111,7 @@ impl SegmentRepairer {
         }
         blocking(move || mended.install()).await.map_err(|e| e.to_string())?;
         match is_true {
-            // The peer may still turn out to have given false entries.
+            // The peer's entries may still fail verification later.
             None => tracing::warn!(segment, "no signed checkpoint covers the repaired entries yet"),
             Some(_) => self.ranking.settle(),
         }

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use std::sync::Arc;
 
-/// Passes calls on to the present service.
+/// Forwards calls to the current service.
 pub(super) struct ServiceSwitch(RwLock<Arc<dyn PeerService>>);
 
 impl ServiceSwitch {

@@ -1,5 +1,5 @@
-//! Keeps a node's replay snapshots. New ones are copies of raft's snapshots, so they need no second projector. Those of the
-//! past are checked daily, and folded from the log where they are missing.
+//! Maintains a node's replay snapshots. New ones are copies of Raft's snapshots, so they need no second projector.
+//! Older ones are checked daily, and rebuilt by replaying the log if they are missing.
 
 use crate::applied_tree::split_frontier;
 use crate::history::{HistoryError, HistoryReader, PointUpkeep};
@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How often raft's newest snapshot is looked at, and the pause after a failure.
+/// The polling interval for Raft's newest snapshot, and the backoff after a failure.
 const COPY_EVERY: Duration = Duration::from_secs(10);
 const AFTER_FAILURE: Duration = Duration::from_secs(10 * 60);
-/// The past waits until the node is in service, and is then looked at daily.
+/// Maintenance of older replay snapshots is delayed until the node is in service, and then runs daily.
 const UPKEEP_FIRST_AFTER: Duration = Duration::from_secs(60);
 const UPKEEP_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The frontier at the end of a snapshot is shorter than this, in bytes.
@@ -32,9 +32,9 @@ pub(super) struct PointKeeper {
     pub history: Arc<NodeHistory>,
     pub snapshots: Arc<SnapshotStore>,
     pub projector: SharedProjector,
-    /// With more devices the log is not folded a second time.
+    /// Above this number of devices, the log is not replayed a second time.
     pub devices_max: usize,
-    /// Fetched entries may be false while this is above 0, so no state is made of them.
+    /// While this is above 0, fetched entries are unverified, so no state is built from them.
     pub unproven: watch::Receiver<u64>,
 }
 
@@ -46,7 +46,7 @@ impl PointKeeper {
         );
     }
 
-    /// A failure costs only time of those who read the past, so the node goes on.
+    /// A failure only slows down history queries, so the node keeps running.
     async fn repeat(
         &self,
         mut pause: Duration,
@@ -74,9 +74,9 @@ impl PointKeeper {
         self.projector.read(|state| (state.applied(), Position::of(state.applied(), state.heartbeats())))
     }
 
-    /// Makes a point of raft's newest snapshot if one is due.
+    /// Copies Raft's newest snapshot as a replay snapshot, if one is due.
     fn copy_snapshot(&self, log: &HistoryReader) -> Result<(), Failure> {
-        // The snapshot is a little older than this position, which only spaces the points.
+        // The snapshot is slightly older than this position, which is used only to space replay snapshots.
         let (through, position) = self.end();
         let newest = self.points.list(through).pop();
         let spacing = Spacing::estimated(position, through, through);

@@ -1,8 +1,8 @@
-//! Notices that a task ended that never should.
+//! Detects the exit of a task that must run forever.
 
 use tokio::sync::watch;
 
-/// Reports the end of a task when it is dropped, so also after a panic.
+/// Reports the task's exit on drop, so that it also covers a panic.
 pub(super) struct TaskEndNotice {
     pub name: &'static str,
     pub ended: watch::Sender<Option<&'static str>>,

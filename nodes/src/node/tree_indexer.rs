@@ -27,24 +27,24 @@ const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(super) struct TreeIndexer {
     pub index: TreeIndex,
-    /// Without the running log, since the index notes where entries lie in the files.
+    /// Excludes the running log, since the index records the file positions of entries.
     pub history: Arc<NodeHistory>,
     pub log: Arc<DurableLog>,
     pub projector: SharedProjector,
     pub entropy: Arc<dyn Entropy>,
-    /// Fetched entries may be false while this is above 0, so they are left out.
+    /// While this is above 0, fetched entries are unverified, so they are not indexed.
     pub unproven: watch::Receiver<u64>,
     pub disk_space: watch::Receiver<DiskSpace>,
 }
 
-/// What one round leaves to the next.
+/// State carried from one round to the next.
 #[derive(Default)]
 struct Progress {
-    /// With the time of its check.
+    /// The writer, and the time of its last check.
     writer: Option<(IndexWriter, Instant)>,
     /// The hole that could not be filled, and when that was tried.
     stuck: Option<((LogIndex, LogIndex), Instant)>,
-    /// The index is made anew only once: if the log itself is wrong, that does not help.
+    /// The index is rebuilt only once, since rebuilding does not help if the log itself is wrong.
     was_cleared: bool,
 }
 
@@ -119,7 +119,7 @@ impl TreeIndexer {
             tracing::error!("the hashes in `tree/` do not match the applied entries; rebuilding them");
             writer.clear()?;
         }
-        // Rests for the work since the last chunk.
+        // Pause in proportion to the work done since the last chunk.
         goes_on();
         Ok(())
     }

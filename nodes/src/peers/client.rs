@@ -1,5 +1,5 @@
-//! The client of the peers' wire: one connection with one line per peer and lane, opened when first needed and after
-//! it broke.
+//! The peer RPC client. It keeps one connection with one stream per peer and traffic class (`Lane`), opened on first
+//! use and reopened after a failure.
 
 use super::codec::{BytesCodec, FRAME_BYTES_MAX, LINE_PATH};
 use super::identity::{LineHead, certificate_name};
@@ -65,8 +65,8 @@ pub struct TonicTransport {
     lines: Mutex<BTreeMap<(PeerAddress, Lane), PendingStream>>,
 }
 
-/// A line that is open or being opened, shared by all callers. Opening continues after the caller gave up, since a
-/// call may have less time than a handshake over a long distance takes.
+/// A stream that is open or being opened, shared by all callers. Opening continues after the caller times out, since a
+/// call's timeout may be shorter than a handshake over a high-latency link.
 type PendingStream = Shared<BoxFuture<'static, Result<Arc<PeerStream>, PeerError>>>;
 
 impl TonicTransport {
@@ -94,7 +94,7 @@ impl TonicTransport {
         }
     }
 
-    /// The line that is open, or a new one if there is none or it broke.
+    /// Returns the open stream, or opens a new one if there is none or it has failed.
     fn line(&self, to: &PeerAddress, lane: Lane) -> PendingStream {
         let mut lines = self.lines.lock();
         let known = lines.get(&(to.clone(), lane)).filter(|opening| match opening.peek() {
@@ -121,7 +121,7 @@ impl TonicTransport {
     }
 }
 
-/// Connects, authenticates both sides, and sends the head.
+/// Connects, authenticates both sides, and sends the stream's headers.
 async fn open_line(
     to: PeerAddress,
     head: LineHead,
@@ -174,7 +174,7 @@ impl PeerTransport for TonicTransport {
         Box::pin(self.exchange(to, Lane::of(&request), request, within))
     }
 
-    /// One line keeps the order of its calls.
+    /// A single stream preserves the order of its calls.
     fn call_in_order<'a>(&'a self, to: &'a PeerAddress, request: PeerRequest, within: Duration) -> Reply<'a> {
         Box::pin(self.exchange(to, Lane::Log, request, within))
     }

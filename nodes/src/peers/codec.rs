@@ -1,8 +1,8 @@
-//! Messages of a line, within gRPC's framing but without protobuf.
+//! Encodes the messages on a peer stream, using gRPC framing but not protobuf.
 //!
 //! ```text
 //!   call    number (8, LE) ‖ postcard of the request
-//!   answer  number (8, LE) ‖ kind (1) ‖ postcard of the reply, or why there is none
+//!   answer  number (8, LE) ‖ kind (1) ‖ postcard of the reply, or an error message
 //! ```
 
 use super::message::{MESSAGE_BYTES_MAX, MessageError, encode_after};
@@ -40,7 +40,7 @@ pub(super) fn number_call(mut call: Vec<u8>, number: u64) -> Bytes {
     Bytes::from(call)
 }
 
-/// The number of a call and what it asks for; none if it is shorter than its number.
+/// Splits a call into its number and its request. Returns `None` if it is too short to contain a number.
 pub(super) fn split_call(mut call: Bytes) -> Option<(u64, Bytes)> {
     let number = call.try_get_u64_le().ok()?;
     Some((number, call))
@@ -62,7 +62,7 @@ pub(super) fn encode_malformed(number: u64, why: &str) -> Bytes {
     Bytes::from(answer)
 }
 
-/// Which call is answered, and how; none if the bytes are no answer.
+/// Splits an answer into its call number and its result. Returns `None` if it is malformed.
 pub(super) fn split_answer(mut answer: Bytes) -> Option<(u64, Answer)> {
     let number = answer.try_get_u64_le().ok()?;
     let answer = match answer.try_get_u8().ok()? {

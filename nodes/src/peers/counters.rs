@@ -1,19 +1,19 @@
-//! Counts of what the peers' wire refused, by step.
+//! Counts the connections and calls that the peer server rejected, by stage.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counts since this start of the process.
 #[derive(Debug, Default)]
 pub struct PeerCounters {
-    /// TLS handshakes that failed: another authority, no certificate, no TLS.
+    /// Failed TLS handshakes: wrong CA, no certificate, or no TLS.
     pub handshakes_refused: AtomicU64,
-    /// Connections dropped in their handshake for newer ones, because there were too many.
+    /// Connections evicted during their handshake because too many were pending.
     pub handshakes_pushed_out: AtomicU64,
-    /// Certificates of this authority that name no member of this cluster.
+    /// Certificates from the cluster's CA that do not name a member of this cluster.
     pub identities_refused: AtomicU64,
-    /// Lines whose head names another cluster, sender or receiver.
+    /// Streams whose headers name the wrong cluster, sender or receiver.
     pub heads_refused: AtomicU64,
-    /// Calls that are no request.
+    /// Calls that could not be decoded as a request.
     pub malformed: AtomicU64,
     pub answered: AtomicU64,
 }

@@ -1,11 +1,10 @@
-//! Limits the connections to the peers' port that are not authenticated yet.
+//! Limits unauthenticated connections to the peer port.
 //!
-//! - Their number is bounded, in all and per address, and new ones are always accepted: when all places are taken,
-//!   a new connection replaces the one that waits longest. So a member, which needs milliseconds, always gets
-//!   through.
+//! - Their number is bounded, in total and per address, and new ones are always accepted: when all slots are taken, a
+//!   new connection evicts the oldest. A member, whose handshake takes milliseconds, therefore always gets through.
 //! - An address that has used up its share loses one of its own connections. Otherwise the address with the most
 //!   connections loses one.
-//! - Authenticated members do not take a place here, so nobody can push them out.
+//! - Authenticated members occupy no slot, so they cannot be evicted.
 
 use crate::connection_limiter::{Bounds, ConnectionLimiter, network_of};
 use parking_lot::Mutex;
@@ -13,13 +12,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::task::AbortHandle;
 
-/// Connections in their handshake at one time, and of those from one address.
+/// The maximum number of concurrent handshakes, in total and per address.
 const WAITING_MAX: Bounds = Bounds { all: 256, share: 32 };
 
 #[derive(Clone)]
 pub(super) struct PendingHandshakes(Arc<Mutex<ConnectionLimiter<IpAddr, AbortHandle>>>);
 
-/// A place for one handshake; dropping it frees the place.
+/// A slot for one handshake, released on drop.
 pub(super) struct HandshakeSlot {
     handshakes: PendingHandshakes,
     number: u64,
@@ -32,8 +31,8 @@ impl Default for PendingHandshakes {
 }
 
 impl PendingHandshakes {
-    /// Takes a place; true if another connection was closed for it. `handshake` starts the handshake, which holds the
-    /// place until it is over.
+    /// Takes a slot, and returns true if that evicted another connection. `handshake` starts the handshake, which holds
+    /// the slot until it finishes.
     pub(super) fn enter(
         &self,
         address: IpAddr,
@@ -46,7 +45,7 @@ impl PendingHandshakes {
         // The handshake may be over before it is added here. Then it waits for this lock before it is removed.
         limiter.enter(address, |number| handshake(HandshakeSlot { handshakes: self.clone(), number }));
         drop(limiter);
-        // Dropped outside of the lock, since an aborted handshake frees its place, which needs the lock.
+        // Drop it outside the lock, since an aborted handshake needs the lock to release its slot.
         let is_full = pushed_out.is_some();
         if let Some(pushed_out) = pushed_out {
             pushed_out.abort();

@@ -1,11 +1,11 @@
-//! Checks who a peer is: the name in its certificate, and the heads of its lines.
+//! Verifies a peer's identity: the name in its certificate, and the headers of its streams.
 
 use events::ids::{ClusterId, NodeId};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tonic::codegen::http;
 use tonic::metadata::MetadataMap;
 
-/// Heads of every line.
+/// Headers sent on every stream.
 pub(super) const CLUSTER_HEAD: &str = "muster-cluster";
 pub(super) const FROM_HEAD: &str = "muster-from";
 pub(super) const TO_HEAD: &str = "muster-to";
@@ -16,13 +16,13 @@ pub fn certificate_name(cluster: ClusterId, node: NodeId) -> String {
     format!("node-{node}.{cluster}.muster")
 }
 
-/// The member that a connection's certificate proved.
+/// The member that a connection's certificate authenticates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProvenPeer {
     pub node: NodeId,
 }
 
-/// Why a peer was refused before anything of it was read.
+/// The reason that a peer was rejected before any of its calls were read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     #[error("the peer presented no certificate")]
@@ -53,7 +53,7 @@ pub(super) fn prove(
     named.map(|node| ProvenPeer { node }).ok_or(not_a_node)
 }
 
-/// The heads of a line, sent before its first call.
+/// The headers of a stream, sent before its first call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LineHead {
     pub(super) cluster: ClusterId,
@@ -78,7 +78,7 @@ impl LineHead {
         }
     }
 
-    /// Checks the heads of a line against what they must be.
+    /// Checks a stream's headers against the expected values.
     pub(super) fn check(self, heads: &http::HeaderMap) -> Result<(), IdentityError> {
         for (head, expected) in self.heads() {
             let got = heads.get(head).and_then(|v| v.to_str().ok()).unwrap_or("");

@@ -1,10 +1,10 @@
-//! The client's end of one line: many concurrent calls on one stream, matched to their answers by number.
+//! The client side of a peer stream. It multiplexes concurrent calls, and matches answers to calls by number.
 //!
-//! A stream for each call would cost both ends three frames per message and the setup of the stream; a line costs
-//! that once.
-//!
-//! Invariants: a call is answered at most once; when the line breaks, all waiting calls fail, and later ones fail at
+//! A stream per call would cost both ends three frames per message and the stream setup. A shared stream pays that cost
 //! once.
+//!
+//! Invariants: a call is answered at most once. When the stream fails, all pending calls fail, and later ones fail
+//! immediately.
 
 use super::codec::{Answer, encode_call, number_call, split_answer};
 use super::message::{PeerReply, PeerRequest, decode};
@@ -22,14 +22,14 @@ use tonic::{Status, Streaming};
 /// Calls that may wait to be written; further callers wait, within their own time limit.
 const UNWRITTEN_MAX: usize = 64;
 
-/// One line to one peer. Dropping it closes the stream.
+/// One stream to one peer, closed on drop.
 pub(super) struct PeerStream {
     node: NodeId,
     calls: mpsc::Sender<Bytes>,
     waiting: Arc<Mutex<PendingCalls>>,
 }
 
-/// The calls that wait for answers, or why the line broke.
+/// The calls awaiting answers, or the reason that the stream failed.
 struct PendingCalls {
     next: u64,
     answers: HashMap<u64, oneshot::Sender<Answer>>,
@@ -37,7 +37,7 @@ struct PendingCalls {
 }
 
 impl PeerStream {
-    /// A new line, and the stream of its calls, which is connected afterwards.
+    /// Returns a new handle and the stream of its outgoing calls, which the caller then connects.
     pub fn new(node: NodeId) -> (Self, impl Stream<Item = Bytes> + Send + 'static) {
         let (calls, unwritten) = mpsc::channel(UNWRITTEN_MAX);
         let waiting = PendingCalls { next: 0, answers: HashMap::new(), broken: None };
@@ -74,7 +74,7 @@ impl PeerStream {
         self.waiting.lock().broken.is_some()
     }
 
-    /// Sends a call, and waits for its answer until the line breaks.
+    /// Sends a call, and waits until it is answered or the stream fails.
     pub async fn call(&self, request: &PeerRequest) -> Result<PeerReply, PeerError> {
         let node = self.node;
         let malformed = |why: String| PeerError::Malformed { node, why };

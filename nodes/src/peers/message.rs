@@ -18,11 +18,11 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// One message, in bytes: a forwarded batch or one entry must fit.
+/// The size limit of one message, in bytes. A forwarded batch or one entry must fit.
 pub const MESSAGE_BYTES_MAX: usize = FRAME_BYTES_MAX + 64 * 1024;
-/// The entries of one append are cut above this many bytes of payload.
+/// An append is split once its entries exceed this many bytes of payload.
 pub const APPEND_BYTES_TARGET: usize = 4 * 1024 * 1024;
-/// A range of committed entries ends once it exceeds so many bytes.
+/// A range of committed entries ends once it exceeds this many bytes.
 pub const RANGE_BYTES_TARGET: usize = 2 * 1024 * 1024;
 /// A snapshot travels in pieces of this size.
 pub const SNAPSHOT_CHUNK_BYTES: usize = crate::storage::snapshot_spill::PIECE_BYTES;
@@ -40,29 +40,30 @@ pub enum PeerRequest {
     PreVote(#[serde(with = "raft_format")] VoteRequest<TypeConfig>),
     TransferLeader(#[serde(with = "raft_format")] TransferLeaderRequest<TypeConfig>),
     Snapshot(SnapshotChunk),
-    /// A batch that a follower's ingress made, for the leader to stamp and propose.
+    /// A batch from a follower's ingress, for the leader to timestamp and propose.
     Forward(ForwardedBatch),
-    /// An operator wants another member to lead: this one, or the leader's choice.
+    /// An operator requests a leadership transfer, to the given member or to one that the leader chooses.
     HandOver {
         to: Option<NodeId>,
     },
     Status,
     /// Asks for the term and the committed index of this member's log, for a member that repairs its log.
     LogStanding,
-    /// Committed entries from this index on, for one that repairs its log.
+    /// Requests committed entries starting at this index, for a member that is repairing its log.
     LogRange {
         from: LogIndex,
     },
-    /// How far deliveries to webhooks came, by name, as far as the sender knows.
+    /// The sender's webhook delivery cursors, by webhook name.
     WebhookCursors(BTreeMap<String, LogIndex>),
-    /// A person wants this member to lead for this time, whatever the preferred region is. Members of older versions
-    /// do not know it.
+    /// An operator pins leadership to this member for this duration, overriding the preferred region. Older versions do
+    /// not support this request.
     HoldLeadership {
         millis: u64,
     },
-    /// Whether this member's disk has enough space, so that it can lead. Members of older versions do not know it.
+    /// Asks whether this member has enough disk space to be the leader. Older versions do not support this request.
     DiskSpace,
-    /// What the sender's disk holds, and what it saw on this member's. Members of older versions do not know it.
+    /// The sender's disk position, and the position that it observed on this member's disk. Older versions do not
+    /// support this request.
     Disks(DiskReport),
 }
 
@@ -74,7 +75,7 @@ pub enum PeerReply {
     Snapshot(SnapshotReceipt),
     /// The outcomes in postcard, or why there are none.
     Forward(Result<Bytes, ProposeError>),
-    /// Whom the leader asked to lead; none if it could not.
+    /// The member that the leader asked to take over, or `None` if it could not ask any.
     HandOver {
         to: Option<NodeId>,
     },
@@ -84,7 +85,8 @@ pub enum PeerReply {
     /// This member refuses the request.
     Refused(String),
     LogStanding(LogStanding),
-    /// In order and without a gap, about [`RANGE_BYTES_TARGET`]; none if the first one is not held.
+    /// Contiguous entries in order, about [`RANGE_BYTES_TARGET`] in size. Empty if this member does not have the first
+    /// one.
     LogRange(Vec<CommittedEntry>),
     /// The cursors that this member knows.
     WebhookCursors(BTreeMap<String, LogIndex>),
@@ -95,10 +97,10 @@ pub enum PeerReply {
     Disks(DiskReport),
 }
 
-/// What two members tell each other, so that one with an older copy of its disk finds out.
+/// The report that two members exchange to detect that one restarted from an older copy of its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskReport {
-    /// What the sender's disk holds for good, if it knows.
+    /// The position that is permanently on the sender's disk, if known.
     pub own: Option<OnDisk>,
     /// What the sender saw on the receiver's disk.
     pub yours: Option<Sighting>,
@@ -106,7 +108,7 @@ pub struct DiskReport {
     pub voters: BTreeMap<NodeId, String>,
 }
 
-/// The term of a disk's vote, and an entry of its log. Neither ever falls.
+/// The term of the vote on a disk, and an entry of its log. Neither ever decreases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OnDisk {
     pub term: u64,
@@ -124,11 +126,11 @@ impl OnDisk {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sighting {
     pub held: OnDisk,
-    /// The member has run since it saw this.
+    /// The observing member has not restarted since the observation.
     pub is_recent: bool,
 }
 
-/// Where a member's log stands.
+/// The status of a member's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogStanding {
     /// The term of the vote on its disk.
@@ -221,7 +223,7 @@ pub struct PeerStatus {
     pub term: u64,
     pub leader: Option<NodeId>,
     pub applied: LogIndex,
-    /// `Projector::level` of its program; 0 while it has no fold yet.
+    /// The `Projector::level` of its program, or 0 while it has no projector yet.
     pub level: u16,
     /// State digests at recent fixed indices, ascending.
     pub digests: Vec<LevelDigest>,
@@ -231,7 +233,7 @@ pub struct PeerStatus {
     pub version: String,
 }
 
-/// Why bytes are no message.
+/// A message decoding error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed peer message: {0}")]
 pub struct MessageError(String);
@@ -241,7 +243,7 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Bytes, MessageError> {
     encode_after(Vec::new(), message).map(Bytes::from)
 }
 
-/// Encodes a request or a reply after a head.
+/// Encodes a request or a reply, appending it to `head`.
 pub(super) fn encode_after<T: Serialize>(head: Vec<u8>, message: &T) -> Result<Vec<u8>, MessageError> {
     postcard::to_extend(message, head).map_err(|e| MessageError(e.to_string()))
 }

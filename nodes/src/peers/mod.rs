@@ -1,17 +1,18 @@
-//! The wire between members: one call, answered once, over mutual TLS.
+//! The RPC transport between members: one reply per call, over mutual TLS.
 //!
 //! ```text
-//!   raft/network ─┐                                              ┌─▶ raft handlers
-//!   proposer ─────┼─ PeerTransport::call ══ gRPC, mutual TLS ══▶ gate ─ PeerService::answer ─┼─▶ proposer (forwarded batches)
-//!   watch ────────┘   (client.rs, line.rs)            (server.rs, identity.rs)               └─▶ status
+//!                                                                                     ┌─▶ Raft handlers
+//!   raft/network ─┐                                                                   │
+//!   proposer ─────┼─ PeerTransport::call ══ gRPC, mutual TLS ══▶ PeerService::answer ─┼─▶ proposer (forwarded batches)
+//!   watch ────────┘   (client.rs, line.rs)                 (server.rs, identity.rs)   └─▶ status
 //! ```
 //!
-//! Calls travel on *lines*: a stream of calls to a peer and of their answers back, opened when first needed and again
-//! when it broke. A peer's identity is checked first. Its certificate is signed by the cluster's own authority and
-//! names cluster and node ([`certificate_name`]); every line names cluster, sender and receiver in its head.
-//! Mismatches are refused and counted before a byte of a call is read.
+//! Calls and replies are multiplexed on a bidirectional stream (`line` in identifiers), which is opened on first use
+//! and reopened after a failure. The server checks the peer's identity first. The certificate must be signed by the
+//! cluster's own CA and name the cluster and node ([`certificate_name`]), and each stream's headers must name the
+//! cluster, sender and receiver. Mismatches are rejected and counted before any call is read.
 //!
-//! Simulation replaces the sockets behind [`PeerTransport`] and [`PeerService`].
+//! The simulation replaces the sockets behind [`PeerTransport`] and [`PeerService`].
 
 mod client;
 mod codec;
@@ -46,7 +47,7 @@ pub struct PeerAddress {
     pub address: String,
 }
 
-/// Why a call brought no reply. Whether the peer acted on it is unknown unless it refused.
+/// The reason that a call got no reply. Unless the peer refused the call, it is unknown whether the peer acted on it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     #[error("node {node} cannot be reached: {why}")]
@@ -72,7 +73,7 @@ pub trait PeerTransport: Send + Sync + 'static {
     }
 }
 
-/// What a node does with a call of a peer whose identity was proven.
+/// Handles calls from authenticated peers.
 pub trait PeerService: Send + Sync + 'static {
     fn answer(&self, from: NodeId, request: PeerRequest) -> BoxFuture<'_, PeerReply>;
 }

@@ -1,4 +1,4 @@
-//! What the leader answers to a forwarded batch that it did not commit.
+//! The errors that the leader returns for a forwarded batch.
 
 use serde::{Deserialize, Serialize};
 

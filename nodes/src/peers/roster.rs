@@ -1,14 +1,14 @@
-//! The members of the cluster, as this node knows them.
+//! This node's view of the cluster's members.
 //!
 //! ```text
-//!   configuration ──▶ roster ◀── raft's membership, once the log says one
+//!   configuration ──▶ roster ◀── Raft's membership, once the log contains one
 //!                        │
-//!                        └──▶ members.json: what the log said last, for a start that needs peers before raft runs
+//!                        └──▶ members.json: the last logged membership, for a start that needs peers before Raft runs
 //! ```
 //!
-//! A node that was away may not know the present members, and can learn them only from these. So the roster does not
-//! decide who is accepted: certificates prove that a node belongs to the cluster, and the log says which members were
-//! removed.
+//! A node that was offline may not know the current members, and can learn them only from those members. The roster is
+//! therefore not an allowlist: certificates prove that a node belongs to the cluster, and the log records which members
+//! were removed.
 
 use super::PeerAddress;
 use crate::config::{MemberConfig, NodeConfig};
@@ -30,7 +30,7 @@ pub struct Member {
     pub id: NodeId,
     pub name: String,
     pub region: String,
-    /// `host:port`, as the configuration says it, or else the log.
+    /// `host:port` from the configuration, or else from the log.
     pub address: String,
     pub votes: bool,
 }
@@ -39,7 +39,7 @@ pub struct Member {
 struct KnownMembers {
     /// Ascending by id.
     members: Vec<Member>,
-    /// Removed for good.
+    /// Permanently removed members.
     gone: BTreeSet<NodeId>,
 }
 
@@ -120,8 +120,8 @@ impl Roster {
         self.known.read().gone.contains(&node)
     }
 
-    /// Whether a node may use the peers' wire: all may except those that the log says were removed. A member whose
-    /// removal was decided but not carried out may still use it, since a majority may need it until then.
+    /// Whether a node may use the peer transport, which is true unless the log records its removal. A member whose
+    /// removal was requested but is not complete may still use it, since a majority may depend on it until then.
     #[must_use]
     pub fn welcomes(&self, node: NodeId) -> bool {
         let known = self.known.read();

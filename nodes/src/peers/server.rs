@@ -1,5 +1,5 @@
-//! The server of the peers' wire. It checks TLS, then the member's name, then the line's head, and only then reads
-//! calls.
+//! The peer RPC server. It checks TLS, the member's name and the stream's headers, in that order, before it reads any
+//! call.
 
 use super::codec::{BytesCodec, FRAME_BYTES_MAX, LINE_PATH, encode_malformed, encode_reply, split_call};
 use super::counters::PeerCounters;
@@ -38,7 +38,7 @@ use tower::service_fn;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(3);
 /// Authenticated connections that may wait to be served.
 const PROVEN_MAX: usize = 64;
-/// Calls of one line that are answered at the same time; further ones stay in the socket.
+/// The maximum number of concurrent calls handled per stream. Further calls wait in the socket.
 const UNDER_WAY_MAX: usize = 64;
 
 /// This node's identity, with which callers are checked.
@@ -48,7 +48,7 @@ struct PeerCheck {
     own: NodeId,
     roster: Arc<Roster>,
     counters: Arc<PeerCounters>,
-    /// One for each step, so that a port scan does not hide a member with the wrong name.
+    /// Separate for each stage, so that a port scan does not hide a member with the wrong name.
     refusals: Arc<Refusals>,
 }
 
@@ -58,7 +58,7 @@ struct Refusals {
     heads: RareLog,
 }
 
-/// The peers' wire of one node, serving until [`PeerServer::stop`].
+/// A node's peer RPC server, which runs until [`PeerServer::stop`].
 pub struct PeerServer {
     stop: watch::Sender<bool>,
     task: tokio::task::JoinHandle<()>,
@@ -246,7 +246,7 @@ struct Endpoint {
 }
 
 impl Endpoint {
-    /// Checks the head before any call is read.
+    /// Checks the headers before any call is read.
     fn check_head(&self, request: &http::Request<Body>) -> Result<ProvenPeer, IdentityError> {
         let peer = request.extensions().get::<ProvenPeer>().copied().ok_or(IdentityError::NoCertificate)?;
         let expected = LineHead { cluster: self.gate.cluster, from: peer.node, to: self.gate.own };
@@ -255,8 +255,8 @@ impl Endpoint {
     }
 }
 
-/// The server's end of one line. All its calls are answered within the task that writes the answers, so that none
-/// moves between threads.
+/// Serves one stream. All its calls are handled in the task that writes the answers, so that none moves between
+/// threads.
 async fn serve_line(
     endpoint: Endpoint,
     request: http::Request<Body>,

@@ -1,4 +1,4 @@
-//! Mutual TLS 1.3 with the cluster's own authority; no other authority is trusted.
+//! Mutual TLS 1.3 with the cluster's own CA. No other CA is trusted.
 
 use super::identity::prove;
 use crate::config::PeersConfig;
@@ -25,7 +25,7 @@ impl PeerTls {
         PeerTls::load_if(config, |_| Ok(()))
     }
 
-    /// As [`PeerTls::load`]. Files that the other members would refuse are not used, also not as renewed ones.
+    /// Like [`PeerTls::load`], but rejects files that the other members would reject, including on renewal.
     pub fn of_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> Result<Self, TlsError> {
         PeerTls::load_if(config, move |config| check_member(config, cluster, node))
     }
@@ -54,7 +54,7 @@ pub fn check_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> R
         Ok(named) => return foreign(format!("it belongs to node {}, but this is node {node}", named.node)),
         Err(_) => return foreign(format!("it does not name a node of cluster {cluster}")),
     }
-    // The time is no mark of a foreign certificate, and the clock may be wrong during a boot.
+    // A validity-period error does not indicate a foreign certificate, and the clock may be wrong during boot.
     match verifier(config)?.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
         Ok(_)
         | Err(rustls::Error::InvalidCertificate(

@@ -15,7 +15,7 @@ pub const ASK_EVERY: Duration = Duration::from_secs(1);
 /// Until all peers answered once, they are asked this often, so that a cluster starts quickly.
 const ASK_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
 const ROUNDS_AT_FIRST: u32 = 50;
-/// The distance to a peer is the shortest of so many round trips.
+/// The latency to a peer is the minimum of this many round trips.
 const DISTANCE_ROUNDS: usize = 300;
 /// The first round trips include a handshake, and wait for nodes that are busy with their start.
 const DISTANCE_ROUNDS_MIN: usize = 60;
@@ -36,10 +36,10 @@ pub struct PeerReport {
     /// How far its clock was ahead of this node's, in milliseconds; only of the last round.
     pub ahead_millis: Option<i64>,
     pub round_trip_micros: Option<u64>,
-    /// The shortest round trip of about the last five minutes, which is the network's distance without delays of busy
-    /// nodes.
+    /// The shortest round trip in about the last five minutes, which measures network latency without the delays of
+    /// busy nodes.
     pub distance_micros: Option<u64>,
-    /// Enough round trips were measured to judge timers by it.
+    /// Enough round trips have been measured to check the Raft timers against them.
     pub is_distance_sure: bool,
 }
 
@@ -117,7 +117,7 @@ fn keep_open(peer: PeerAddress, transport: Arc<dyn PeerTransport>) {
 struct RoundTrips(VecDeque<u64>);
 
 impl RoundTrips {
-    /// Takes the report's round trip, and gives it the distance.
+    /// Records the report's round trip, and sets the report's minimum latency.
     fn follow(&mut self, report: &mut PeerReport) {
         self.0.extend(report.round_trip_micros);
         if self.0.len() > DISTANCE_ROUNDS {

@@ -1,6 +1,6 @@
-//! Receives snapshots: one at a time, bounded, and on disk instead of in memory.
+//! Receives snapshots one at a time, with a size limit, and buffers them on disk instead of in memory.
 //!
-//! An interrupted transfer continues: a sender that begins it again learns how much was received already.
+//! Transfers are resumable: a sender that restarts one is told how much has already been received.
 
 use super::machine::off_the_runtime;
 use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotStore};
@@ -14,10 +14,10 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// Keeps the pieces of the snapshot that is being received.
+/// Stores the chunks of the snapshot being received.
 pub struct Inbound {
     shelf: Arc<SnapshotStore>,
-    /// Held while a piece is written, so that pieces come one after the other.
+    /// Held while a chunk is written, to serialize writes.
     transfer: Mutex<Option<Transfer>>,
 }
 
@@ -28,7 +28,7 @@ struct Transfer {
     spill: Spill,
 }
 
-/// The result of a piece.
+/// The result of receiving a chunk.
 enum PieceOutcome {
     Part(Transfer),
     All(SnapshotOnDisk),
@@ -37,13 +37,13 @@ enum PieceOutcome {
 /// How much of a snapshot was received.
 #[derive(Debug)]
 pub enum Progress {
-    /// The next piece starts here.
+    /// The offset of the next chunk.
     Kept { offset: u64 },
-    /// All of it, sealed in its file.
+    /// The complete snapshot, encrypted in its file.
     Whole(SnapshotBytes),
 }
 
-/// Why a piece is not kept. The sender tries again later.
+/// The reason that a chunk was not stored. The sender retries later.
 #[derive(Debug, thiserror::Error)]
 pub enum InboundError {
     #[error("a snapshot of {total} bytes exceeds the limit of {SNAPSHOT_BYTES_MAX}")]
@@ -62,7 +62,7 @@ impl Inbound {
         Inbound { shelf, transfer: Mutex::default() }
     }
 
-    /// Adds a piece from a sender whose vote was checked. Returns the whole snapshot after the last piece.
+    /// Adds a chunk from a sender whose vote has been checked. Returns the whole snapshot after the last chunk.
     pub async fn add(&self, from: NodeId, chunk: SnapshotChunk) -> Result<Progress, InboundError> {
         let mut under_way = self.transfer.lock().await;
         self.refuse(under_way.as_ref(), from, &chunk)?;
@@ -82,7 +82,7 @@ impl Inbound {
             return Err(InboundError::OutOfOrder { offset });
         }
         let kept = off_the_runtime(move || {
-            // Pieces that were received already are not written again.
+            // Chunks that were already received are not written again.
             if follows && let Err(error) = transfer.spill.add(&data) {
                 transfer.spill.discard();
                 return Err(error.into());

@@ -1,4 +1,4 @@
-//! Who leads, as far as this node knows.
+//! Tracks this node's view of the current leader.
 
 use super::MusterRaft;
 use crate::peers::PeerAddress;
@@ -17,7 +17,7 @@ const SETTLES_WITHIN: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// This node leads and applied the first entry of its term, so it may stamp.
+    /// This node is the leader and has applied the first entry of its term, so it may timestamp entries.
     Here {
         leader: CommittedLeaderIdOf<TypeConfig>,
     },
@@ -123,7 +123,7 @@ async fn follow(
             () = sleep_until(settled_at), if unsettled && !soon => true,
         };
         if !goes_on {
-            // Raft's last word may be that this node leads.
+            // Raft's final metrics may still show this node as the leader.
             publish.send_replace(Leadership::Nobody);
             return;
         }

@@ -22,14 +22,14 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// One read of entries takes about this many bytes: what goes to a follower in one message, or to apply at a time.
+/// The approximate size limit of one read, and so of one message to a follower or one batch to apply.
 const READ_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The log as openraft sees it. Clones share the log.
 #[derive(Clone)]
 pub struct LogStore {
     log: Arc<DurableLog>,
-    /// Where gaps in history are recorded that a purge leaves.
+    /// Records the gaps in history that a purge leaves.
     gaps: Option<Arc<GapTracker>>,
 }
 
@@ -65,8 +65,8 @@ impl LogStore {
         entries.into_iter().map(entry_from_log).collect()
     }
 
-    /// Raft ends when it cannot read an entry. The log is marked as damaged first, so that the error names the cause,
-    /// and the next start repairs it from peers.
+    /// Marks the log as damaged before Raft stops on an unreadable entry, so that the error names the cause and the
+    /// next start repairs the log from peers.
     fn condemn(&self, error: &StorageError) {
         if let StorageError::Corrupt(damage) = error
             && damage.is_repairable()

@@ -1,10 +1,10 @@
-//! openraft's state machine: the projector, the tree of its entries, their snapshots, and where they stand.
+//! openraft's state machine: the projector, the Merkle tree of applied entries, their snapshots, and the applied index.
 //!
-//! - The projector lives in memory; what survives a restart is the last snapshot and the log after it. A snapshot of
-//!   another level was folded by other rules, so the state is folded again from the first entry.
-//! - Applied index, membership and state are one unit: only openraft's worker changes them, together, and one
-//!   snapshot holds them all.
-//! - A snapshot is built from a frozen copy that shares the projector's pages, so that apply goes on meanwhile.
+//! - The projector lives in memory. Only the last snapshot and the log after it survive a restart. A snapshot of a
+//!   different feature level was built by different rules, so the state is then replayed from the first entry.
+//! - Applied index, membership and state form one unit: only openraft's worker changes them, together, and one snapshot
+//!   contains them all.
+//! - A snapshot is built from a copy-on-write view of the projector, so entries continue to be applied meanwhile.
 
 use super::log_store::{encode_membership, entry_from_log};
 use super::refused_snapshot::{RefusedSnapshots, is_full};
@@ -68,7 +68,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// A snapshot of other rules is set aside, since its state must be folded again.
+    /// A snapshot of a different feature level is set aside, since its state must be rebuilt by replay.
     fn last_of_this_level(&self) -> Result<Option<Snapshot>, io::Error> {
         while let Some(kept) = self.shelf.last()? {
             let Some(level) = kept.other_level()? else { return Ok(Some(kept)) };
@@ -111,14 +111,14 @@ impl Machine {
         Ok(())
     }
 
-    /// The next entry on the way to the purge floor; none if the machine stands there or above it.
+    /// The next entry needed to reach the purge floor, or `None` if the machine is at or above it.
     #[must_use]
     pub fn below_floor(&self) -> Option<LogIndex> {
         let next = self.applied.map_or(0, |log_id| log_id.index + 1);
         (self.applied_index() < (self.floor)()).then_some(next)
     }
 
-    /// Whether there was no snapshot to go on from.
+    /// Whether there was no usable snapshot, so that replay starts at the first entry.
     #[must_use]
     pub fn folds_anew(&self) -> bool {
         self.folds_anew
@@ -134,8 +134,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Computes the tree from the files if the snapshot does not contain it. `history` is none while a part of it is
-    /// unproven.
+    /// Computes the Merkle tree from the log files if the snapshot does not contain it. `history` is `None` while part
+    /// of it is unverified.
     pub fn know_tree(&self, history: Option<&NodeHistory>) -> Result<(), StorageError> {
         let tree = self.projector.tree();
         if tree.head().is_some() {
@@ -253,7 +253,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotBytes) -> Result<(), io::Error> {
         let (shelf, snapshot) = (self.shelf.clone(), Snapshot { meta: meta.clone(), data });
         let (snapshot, (fold, frontier)) = off_the_runtime(move || {
-            // Read before it is kept, since an unreadable snapshot must not replace a readable one.
+            // Decode it before storing it, since an unreadable snapshot must not replace a readable one.
             let fold = snapshot::read(&snapshot)?;
             shelf.keep(&snapshot)?;
             Ok((snapshot, fold))
@@ -280,7 +280,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Encodes and keeps a copy of the projector.
+/// Encodes and stores a copy of the projector.
 pub struct Builder {
     meta: SnapshotMeta,
     /// Taken by the first build.
@@ -305,7 +305,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             }
             Err(full) if is_full(&full) => {
                 self.refused.skip(&full);
-                // Raft would end on an error, but ignores a snapshot that is not newer than the last one.
+                // An error would stop Raft, but it ignores a snapshot that is not newer than the last one.
                 let (meta, snapshot) = (SnapshotMeta::default(), SnapshotBytes::Here(Bytes::new()));
                 Ok(SnapshotOf::<TypeConfig, _> { meta, snapshot })
             }
@@ -350,7 +350,7 @@ impl Builder {
     }
 }
 
-/// Runs work that takes long or waits for the disk on a thread for blocking work.
+/// Runs long-running work or disk I/O on the blocking thread pool.
 pub(super) async fn off_the_runtime<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, io::Error> + Send + 'static,
 ) -> Result<T, io::Error> {

@@ -1,12 +1,12 @@
-//! openraft, and muster's implementations of its traits.
+//! Muster's implementations of the openraft traits.
 //!
 //! ```text
-//!   proposer ──▶ openraft ──▶ log_store ──▶ storage/        (append, fsync, vote)
-//!                  │  ▲ └───▶ network ────▶ peers/          (append entries, votes, snapshots out)
-//!                  │  └────── node/peer_handler          (the same, in; inbound: snapshots piece by piece)
-//!                  │  └────── older_disk                 (holds calls back while this node's disk is older than it was)
-//!                  │  └────── purging                    (removes the log's oldest entries, none that a member waits for)
-//!                  │  └────── snapshotting               (decides when a snapshot is made)
+//!   proposer ──▶ openraft ──▶ log_store ──▶ storage/     (append, fsync, vote)
+//!                  │  ▲ └───▶ network ────▶ peers/       (outgoing appends, votes and snapshots)
+//!                  │  └────── node/peer_handler          (the same, incoming; `inbound` receives snapshot chunks)
+//!                  │  └────── older_disk                 (blocks RPCs after this node's disk was rolled back)
+//!                  │  └────── purging                    (purges old entries, except those that a member still needs)
+//!                  │  └────── snapshotting               (decides when to take a snapshot)
 //!                  └────────▶ machine ────▶ shared_projector (committed entries, snapshots)
 //!                                    └────▶ applied_tree     (their Merkle tree, compared with checkpoints)
 //! ```

@@ -1,4 +1,4 @@
-//! openraft's calls to its peers, over the peers' wire.
+//! Sends openraft's RPCs over the peer transport.
 
 use super::purging::Transfers;
 use super::snapshot_bytes::SnapshotBytes;
@@ -20,19 +20,19 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A peer installs a snapshot of the largest fleet within this time. If it dies meanwhile, the connection breaks.
+/// The timeout for a peer to install a snapshot of the largest fleet. If the peer dies meanwhile, the connection
+/// breaks.
 const INSTALL_WITHIN: Duration = Duration::from_secs(600);
 
 /// Makes a client per peer.
 pub struct Network {
     pub own: NodeId,
     pub transport: Arc<dyn PeerTransport>,
-    /// Entries must be on the peer's disk within this time; longer than openraft's own limit, which is made for
+    /// The timeout for a peer to persist entries. It is longer than openraft's own timeout, which is meant for
     /// heartbeats.
     pub append_within: Duration,
-    /// Appends to one peer that may be in flight at the same time. At a short distance one is best, since entries
-    /// that arrive meanwhile are sent together. Over a long distance each would wait a round trip for the one before
-    /// it.
+    /// The maximum number of appends in flight to one peer. With low latency, one is best, since entries that arrive
+    /// meanwhile are batched. With high latency, each append would wait a round trip for the previous one.
     pub appends_at_once: usize,
     /// The members that are being sent a snapshot.
     pub transfers: Transfers,
@@ -129,8 +129,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let appends =
             appends.map(move |(number, rpc)| client.append_one_of_many(number, rpc, option.clone()));
         let answers = appends.buffered(client.appends_at_once);
-        // After an append that was not accepted completely, the later ones are void, and raft decides again what to
-        // send.
+        // Once an append is not fully accepted, the later ones are invalid, and Raft decides again what to send.
         let answers = futures::stream::unfold(Some(answers.boxed()), |answers| async move {
             let mut answers = answers?;
             let (answer, goes_on) = answers.next().await?;
@@ -161,7 +160,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         }
     }
 
-    /// Sends the snapshot in pieces; each must be kept before the next one is sent.
+    /// Sends the snapshot in chunks. The peer must store each chunk before the next one is sent.
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -169,7 +168,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        // openraft does not limit the whole transfer, so the time limit applies to each piece.
+        // openraft does not limit the whole transfer, so the timeout applies to each chunk.
         let send = self.send_pieces(vote, snapshot, option.hard_ttl());
         tokio::select! {
             result = send => Ok(result?),
@@ -227,8 +226,8 @@ impl PeerClient {
         let last = rpc.entries.last().map_or(before, |entry| Some(entry.log_id));
         let in_order = number > 0 || !rpc.entries.is_empty();
         match self.append(rpc, option, in_order).await {
-            // The peer accepted the append before this one, so it received them in another order. Raft would take
-            // this for a lost log.
+            // The peer accepted the previous append, so it must have received them out of order. Raft would mistake
+            // this conflict for a lost log.
             Ok(AppendEntriesResponse::Conflict) if number > 0 => (
                 Err(NetworkError::from_string("the peer received entries in a different order").into()),
                 false,
@@ -241,7 +240,8 @@ impl PeerClient {
         }
     }
 
-    /// Begins with the first piece. A peer that has more of this snapshot, from an interrupted transfer, answers so.
+    /// Starts with the first chunk. A peer that has more of this snapshot from an interrupted transfer replies with its
+    /// offset.
     async fn send_pieces(
         &self,
         vote: Vote,
@@ -257,8 +257,8 @@ impl PeerClient {
             let piece = from_disk(&data, move |data| data.piece(offset, SNAPSHOT_CHUNK_BYTES)).await?;
             let end = offset + piece.len() as u64;
             let chunk = SnapshotChunk { transfer, vote, meta: meta.clone(), offset, total, data: piece };
-            // The last piece is answered once the snapshot is installed. If the sender gave up before, it would send
-            // everything again.
+            // The peer acknowledges the last chunk only after installing the snapshot. A sender that timed out earlier
+            // would send everything again.
             let within = if end == total { within.max(INSTALL_WITHIN) } else { within };
             match self.call(RPCTypes::InstallSnapshot, PeerRequest::Snapshot(chunk), within).await? {
                 PeerReply::Snapshot(SnapshotReceipt::Installed(response)) => {

@@ -1,13 +1,13 @@
-//! Purges entries that a snapshot contains, except those that are kept for lagging members, and those that a member
-//! will need after the snapshot that it is being sent.
+//! Purges log entries that a snapshot covers. It keeps some for lagging members, and those that a member will need
+//! after the snapshot that it is receiving.
 //!
 //! ```text
-//!   a snapshot at 900 goes to node 3 ──▶ nothing above 900 is purged ──▶ node 3 has it, and asks for 901
-//!                                          └─ while it moves on: until it is as near as a member that lags may be
+//!   a snapshot at 900 is sent to node 3 ──▶ nothing above 900 is purged ──▶ node 3 installs it and requests 901
+//!                                             └─ while node 3 makes progress, until it is within the normal lag
 //! ```
 //!
-//! Otherwise, if sending and installing a snapshot takes longer than the log takes to grow by the kept entries,
-//! snapshots would be sent again and again for ever.
+//! Without this, snapshots would be sent forever whenever sending and installing one takes longer than the log takes to
+//! grow by the number of retained entries.
 
 use super::MusterRaft;
 use events::ids::{LogIndex, NodeId};
@@ -19,10 +19,10 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// A member that accepted nothing for this time is not waited for any more.
+/// Purging stops waiting for a member that has made no progress for this long.
 const STILL_MAX: Duration = Duration::from_secs(120);
-/// A member that is further behind is not waited for either, since opening the log reads everything that is not
-/// purged.
+/// Purging also stops waiting for a member that is further behind than this, since opening the log reads every unpurged
+/// entry.
 const HELD_ENTRIES_MAX: u64 = 2_000_000;
 /// A member with a snapshot has caught up once it is this close to the end of the log, or within `keep_entries`.
 const NEAR_ENTRIES: u64 = 1024;
@@ -43,8 +43,8 @@ impl Transfers {
         self.0.lock().insert(to, Transfer { through: index, moved_at: Instant::now() });
     }
 
-    /// The index after which nothing may be purged, if a member needs it. `has` returns up to where a member has the
-    /// log, which ends at `last`. A member within `near` entries of the end has caught up.
+    /// The index after which nothing may be purged, if a member needs those entries. `has` returns the last index that
+    /// a member has, and the log ends at `last`. A member within `near` entries of the end has caught up.
     fn held(&self, has: impl Fn(NodeId) -> Option<LogIndex>, last: LogIndex, near: u64) -> Option<LogIndex> {
         let mut transfers = self.0.lock();
         transfers.retain(|node, transfer| {

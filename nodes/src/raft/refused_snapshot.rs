@@ -1,9 +1,11 @@
-//! Handles snapshots that the disk refuses. openraft ends when a builder fails, so a full disk is not reported to it.
+//! Handles disk errors while writing snapshots. openraft stops when a builder fails, so a full disk is not reported to
+//! it.
 //!
-//! - No space: the snapshot is skipped, counted, and made later. The log is not affected, and nothing is purged
-//!   meanwhile. The pause grows, since raft is asked again every two seconds and the log needs the remaining space.
-//! - Any other error of the disk: its contents are unknown. The log ends first and then the process, as after any
-//!   failure of the disk. Otherwise raft would end with an error that does not name the cause.
+//! - Out of space: the snapshot is skipped, counted, and retried later. The log is not affected, and nothing is purged
+//!   meanwhile. The backoff grows, since a snapshot is requested every two seconds and the log needs the remaining
+//!   space.
+//! - Any other disk error: the disk's contents are unknown. The log is stopped first and then the process, as after any
+//!   disk failure. Otherwise Raft would stop with an error that does not name the cause.
 
 use crate::storage::error::StorageError;
 use crate::storage::log::DurableLog;
@@ -38,7 +40,7 @@ impl RefusedSnapshots {
         RefusedSnapshots { log, measures, rest: Arc::default() }
     }
 
-    /// Whether the last refusal was too recent.
+    /// Whether the backoff after the last skipped snapshot is still running.
     pub(super) fn is_resting(&self) -> bool {
         self.rest.lock().until.is_some_and(|until| Instant::now() < until)
     }
@@ -58,8 +60,7 @@ impl RefusedSnapshots {
         tracing::warn!(%why, ?again_after, "cannot create a snapshot; the log will not be compacted until one is created");
     }
 
-    /// The disk failed while a snapshot was written or read. The log ends first, so that the process ends with that
-    /// cause.
+    /// Stops the log after a disk failure during snapshot I/O, so that the process exits with that cause.
     pub(super) fn end_log(&self, error: Error) -> Error {
         if is_of_the_disk(&error) {
             self.log.fail(&format!("a snapshot: {error}"));

@@ -6,9 +6,9 @@ use events::ids::ClusterId;
 use openraft::{Config, SnapshotPolicy};
 use std::sync::Arc;
 
-/// The most entries of one append; the network limits its bytes.
+/// The maximum number of entries per append. The network layer limits its size in bytes.
 const APPEND_ENTRIES_MAX: u64 = 1024;
-/// One piece of a snapshot must be answered within this time, in milliseconds.
+/// The timeout for one snapshot chunk, in milliseconds.
 const SNAPSHOT_PIECE_MS: u64 = 30_000;
 
 /// openraft's configuration: pre-vote on, leadership never restored without an election.
@@ -27,7 +27,7 @@ pub fn settings(cluster: ClusterId, timers: &RaftTimers) -> Result<Arc<Config>, 
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
-        // A member that was restored, or is of a released version, may come back with a shorter log (`super::older_disk`).
+        // A member that was restored, or runs a released version, may rejoin with a shorter log (`super::older_disk`).
         allow_log_reversion: Some(true),
         ..Config::default()
     };

@@ -1,4 +1,4 @@
-//! Stored snapshots: where the machine keeps them, and how it reads them.
+//! Stores and reads the state machine's snapshots.
 
 use super::snapshot_bytes::SnapshotBytes;
 use crate::applied_tree::split_frontier;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// A snapshot may not be larger than this, in bytes.
 pub const SNAPSHOT_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
 
-/// A state and its place in the log.
+/// A state and its position in the log.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub meta: SnapshotMeta,
@@ -48,8 +48,8 @@ pub fn read(snapshot: &Snapshot) -> Result<(Projector, Option<Frontier>), io::Er
     Ok((fold, frontier))
 }
 
-/// The level of a snapshot, from its first bytes, if this program does not read it. Such a state was folded by other
-/// rules and must not be used, since this node's state would then differ from the others' for good.
+/// Returns a snapshot's feature level, read from its first bytes, if this program does not support it. Such a state was
+/// built by different rules. Using it would make this node's state diverge permanently from the others'.
 #[must_use]
 pub fn other_level(first_bytes: &[u8]) -> Option<u16> {
     snapshot_level(first_bytes).filter(|level| !SNAPSHOT_LEVELS.contains(level))

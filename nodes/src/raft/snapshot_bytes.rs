@@ -22,7 +22,7 @@ impl SnapshotBytes {
         }
     }
 
-    /// Identifies these bytes, so that a receiver of a part can get the rest. May take long.
+    /// An identifier of these bytes, which lets a receiver resume a partial transfer. May be slow.
     #[must_use]
     pub fn name(&self) -> u64 {
         match self {
@@ -44,7 +44,7 @@ impl SnapshotBytes {
         }
     }
 
-    /// All of them. Blocks on the disk.
+    /// Returns the whole snapshot. Blocks on disk I/O.
     pub fn whole(&self) -> io::Result<Bytes> {
         self.piece(0, usize::try_from(self.total()).map_err(io::Error::other)?)
     }

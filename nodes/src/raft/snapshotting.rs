@@ -1,10 +1,10 @@
-//! Decides when a snapshot is made: after a number of entries, and not before the log grew by a fraction of the last
-//! snapshot's size.
+//! Decides when to take a snapshot: after a number of entries, but not before the log has grown by a fraction of the
+//! last snapshot's size.
 //!
-//! The cost of a snapshot depends on the size of the state, however little changed: with a million devices it has 750
-//! MB, and a busy cluster writes 5,000 entries within seconds. This rule keeps the bytes written for snapshots within
-//! a few times those of the log, and what a start must replay within a fraction of its snapshot. If one was found
-//! damaged, another is made at once.
+//! A snapshot's cost depends on the size of the state, however little has changed: with a million devices it is 750 MB,
+//! and a busy cluster writes 5,000 entries within seconds. This rule limits the bytes written for snapshots to a few
+//! times those of the log, and the replay at startup to a fraction of the snapshot's size. If a snapshot is found
+//! damaged, another is taken immediately.
 
 use super::MusterRaft;
 use events::ids::LogIndex;
@@ -20,7 +20,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// The log must grow by the last snapshot's size divided by this.
 const PART: u64 = 4;
 
-/// How much the log grew since the last snapshot, and how large that is; in bytes. Clones share it.
+/// The growth of the log since the last snapshot, and that snapshot's size, in bytes. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct LogGrowth(Arc<Counts>);
 

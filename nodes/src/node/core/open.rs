@@ -1,4 +1,4 @@
-//! How a core is opened, step by step: the disk, the tasks that maintain the log, raft, and what uses raft.
+//! Opens a core in order: storage, the log maintenance tasks, Raft, and the components that use Raft.
 
 use super::{Core, CoreDeps};
 use crate::clock_guard::ClockGuard;
@@ -53,16 +53,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A peer must have entries on its disk within this time, in milliseconds, however short the election timeout is.
+/// The minimum timeout for a peer to persist appended entries, in milliseconds, however short the election timeout is.
 const APPEND_MS_MIN: u64 = 2_000;
 
-/// From this round trip on appends do not wait for each other.
+/// Appends are pipelined when the round trip takes at least this long.
 const FAR_MS: u64 = 5;
-/// Then so many may be in flight. A peer answers twice as many calls of one line at one time.
+/// The maximum number of pipelined appends in flight. A peer handles twice as many concurrent calls per stream.
 const APPENDS_AT_ONCE_FAR: usize = 32;
 
 impl Core {
-    /// Opens the disk and recovers the state; nothing is said to other members before [`Core::run`].
+    /// Opens storage and recovers the state. Nothing is sent to other members before [`Core::run`].
     pub fn open(deps: CoreDeps) -> BoxFuture<'static, Result<Self, NodeError>> {
         Box::pin(Self::open_parts(deps))
     }
@@ -110,7 +110,7 @@ impl Core {
             ("webhook cursors", webhooks.keep_cursors().boxed()),
             ("webhooks", webhooks.run().boxed()),
             ("disk space", DiskSpaceWatch { disk, dir, space: disk_space.clone() }.run().boxed()),
-            // It may end by itself.
+            // This task may exit normally.
             ("scrubbing", scrubbing.run().then(|()| std::future::pending()).boxed()),
             ("segment watch", segment_watch.run().boxed()),
             ("replay snapshots", point_keeper.run().boxed()),
@@ -172,7 +172,7 @@ impl Core {
     }
 }
 
-/// What the disk held: the log, the state that was folded from it, and the history that the log lacks.
+/// The data recovered from disk: the log, the state replayed from it, and the history missing from the log.
 struct RecoveredNode {
     store: LogStore,
     projector: SharedProjector,
@@ -181,7 +181,7 @@ struct RecoveredNode {
     shelf: Arc<SnapshotStore>,
 }
 
-/// Opens log and snapshots, and folds the state. What this node's disk cannot give comes from peers.
+/// Opens the log and snapshots, and replays the state. Entries missing from this node's disk are fetched from peers.
 async fn recover(deps: &CoreDeps) -> Result<(RecoveredNode, Machine), NodeError> {
     let CoreDeps { config, keyring, entropy, disk, transport, measures, roster, .. } = deps;
     let projector = SharedProjector::measured(Projector::new(), measures.clone(), deps.clock.clone());
@@ -222,7 +222,7 @@ fn backfilling(
     })
 }
 
-/// Reads log, fetched history and snapshots from time to time, and repairs what is damaged.
+/// Periodically scrubs the log, fetched history and snapshots, and repairs any damage.
 fn scrubbing(
     deps: &CoreDeps,
     recovered: &RecoveredNode,
@@ -348,7 +348,7 @@ fn proposer(
     Proposer::new(proposer, deps.entropy.as_ref())
 }
 
-/// Webhooks, and how far their deliveries came.
+/// Webhooks and their delivery cursors.
 fn webhooks(
     deps: &CoreDeps,
     recovered: &RecoveredNode,

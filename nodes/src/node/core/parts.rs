@@ -13,13 +13,13 @@ use crate::webhooks::WebhookReadings;
 use std::sync::Arc;
 
 impl Core {
-    /// What this node's log lacks of history.
+    /// The ranges of history missing from this node's log.
     #[must_use]
     pub fn gaps(&self) -> &Arc<GapTracker> {
         &self.gaps
     }
 
-    /// How deliveries to webhooks go.
+    /// Webhook delivery status.
     #[must_use]
     pub fn webhook_readings(&self) -> &WebhookReadings {
         &self.webhook_readings
@@ -36,13 +36,13 @@ impl Core {
         &self.history
     }
 
-    /// What changed before the feed begins.
+    /// Changes from before the start of the change feed.
     #[must_use]
     pub fn past_changes(&self) -> &PastChanges {
         &self.past_changes
     }
 
-    /// Who signs the head of the log.
+    /// Signs checkpoints of the log.
     #[must_use]
     pub fn checkpoint_signer(&self) -> &Arc<CheckpointSigner> {
         &self.checkpoint_signer
@@ -53,13 +53,13 @@ impl Core {
         &self.clock_guard
     }
 
-    /// Whether this node came back with an older disk.
+    /// Detects whether this node restarted from an older copy of its disk.
     #[must_use]
     pub fn disk_guard(&self) -> &Arc<DiskGuard> {
         &self.disk_guard
     }
 
-    /// Whether a person gave the leadership to this node for a time.
+    /// Whether an operator has temporarily pinned leadership to this node.
     #[must_use]
     pub fn held(&self) -> &LeadershipHold {
         &self.held

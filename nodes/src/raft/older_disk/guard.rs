@@ -1,4 +1,4 @@
-//! What this node knows about the age of its disk, and which of raft's calls pass because of it.
+//! Tracks whether this node's disk was rolled back, and blocks Raft RPCs accordingly.
 
 use super::sightings::{SIGHTINGS_FILE, Sightings};
 use crate::peers::message::{DiskReport, OnDisk, Sighting};
@@ -24,25 +24,27 @@ use tokio::sync::watch;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskState {
-    /// The members were not asked yet. Raft's calls wait.
+    /// The other members have not been asked yet. Raft RPCs wait.
     Unchecked,
     Current,
-    /// The disk is older. The node takes no part until these voters answer.
+    /// The disk was rolled back. The node does not participate until these voters answer.
     Waits {
         silent: BTreeSet<NodeId>,
     },
-    /// The node follows leaders from `term` on, and helps to elect only a log that reaches `longest`.
+    /// The node follows leaders from `term` on, and votes only for a candidate whose log reaches `longest`.
     CatchesUp {
         term: u64,
         longest: Option<LogId>,
     },
-    /// The others went on without entries that this node knows committed. It takes no part, so that its disk keeps them.
+    /// The other members continued without entries that this node knows to be committed. The node does not participate,
+    /// so that its disk keeps those entries.
     LeftOut {
         committed: LogIndex,
     },
 }
 
-/// `muster cluster restore` made the disk, and the new generation has not started. A restore has its own rules.
+/// The disk was written by `muster cluster restore`, and the new generation has not started. A restore has its own
+/// rules.
 pub(super) const RESTORING: u64 = u64::MAX;
 
 pub struct DiskGuard {
@@ -56,9 +58,10 @@ pub struct DiskGuard {
     pub(super) sightings: Mutex<Sightings>,
     /// The members with which sightings were exchanged since the start.
     met: Mutex<BTreeSet<NodeId>>,
-    /// Sightings of earlier terms are settled: the node came back in this one. [`RESTORING`] settles all.
+    /// The term in which the node rejoined. Sightings from earlier terms are resolved. [`RESTORING`] resolves all of
+    /// them.
     pub(super) settled_term: AtomicU64,
-    /// Whether a leader's append fitted the log since the start.
+    /// Whether an append from a leader has matched the log since startup.
     has_followed: AtomicBool,
     reverted: RareLog,
 }
@@ -99,7 +102,8 @@ impl DiskGuard {
         self.state.subscribe()
     }
 
-    /// The voters without which this node went on from an older disk. Entries that only they have are lost.
+    /// The voters that were absent when this node resumed from a rolled-back disk. Entries that only they have are
+    /// lost.
     #[must_use]
     pub fn went_on_without(&self) -> BTreeSet<NodeId> {
         self.sightings.lock().without.clone()
@@ -108,7 +112,7 @@ impl DiskGuard {
     /// Answers a member's report with this node's.
     #[must_use]
     pub fn answer(&self, from: NodeId, theirs: &DiskReport, raft: &MusterRaft) -> DiskReport {
-        // The answer has the sighting that the member's report may replace.
+        // The reply contains the sighting that the member's report may be about to replace.
         let answer = self.report_for(from, self.synced(raft));
         self.hear(from, theirs);
         answer
@@ -138,7 +142,7 @@ impl DiskGuard {
             (DiskState::Current, _) => None,
             (DiskState::CatchesUp { .. }, None) if is_from_leader => None,
             (DiskState::CatchesUp { longest, .. }, Some(log)) if log >= longest => None,
-            // Another member with an older disk needs term and last entry.
+            // Another member with a rolled-back disk needs this node's term and last entry.
             (_, Some(_)) => {
                 let standing = self.log.standing();
                 let vote = standing.vote.map_or(Vote::new(0, from), vote_from_log);
@@ -204,7 +208,8 @@ impl DiskGuard {
         self.met.lock().insert(from);
     }
 
-    /// What is both synced and committed. Entries of one term come from one leader, so the lower of two is both.
+    /// The last entry that is both synced and committed. Entries of one term come from one leader, so the lower of the
+    /// two positions satisfies both.
     pub(super) fn synced(&self, raft: &MusterRaft) -> Option<OnDisk> {
         let flushed = raft.watch_log_progress().get()?;
         let (last, committed) = (flushed.last_log_id?, self.log.standing().committed?);
@@ -212,7 +217,7 @@ impl DiskGuard {
         (last.leader_id.term == committed.term).then_some(held)
     }
 
-    /// What the disk holds or is about to. A snapshot is applied before the log knows it.
+    /// The position that is on disk or about to be. A snapshot is applied before the log records it.
     pub(super) fn held(&self) -> OnDisk {
         let applied = self.projector.read(|fold| fold.applied());
         let standing = self.log.standing();
@@ -250,7 +255,8 @@ impl DiskGuard {
         if standing.vote.is_some_and(|vote| vote.term > term) {
             return;
         }
-        // An empty append follows what this node acknowledged. Later ones may overtake an append that is under way.
+        // An empty append starts after the entry that this node acknowledged. Later ones may overtake an append in
+        // flight.
         if !self.has_followed.load(Ordering::Relaxed) {
             let (held, follows) = (self.held(), rpc.prev_log_id.map_or(0, |id| id.index));
             if follows <= held.index {
@@ -268,12 +274,12 @@ impl DiskGuard {
     }
 }
 
-/// Within one log the terms never fall, and each index has one entry.
+/// Within one log, terms never decrease and each index has one entry.
 fn fit_one_log(one: LogId, other: LogId) -> bool {
     one.cmp(&other) == one.index.cmp(&other.index)
 }
 
-/// The wire for raft's own calls.
+/// The transport for outgoing Raft RPCs.
 pub struct GuardedTransport(pub Arc<DiskGuard>);
 
 impl GuardedTransport {
@@ -294,7 +300,7 @@ impl PeerTransport for GuardedTransport {
             self.admit(to, &request).await?;
             let is_heartbeat = matches!(&request, PeerRequest::Append(rpc) if rpc.entries.is_empty());
             let reply = self.0.transport.call(to, request, within).await?;
-            // The member is of a released version, or its process went back together with its disk.
+            // The member runs a released version, or its process was rolled back together with its disk.
             if is_heartbeat
                 && matches!(reply, PeerReply::Append(AppendEntriesResponse::Conflict))
                 && self.0.reverted.may_speak().is_some()

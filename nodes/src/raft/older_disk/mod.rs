@@ -1,25 +1,26 @@
-//! Finds out whether this node came back with an older copy of its disk, such as the snapshot of a virtual machine.
+//! Detects that this node restarted from an older copy of its disk, such as a virtual machine snapshot.
 //!
-//! Such a log is intact, so only the other members can tell. The node has forgotten votes and acknowledgements, and one of
-//! them may have made a majority.
+//! Such a log is intact, so only the other members can detect the rollback. The node has forgotten votes and
+//! acknowledgements, any of which may have completed a majority. A *sighting* is the term and log position that one
+//! member has observed on another member's disk.
 //!
 //! ```text
-//!   Unchecked ── nobody saw more on this disk ──▶ Current ◀── has an entry of a later term ──┐
-//!       └── a member saw more ──▶ Waits ── every voter named its term and its last entry ──▶ CatchesUp
+//!   Unchecked ── no sighting is ahead of this disk ──▶ Current ◀── has an entry of a later term ──┐
+//!       └── a sighting is ahead ──▶ Waits ── every voter reported its term and last entry ──▶ CatchesUp
 //! ```
 //!
-//! | file | job |
+//! | File | Purpose |
 //! |---|---|
-//! | `sightings.rs` | what this node saw on the disks of the others, kept over restarts |
-//! | `guard.rs` | the state, and which of raft's calls pass in it |
-//! | `task.rs` | exchanges sightings each second, and leads from `Waits` to `Current` |
+//! | `sightings.rs` | Persists this node's sightings of the other members |
+//! | `guard.rs` | Holds the state, and decides which Raft RPCs it allows |
+//! | `task.rs` | Exchanges sightings every second, and drives the state from `Waits` to `Current` |
 //!
 //! Invariants:
-//! - A sighting names only what was synced and committed. No crash and no truncation takes that from a disk.
-//! - Two members exchange their sightings before one of raft's calls passes between them.
-//! - The node returns in a term above that of every voter. So it neither votes twice in a term, nor helps a leader that it
-//!   voted out, and a leader of any version forgets what the node had acknowledged.
-//! - Until it has caught up it votes only for a log that is as long as the longest of all voters.
+//! - A sighting covers only synced and committed data, which neither a crash nor a truncation can remove from a disk.
+//! - Two members exchange sightings before any Raft RPC passes between them.
+//! - The node rejoins in a term above that of every voter. It therefore neither votes twice in a term nor helps a
+//!   leader that it voted out, and a leader of any version forgets what the node had acknowledged.
+//! - Until it has caught up, it votes only for a log that is as long as the longest among all voters.
 
 mod guard;
 mod sightings;

@@ -1,4 +1,5 @@
-//! What this node saw on the disks of the other members, and what they saw on its own.
+//! Persists sightings: the disk positions that this node observed on other members, and that they observed on this
+//! node.
 
 use crate::peers::message::{OnDisk, Sighting};
 use crate::storage::disk::Disk;
@@ -13,14 +14,14 @@ pub const SIGHTINGS_FILE: &str = "sightings.json";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Sightings {
-    /// The latest that each member's disk held.
+    /// The latest position observed on each member's disk.
     of_others: BTreeMap<NodeId, OnDisk>,
     /// The members whose sighting was made since this process started.
     #[serde(skip)]
     recent: BTreeSet<NodeId>,
     /// The sighting that showed this node's disk to be older, until the node has caught up.
     pub own: Option<Sighting>,
-    /// The voters without which this node went on, until they are back or removed.
+    /// The voters that were absent when this node resumed, until they return or are removed.
     pub without: BTreeSet<NodeId>,
 }
 
@@ -38,7 +39,8 @@ impl Sightings {
         Some(Sighting { held, is_recent: self.recent.contains(&member) })
     }
 
-    /// An earlier term, or less in the same term, changes nothing: that disk is older, and will return in a later term.
+    /// Ignores an earlier term, or an earlier entry in the same term: that disk was rolled back, and its node will
+    /// rejoin in a later term.
     pub fn see(&mut self, member: NodeId, held: OnDisk) {
         let seen = self.of_others.entry(member).or_insert(held);
         if held >= *seen {

@@ -1,4 +1,4 @@
-//! Exchanges sightings with the other members, and brings a node with an older disk back.
+//! Exchanges sightings with the other members, and rejoins the cluster after a disk rollback.
 
 use super::guard::{DiskGuard, DiskState, RESTORING};
 use super::sightings::{SIGHTINGS_FILE, Sightings};
@@ -19,16 +19,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// Programs from this level on know [`PeerRequest::Disks`].
+/// The first feature level that supports [`PeerRequest::Disks`].
 const LEVEL: u16 = 11;
 /// Sightings are written this often.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
 /// A node that catches up checks this often whether it is done.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
-/// After all nodes were stopped, a majority with older disks waits this long for the rest. Then it goes on, since that is
-/// how an operator restores a cluster from copies that he made himself.
+/// After all nodes were stopped, a majority with rolled-back disks waits this long for the rest. It then proceeds,
+/// because this is how operators restore a cluster from their own disk copies.
 const WAIT_FOR_ALL: Duration = Duration::from_secs(10);
-/// It then skips so many terms. An absent voter has not reached the new one, and so cannot replace the new leader.
+/// The number of terms that such a majority skips. An absent voter cannot have reached the new term, so it cannot
+/// replace the new leader.
 const TERMS_SKIPPED: u64 = 1_000;
 /// No member has this id, so a vote for it elects nobody.
 const NOBODY: NodeId = 0;
@@ -40,7 +41,7 @@ pub struct DiskTask {
 }
 
 impl DiskTask {
-    /// Runs for ever.
+    /// Never returns.
     pub async fn run(self) {
         let guard = &self.guard;
         let mut written = (Instant::now(), Sightings::default());
@@ -56,7 +57,7 @@ impl DiskTask {
             let state = guard.state.borrow().clone();
             let pause = match state {
                 DiskState::Waits { .. } => {
-                    // A restart must find the note, since the log will soon look like a current one.
+                    // The record of the rollback must survive a restart, since the log will soon look current.
                     if written.1.own.is_some() {
                         self.ask_voters(&reports, &mut majority_since).await;
                     }
@@ -107,7 +108,7 @@ impl DiskTask {
         guard.sightings.lock().without.retain(|node| voters.contains(node) && !is_back(node));
     }
 
-    /// Writes the sightings if they changed: what concerns this node's own disk at once.
+    /// Writes the sightings if they changed. Changes about this node's own disk are written immediately.
     async fn write(&self, (at, written): &mut (Instant, Sightings)) {
         let now = self.guard.sightings.lock().clone();
         let outline = |it: &Sightings| (it.own.map(|own| own.is_recent), it.without.clone());
@@ -178,8 +179,8 @@ impl DiskTask {
         }
     }
 
-    /// A leader of `term` or later has all committed entries, and they come before its own. The others may elect one in
-    /// `term` itself, and then no further election comes.
+    /// A leader of `term` or later has all committed entries, and they precede its own. The other members may elect a
+    /// leader in `term` itself, in which case no further election follows.
     fn finish_from(&self, term: u64) {
         let flushed = self.raft.watch_log_progress().get().and_then(|flushed| flushed.last_log_id);
         if flushed.is_some_and(|last| last.leader_id.term >= term) {
@@ -189,7 +190,7 @@ impl DiskTask {
         }
     }
 
-    /// A node that was left out stays so.
+    /// A node never leaves the `LeftOut` state.
     fn enter(&self, next: DiskState) {
         self.guard.state.send_if_modified(|state| {
             !matches!(state, DiskState::LeftOut { .. }) && std::mem::replace(state, next.clone()) != next
