@@ -22,7 +22,7 @@ use events::vocabulary::{AbilitiesSeen, DeviceActivated};
 use sha2::{Digest, Sha256};
 
 impl Step<'_> {
-    /// The same transcript again gets what was granted for it; a license is created at most once.
+    /// A repeated transcript gets its original grant, so a license is created at most once.
     pub(crate) fn device_activated(&mut self, event: DeviceActivated) -> Outcome {
         let Some(slot) = self.state.slot_of(&event.device) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
@@ -64,7 +64,7 @@ impl Step<'_> {
         let Outcome::Activated(mut grant) = outcome else { return outcome };
         self.weigh_answer(slot, place, brings_code);
         let has_same_license = self.state.records.get(slot).is_some_and(|record| record.license == license);
-        // A terminal that is still beside the device's row has not won the identity.
+        // A terminal that is still a secondary holder (not in the device's row) has not won the identity.
         if self.state.holder_of(slot, grant.epoch).is_none() {
             self.resolve_usage_flags(slot, &usage_flags, brings_code && has_same_license);
         }
@@ -109,7 +109,7 @@ impl Step<'_> {
         self.activate(slot, event, transcript, seen.as_ref())
     }
 
-    /// The answer to a transcript that came before; none if it is new.
+    /// The outcome for a transcript that was already applied, or `None` if it is new.
     pub(crate) fn activated_before(&self, slot: Slot, transcript: &[u8; 32]) -> Option<Outcome> {
         let record = self.state.records.get(slot)?;
         if let Some(link) = record.activated_before(transcript) {
@@ -119,7 +119,7 @@ impl Step<'_> {
         died.then_some(Outcome::Refused(RejectionReason::EpochStale))
     }
 
-    /// The node verified the ticket's mac and age; this checks what depends on the log.
+    /// Runs the ticket checks that depend on the log. The node has already verified the ticket's MAC and age.
     pub(crate) fn check_ticket(
         &self,
         generation: Generation,

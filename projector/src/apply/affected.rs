@@ -1,4 +1,4 @@
-//! The devices that an event concerns, by the state before it.
+//! Finds the devices that an event affects, using the state before the event.
 
 use super::working_state::WorkingState;
 use crate::state::license::CodeStatus;

@@ -1,4 +1,4 @@
-//! Steps of automation that people must allow.
+//! Approval requests for automated steps that an operator must approve.
 
 use super::case::approval;
 use super::changes::Change;
@@ -15,7 +15,7 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 use events::vocabulary::{StepApproved, StepRejected};
 
 impl Step<'_> {
-    /// Asks people for a step, in the case of its finding.
+    /// Opens an approval request for a step, in the flag's case.
     pub(crate) fn open_ask(&mut self, flag: u32, policy: &str, rung: &Rung, until: Timestamp) {
         let (kind, needed) = (rung.kind, rung.approvals);
         let ask = Ask { kind, needed, until, given: Vec::new(), settled: false };
@@ -32,7 +32,7 @@ impl Step<'_> {
         self.changed(Change::ApprovalAsked { case: CaseNumber::of(at), subject, kind, needed });
     }
 
-    /// The finding was closed, so nobody is asked any more. What was taken ends as planned.
+    /// Ends the approval request because the flag was closed. Steps already in force end as planned.
     pub(crate) fn end_ask(&mut self, flag: u32) {
         let case = self.state.index.reactions.cases.get(&flag).copied();
         let Some(case) = case.and_then(|at| self.state.cases.get_mut(at)) else { return };
@@ -91,7 +91,7 @@ impl Step<'_> {
 }
 
 impl WorkingState {
-    /// The case in which people are asked for this step now, because of the open finding of this kind.
+    /// The case with a pending approval request for this step, for the open flag of this kind.
     pub(crate) fn case_asking(
         &self,
         kind: FlagKind,

@@ -1,4 +1,5 @@
-//! Who did what: a write that changed something is recorded under the name of its caller. Logins are revoked by that name.
+//! Maintains the audit log: records each write that changed something under its caller's name. Logins are revoked by
+//! the same name.
 
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
@@ -26,7 +27,7 @@ struct Summary {
 }
 
 impl AttributedWrite {
-    /// None for a batch that is no write of the API.
+    /// Returns `None` for a batch that is not an API write.
     pub(super) fn of(state: &WorkingState, events: &[Event]) -> Option<Self> {
         let (Event::WriteAttributed(caller), events) = events.split_last()? else { return None };
         let summary = |event: &Event| {
@@ -46,7 +47,8 @@ impl AttributedWrite {
 }
 
 impl Step<'_> {
-    /// Refused and repeated events changed nothing, and are left out. A write that waits for a second approver is recorded as that.
+    /// Omits rejected and duplicate events, which changed nothing. A write that waits for a second approver is recorded
+    /// as pending.
     pub(super) fn record_write(&mut self, write: AttributedWrite, outcomes: &[Outcome]) {
         let changed = |summary: &Summary, outcome: &Outcome| match summary.is_guard {
             true => *outcome == Outcome::Declined(Decline::NeedsSecondPerson),
@@ -112,7 +114,7 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
         | Event::WriteConditioned(_)
         | Event::WriteListed(_)
         | Event::AccountNamed(_) => return None,
-        // Routine reports of programs would push people's changes out of the audit log.
+        // Routine reports from programs would push operators' changes out of the audit log.
         Event::UsageReported(_) => return None,
         Event::AuthorizerKeysRotated(event) => (none(), &event.reason),
         Event::HeartbeatIntervalSet(event) => (format!("{} ms", event.heartbeat_millis), &event.reason),

@@ -1,4 +1,4 @@
-//! Bans of sources, and their end. What a person orders comes first: automation neither replaces nor shortens it.
+//! Bans and unbans NATS users. An operator's ban takes precedence: automation neither replaces nor shortens it.
 
 use super::changes::Change;
 use super::decide::POLICY;
@@ -14,7 +14,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{SourceBanned, SourceUnbanned};
 
-/// Why findings are closed that no person looked at.
+/// The reason recorded on flags that an unban closes without a review.
 const LET_IN: &str = "a person let the source in again";
 
 impl Step<'_> {
@@ -47,7 +47,7 @@ impl Step<'_> {
         }
     }
 
-    /// While a person's ban lasts, the step counts as taken.
+    /// While an operator's ban is in force, the step counts as executed.
     fn ban_by_policy(&mut self, event: SourceBanned, flag: FlagId) -> Outcome {
         let Some(key) = self.state.wanting_ban(&event.source, flag) else {
             return Outcome::Declined(Decline::CauseNotOpen);
@@ -75,7 +75,7 @@ impl Step<'_> {
         self.state.bans.insert(Ban { source, until, cause, index: self.index, at: self.now });
     }
 
-    /// Adds a line to the history of each device that spoke last on this source.
+    /// Adds a line to the history of each device that last connected as this NATS user.
     fn tell_devices_on(&mut self, source: &SourceId, what: HistoryEvent) {
         if self.state.has_level(features::BAN_HISTORY) {
             let slots = self.state.on_sources(std::iter::once(source)).into_values().flatten();
@@ -94,8 +94,8 @@ impl Step<'_> {
         }
     }
 
-    /// A person ended this ban: the findings about the source lead to nothing more, and automation leaves it alone for a
-    /// while. If automation had banned it, the person found that wrong.
+    /// Handles an operator's unban: flags on the NATS user cause no further steps, and a cool-down begins. If
+    /// automation issued the ban, the unban marks it as a wrong decision.
     pub(crate) fn let_in(&mut self, ban: Ban, by: &str, reason: &str) {
         self.changed(Change::SourceUnbanned { source: ban.source.clone(), by: by.to_owned() });
         if !self.state.has_policies() {

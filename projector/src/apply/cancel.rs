@@ -1,7 +1,7 @@
-//! Cancellations: a license ends before its term is over.
+//! Cancellations, which end a license before its term is over.
 //!
-//! A token is valid offline until its lease ends. So the next verdict brings one that ends with the license, and if an older
-//! token may outlive the license, the device is told at that end to delete it.
+//! A token is valid offline until its lease ends. The next verdict therefore delivers a token that expires with the
+//! license. If an older token may outlive the license, the device is told to delete it when the license ends.
 
 use super::license_edit::LicenseEdit;
 use super::outcome::{Decline, Outcome};
@@ -225,7 +225,7 @@ impl Step<'_> {
         }
     }
 
-    /// Comes after the entry's events, since a device obeys only directives with ascending ids.
+    /// Runs after the entry's events, because a device accepts directives only in ascending order of ID.
     pub(crate) fn recall_tokens(&mut self) {
         let mut ordinals = RECALL_ORDINALS;
         for at in std::mem::take(&mut self.recalls) {

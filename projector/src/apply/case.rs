@@ -79,7 +79,8 @@ impl Step<'_> {
         if self.state.has_level(features::CASE_TIMES) { self.now } else { Timestamp::ZERO }
     }
 
-    /// The owner of a copied device proved himself. If a step hit him too, its case keeps when that ended.
+    /// Handles the owner of a cloned device proving ownership. If a step also affected the owner, the case records when
+    /// that ended.
     pub(crate) fn free_owner_in_case(&mut self, slot: Slot) {
         let is_free = self.state.records.get(slot).is_some_and(|record| record.incidents.bound_by.is_none());
         let Some(flag) = self.state.open_clone(slot).filter(|_| is_free) else { return };
@@ -115,7 +116,7 @@ impl Step<'_> {
         }
     }
 
-    /// Ends the case to which an order of automation belongs.
+    /// Ends the case that an automated command belongs to.
     pub(crate) fn end_case_of_order(&mut self, order: u32) {
         let cause = self.state.operations.get(order).map(|order| &order.cause);
         let Some(Cause::Flag(flag)) = cause else { return };
@@ -143,8 +144,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Has the same effect as an order to reinstate or to let a source in: the finding is closed, and automation leaves its
-    /// subject alone for a while.
+    /// Has the same effect as a reinstate or unban command: closes the flag, and starts a cool-down for its subject.
     fn reverse(&mut self, ordinal: u16, flag: u32, subject: &FlagSubject, by: &str, reason: &str) {
         if let FlagSubject::Device(device) = subject {
             let cause = Cause::Operator { name: by.to_owned(), reason: reason.to_owned() };
@@ -192,7 +192,7 @@ impl Step<'_> {
         cases.filter(|(_, case)| self.state.cases.get(*case).is_some_and(Case::is_open)).collect()
     }
 
-    /// The first decision counts.
+    /// Only the first decision is recorded.
     pub(super) fn decide_case(&mut self, at: u32, decision: Decision, by: &str, reason: &str) {
         let (index, now) = (self.index, self.now);
         let Some(case) = self.state.cases.get_mut(at).filter(|case| case.decided.is_none()) else { return };

@@ -1,4 +1,5 @@
-//! Challenges: what every terminal that uses an identity must prove, and what it has proven. `contest` judges it.
+//! Tracks challenges: what each terminal that uses an identity must prove, and what it has proven. `contest` evaluates
+//! the results.
 
 use super::decide::POLICY;
 use super::operation::clipped;
@@ -18,13 +19,13 @@ use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, Factor, Factors, Legitimacy, OperationKind};
 use events::vocabulary::{AbilitiesSeen, ChallengeOrdered, DeviceActivated, OperationOrdered};
 
-/// After a pause of the log of this length, in milliseconds, a terminal has its whole time for an answer again.
+/// After a gap in the log of this length, in milliseconds, a terminal's deadline for answering starts over.
 const OUTAGE_MILLIS: u64 = 3 * 3_600_000;
 /// A clone flag within this time after the last one counts as a repetition, in milliseconds.
 const REPEATED_WITHIN_MILLIS: u64 = 30 * 24 * 3_600_000;
 
 impl WorkingState {
-    /// Whether one of those who use the identity answers challenges.
+    /// Whether any terminal with this identity supports challenges.
     pub(crate) fn can_answer_challenge(&self, slot: Slot) -> bool {
         let tried = || self.trial.as_ref().is_some_and(|trial| trial.answers.contains(&slot));
         let answers = |record: &Record| record.sessions().any(Session::answers_challenges);
@@ -43,8 +44,9 @@ impl WorkingState {
         Factor::ALL.iter().copied().filter(named).collect()
     }
 
-    /// The clone flag that caused this order, if the last one was closed a short time ago because only one terminal answered. A
-    /// copy that takes turns with its original passes every other challenge, so only the code can decide.
+    /// The clone flag that caused this command, if the previous one was recently closed because only one terminal
+    /// answered. A copy that takes turns with its original passes any other challenge, so only the activation code can
+    /// decide.
     fn repeated_clone(&self, slot: Slot, order: u32) -> Option<u32> {
         let at = self.open_clone(slot).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
         let flag = self.flags.get(at).filter(|flag| {
@@ -76,7 +78,7 @@ impl WorkingState {
         if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE }
     }
 
-    /// Where a challenge cannot decide between several terminals, each is asked for the code besides.
+    /// If a challenge cannot decide between several terminals, each is also asked for the activation code.
     pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
         match self.has_level(features::CODE_CHALLENGES)
             && self.is_left_to_people(slot)
@@ -92,8 +94,8 @@ impl WorkingState {
     }
 }
 
-/// Whether the terminal in the row goes on from the session that the license's code opened, and no other does. A copy of
-/// its flash would.
+/// Whether the terminal in the row is the only one that continues the session opened by the license's code. A copy of
+/// its flash would continue that session too.
 fn brought_code(record: &Record) -> bool {
     let coded = record.incidents.contest.coded;
     record.session.has_branch(coded) && record.sessions().filter(|other| other.has_branch(coded)).count() == 1
@@ -109,7 +111,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// A person wants a device to prove something.
+    /// Applies a challenge that an operator requested.
     pub(crate) fn challenge_ordered(&mut self, ordinal: u16, event: ChallengeOrdered) -> Outcome {
         let ChallengeOrdered { device, factors, expires, by, reason } = event;
         let Some(slot) = self.state.slot_of(&device) else {
@@ -140,8 +142,8 @@ impl Step<'_> {
         Outcome::Ordered { directive: None }
     }
 
-    /// Asks every terminal with this identity. Once the license's code decided who owns it, only the code is asked
-    /// for.
+    /// Challenges every terminal with this identity. Once the license's code has decided ownership, only the code is
+    /// requested.
     pub(crate) fn challenge(&mut self, slot: Slot, order: u32, factors: Factors, until: Timestamp) {
         let (now, since) = (self.now, self.index);
         self.end_challenge(slot, Settlement::Expired);
@@ -172,8 +174,8 @@ impl Step<'_> {
         record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
     }
 
-    /// A terminal that is restricted because others use its identity can always present the code. That it was activated
-    /// with the code before proves nothing now.
+    /// A terminal that is restricted because others use its identity can always present the code. An earlier activation
+    /// with the code does not count as proof.
     pub(crate) fn ask_for_code(&mut self, slot: Slot) {
         if let Some(record) = self.state.records.get_mut(slot) {
             let proof = &mut record.incidents.contest.proof;
@@ -182,7 +184,7 @@ impl Step<'_> {
         }
     }
 
-    /// Counts heartbeats whose verdicts contain the challenge. With the next heartbeat the terminal surely knows it.
+    /// Counts heartbeats whose verdicts contain the challenge. The next heartbeat shows that the terminal received it.
     pub(crate) fn count_asked(&mut self, slot: Slot) {
         let Some(record) = self.state.records.get(slot) else { return };
         let (proof, challenge) = (record.incidents.contest.proof, record.incidents.contest.challenge);
@@ -244,7 +246,7 @@ impl Step<'_> {
         }
     }
 
-    /// Closes the order; missing proofs are still asked for.
+    /// Completes the challenge command. Missing proofs are still requested.
     pub(crate) fn end_challenge(&mut self, slot: Slot, settlement: Settlement) {
         if let Some(asked) =
             self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)

@@ -1,4 +1,4 @@
-//! Changes of the state by one entry, for live watchers. A watcher that misses some reads the state.
+//! The state changes caused by one entry, for live watchers. A watcher that misses changes reads the state instead.
 
 use crate::state::license::{LicenseChange, license_id};
 use crate::state::subscription::ChangeDetail;
@@ -71,14 +71,14 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reference: Option<String>,
     },
-    /// A rollout of software update began, reached its next phase, or ended; `phase` counts from 1.
+    /// A software update rollout started, reached its next phase, or ended. `phase` counts from 1.
     Update {
         rollout: RolloutId,
         phase: u8,
         standing: RolloutStanding,
     },
-    /// A phase lasted its time, and the next one does not begin by itself. A person must retry, begin the next phase,
-    /// or abort.
+    /// A phase's duration has elapsed, but the next phase cannot start automatically. An operator must retry, start the
+    /// next phase, or abort.
     UpdateStalled {
         rollout: RolloutId,
         phase: u8,
@@ -88,21 +88,22 @@ pub enum Change {
         /// Devices that got the offer and reported nothing since.
         silent: u32,
     },
-    /// A person wants this device to be looked at.
+    /// An operator requested attention for this device.
     Notified {
         device: DeviceId,
         order: DirectiveId,
         by: String,
         reason: String,
     },
-    /// Automation restricted as many devices within `period` as it may and stopped, or a person stopped it.
+    /// The circuit breaker stopped automation, because it reached its limit of restrictions within `period` or an
+    /// operator tripped it.
     AutomationStopped {
         restricted: u32,
         limit: u32,
         #[serde(default)]
         period: BreakerPeriod,
     },
-    /// Automation goes on.
+    /// Automation resumed.
     AutomationResumed,
     /// A source was banned; zero is without end.
     SourceBanned {
@@ -124,7 +125,7 @@ pub enum Change {
     PartResumed {
         part: FleetPart,
     },
-    /// Automation restricted something, or asks people to allow it. Zero in `until` is without end.
+    /// Automation restricted a subject, or requested approval to do so. Zero in `until` means no end time.
     CaseOpened {
         case: CaseNumber,
         subject: FlagSubject,
@@ -144,14 +145,14 @@ pub enum Change {
         case: CaseNumber,
         subject: FlagSubject,
     },
-    /// This many different people must allow this step.
+    /// This step needs approval from this many different operators.
     ApprovalAsked {
         case: CaseNumber,
         subject: FlagSubject,
         kind: OperationKind,
         needed: u8,
     },
-    /// A policy wants this, and a breaker holds it until people let it go.
+    /// A policy requested this operation, and a circuit breaker blocks it until an operator releases it.
     OperationHeld {
         subject: FlagSubject,
         step: OperationKind,
@@ -165,7 +166,7 @@ pub enum Change {
         kind: OperationKind,
         policy: String,
     },
-    /// A policy wants people to look at a finding that is about no single device.
+    /// A policy notifies operators of a flag that is not about a single device.
     FlagNotified {
         flag: FlagId,
         kind: FlagKind,
@@ -204,7 +205,7 @@ impl Change {
     }
 }
 
-/// One thing that a person did to a license.
+/// One change that an operator made to a license.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LicenseMoveView {
@@ -220,21 +221,21 @@ pub struct LicenseMoveView {
     /// In events: the reference that the license has when this is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
-    /// What it was, where `what` does not say: `plan_changed`, `topped_up`, `top_up_refunded`, `paused`, `pause_ended`,
-    /// `moved_by_pause`, `refunded` or `converted_to_code`. Later versions may add more.
+    /// The specific operation, if `what` does not identify it: `plan_changed`, `topped_up`, `top_up_refunded`,
+    /// `paused`, `pause_ended`, `moved_by_pause`, `refunded` or `converted_to_code`. Later versions may add more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub operation: Option<LicenseOperation>,
-    /// Of `plan_changed`.
+    /// Set for `plan_changed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<Box<PlanChange>>,
-    /// Of `paused`.
+    /// Set for `paused`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<Timestamp>,
     /// The id of the top-up code, or of the code that has the remaining time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<LicenseId>,
-    /// The `index` of the change that this one takes back.
+    /// The `index` of the change that this one undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoes: Option<LogIndex>,
 }
@@ -256,7 +257,7 @@ pub enum LicenseOperation {
     Other,
 }
 
-/// Another plan for a license.
+/// A change of a license's plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct PlanChange {

@@ -1,4 +1,4 @@
-//! Whether several terminals still use one identity.
+//! Determines whether several terminals still use one identity.
 
 use super::holder::HolderPlace;
 use super::step::Step;
@@ -20,8 +20,8 @@ pub(crate) struct Claimant<'a> {
 }
 
 impl Claimant<'_> {
-    /// The last time at which both spoke in sessions that were open at once. Each start of an agent begins a session, so
-    /// one terminal that changes between two versions of its software never does that.
+    /// The last time both terminals were active in overlapping sessions. Each agent start begins a new session, so one
+    /// terminal that switches between two software versions never overlaps with itself.
     pub(crate) fn heard_with(&self, other: &Claimant<'_>) -> Option<Timestamp> {
         let began = self.session.current.as_ref()?.granted_at.max(other.session.current.as_ref()?.granted_at);
         Some(self.row.last_heard.min(other.row.last_heard)).filter(|heard| *heard > began)
@@ -29,7 +29,7 @@ impl Claimant<'_> {
 }
 
 impl WorkingState {
-    /// All terminals with this identity; that in the device's row comes first.
+    /// All terminals with this identity, starting with the one in the device's row.
     pub(crate) fn claimants(&self, slot: Slot) -> Vec<Claimant<'_>> {
         let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else {
             return Vec::new();
@@ -46,7 +46,7 @@ impl WorkingState {
         std::iter::once(own).chain(others).collect()
     }
 
-    /// The last time at which two terminals with this identity spoke side by side.
+    /// The last time two terminals with this identity were active concurrently.
     pub(crate) fn heard_together(&self, slot: Slot) -> Option<Timestamp> {
         let all = self.claimants(slot);
         let pairs =
@@ -56,7 +56,8 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// A heartbeat came as an event, as all of a second terminal do. While the copy speaks, its finding has not ended.
+    /// Handles a heartbeat that arrived as an event, as all heartbeats of a second terminal do. The clone flag counts
+    /// as ongoing while the copy is active.
     pub(crate) fn watch_clone(&mut self, slot: Slot) {
         let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
         let Some(record) = self.state.records.get(slot) else { return };

@@ -1,4 +1,4 @@
-//! Creation and restores of the cluster, and the signed heads of its log.
+//! Applies cluster creation, restores, and signed log checkpoints.
 
 use super::effects::Effect;
 use super::notes::Note;
@@ -25,7 +25,7 @@ impl State {
 }
 
 impl Step<'_> {
-    /// The first event of a log; later, with a higher generation, the mark of a restore from a backup.
+    /// Applies the first event of a log. A later one with a higher generation marks a restore from a backup.
     pub(crate) fn cluster_created(&mut self, event: &ClusterCreated) -> Outcome {
         if event.heartbeat_millis == 0 {
             return Outcome::Declined(Decline::Malformed);
@@ -112,7 +112,8 @@ impl Step<'_> {
 }
 
 impl State {
-    /// Level 11 protects customers by where they were heard. Until now only the devices know that.
+    /// Feature level 11 protects customers based on where they last connected. Until then, only the device records have
+    /// that data.
     fn fill_in_level_11(&mut self) {
         self.begin_census();
         for (row, record) in self.rows.iter().zip(self.records.iter()) {

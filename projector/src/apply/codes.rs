@@ -149,7 +149,7 @@ impl Step<'_> {
         }
     }
 
-    /// For a code whose value went elsewhere.
+    /// Permanently voids a code whose value was moved elsewhere.
     pub(crate) fn void_for_good(&mut self, code: u32, reason: &str) {
         self.record_void(
             VoidedCode { index: self.index, code, replaced_by: None, is_restorable: false },
@@ -166,7 +166,7 @@ impl Step<'_> {
         }
     }
 
-    /// Keeps the counts of its batch.
+    /// Also updates the counts of the code's batch.
     pub(crate) fn set_code_status(&mut self, at: u32, to: CodeStatus) {
         let Some(code) = self.state.codes.get_mut(at) else { return };
         let (from, batch) = (std::mem::replace(&mut code.status, to), code.batch);

@@ -1,14 +1,14 @@
-//! Who owns an identity that several terminals use: what they prove decides it.
+//! Decides which terminal owns an identity that several terminals use, based on their answers to a challenge.
 //!
 //! ```text
-//!   ordered ─▶ asked with each verdict ─▶ an activation proves factors ─┐
-//!                     └─ told, and time is over: it could not ──────────┴─▶ one alone could   it keeps the license
-//!                                                                          none, or several  the ladder goes on
-//!                                                                          some cannot answer  the code or people decide
-//!   the license's own code ─▶ whoever brings it has the device, and only this code opens a root from then on
+//!   issued ─▶ sent with each verdict ─▶ an activation proves factors ─┐
+//!                   └─ received, but the deadline passed: failed ─────┴─▶ exactly one passed  it keeps the license
+//!                                                                        none, or several    escalation continues
+//!                                                                        some cannot answer  the code or operators decide
+//!   the license's own code ─▶ whoever presents it owns the device; from then on only this code starts a new session
 //! ```
 //!
-//! A silent terminal has not failed; it is asked when it is heard again.
+//! An offline terminal has not failed. It is challenged when it reconnects.
 
 use super::claimants::Claimant;
 use super::decide::POLICY;
@@ -33,9 +33,9 @@ enum Claim {
     Failed,
     /// It was asked, and has time left.
     Asked,
-    /// Nothing was heard of it since.
+    /// It has sent nothing since the challenge was issued.
     Silent,
-    /// Its agent answers no challenges.
+    /// Its agent does not support challenges.
     Unable,
 }
 
@@ -63,7 +63,7 @@ impl WorkingState {
         }
     }
 
-    /// The progress of all terminals; that in the device's row comes first.
+    /// The progress of all terminals, starting with the one in the device's row.
     fn claims(&self, slot: Slot, asked: &Challenge) -> Vec<(HolderPlace, Claim)> {
         let claim = |one: Claimant<'_>| (one.place, self.claim(one.row, one.session, one.proof, asked));
         self.claimants(slot).into_iter().map(claim).collect()
@@ -80,18 +80,18 @@ impl WorkingState {
         }
     }
 
-    /// Whether a challenge, the code or the likely owner's place decided for the terminal in the device's row.
+    /// Whether the terminal in the device's row won, by a challenge, by the code, or as the likely owner.
     pub(crate) fn is_decided_for_one(&self, slot: Slot) -> bool {
         self.challenge_at(slot).is_some_and(|challenge| challenge.judged == ChallengeResult::ForOne)
     }
 
-    /// Whether the challenge could not decide, since the software of some terminals answers none.
+    /// Whether the challenge was inconclusive because some terminals' software does not support challenges.
     pub(crate) fn is_left_to_people(&self, slot: Slot) -> bool {
         self.challenge_at(slot).is_some_and(|challenge| challenge.judged == ChallengeResult::ForPeople)
     }
 
-    /// Whether an order hits only the other terminals with this identity, since the one in the row proved that it is the
-    /// owner's. A person who revokes a device means all of them.
+    /// Whether a command affects only the other terminals with this identity, because the one in the row proved
+    /// ownership. An operator's revocation applies to all of them.
     pub(crate) fn spares_owner(&self, slot: Slot, kind: OperationKind, cause: &Cause) -> bool {
         let may_spare = match cause {
             Cause::Flag(_) => {
@@ -107,7 +107,7 @@ impl WorkingState {
         self.records.get(slot).is_some_and(|record| record.incidents.contest.holders.iter().any(is_bound))
     }
 
-    /// The order by which one of the terminals with this identity is restricted or revoked.
+    /// The command that restricts or revokes one of the terminals with this identity.
     fn binding_order(&self, slot: Slot) -> Option<u32> {
         let incidents = &self.records.get(slot)?.incidents;
         incidents.bound_by.or_else(|| incidents.contest.holders.iter().find_map(|holder| holder.bound_by))
@@ -164,7 +164,7 @@ impl Step<'_> {
             (1, _, 0) => {
                 self.settle_for(slot, first.unwrap_or(HolderPlace::Device), asked.factors, has_rival);
             }
-            // Old software can bring the code, too.
+            // Old software can also present the code.
             (1, _, _)
                 if asked.factors.has(Factor::Code) && self.state.has_level(features::CODE_CHALLENGES) =>
             {
@@ -216,7 +216,7 @@ impl Step<'_> {
         let by_person = order.is_some_and(|order| matches!(order.cause, Cause::Operator { .. }));
         // Owning the identity does not excuse a flood, so such a restriction ends only with its own flag.
         let for_usage = bound_by.is_some_and(|order| self.state.usage_flag_of(order).is_some());
-        // People allowed each revocation.
+        // Each revocation was approved by an operator.
         if by_person || for_usage || self.state.legitimacy_at(slot) == Some(Legitimacy::Revoked) {
             return;
         }
@@ -226,8 +226,7 @@ impl Step<'_> {
         self.set_legitimacy(slot, self.normal_legitimacy(slot));
     }
 
-    /// Steps of automation that run go on against the other terminals only. The license is the owner's, so it is given
-    /// back.
+    /// Limits running automated steps to the other terminals, and releases the license, which belongs to the owner.
     fn relieve_owner(&mut self, slot: Slot) {
         self.mark_throttled(slot, false);
         self.release_license(slot);
@@ -264,8 +263,8 @@ impl Step<'_> {
         }
     }
 
-    /// The activation that was just granted brought the code. From now on only the code opens a session without an earlier one,
-    /// since a copy has everything else.
+    /// Handles a granted activation that presented the code. From now on, only the code can open a session without a
+    /// predecessor, because a copy has all other credentials.
     pub(super) fn require_code_from_now(&mut self, slot: Slot) {
         let drops_others = self.state.has_level(features::OWNER_RECOVERY);
         let Some(record) = self.state.records.get_mut(slot) else { return };
@@ -277,7 +276,7 @@ impl Step<'_> {
         }
     }
 
-    /// A terminal that was believed to be the owner's until now is restricted as the others are.
+    /// Restricts a terminal that was considered the owner's until now, like the others.
     fn bind_too(&mut self, slot: Slot, order: u32) {
         if self.state.records.get(slot).is_some_and(|record| record.incidents.bound_by.is_none()) {
             self.bind_one(slot, order, Legitimacy::Restricted);
@@ -292,8 +291,8 @@ impl Step<'_> {
         self.relieve_owner(slot);
     }
 
-    /// No code decided who owns the identity. The next steps spare the likely owner, or else hit all; whoever they hit gets
-    /// the device back with the code.
+    /// Handles a contest that no code decided. The next steps exempt the likely owner, or affect all terminals if there
+    /// is none. An affected owner can recover the device with the code.
     pub(crate) fn spare_likely_owner(&mut self, slot: Slot) {
         let owner = self.state.likely_owner(slot).filter(|_| self.state.claimants(slot).len() > 1);
         self.end_challenge(slot, Settlement::Expired);
@@ -317,7 +316,7 @@ impl Step<'_> {
         self.spare(slot);
     }
 
-    /// A person reinstated all of them.
+    /// Handles an operator's reinstatement of all terminals with this identity.
     pub(crate) fn forgive_others(&mut self, slot: Slot) {
         self.judge(slot, ChallengeResult::Undecided);
         let is_there = self.state.records.get(slot).is_some_and(|record| record.incidents.contest.coded != 0);
@@ -326,8 +325,8 @@ impl Step<'_> {
         }
     }
 
-    /// An order that restricted them ended. Those that lost against the owner are forgotten, if the finding is closed with
-    /// it.
+    /// Handles the end of a command that restricted the other terminals. Those that lost to the owner are removed if
+    /// the flag closes too.
     pub(crate) fn lift_others(&mut self, slot: Slot) {
         let device = self.state.device_at(slot);
         let closes = |device| !self.state.bound_for(&FlagSubject::Device(device)).is_empty();
@@ -347,13 +346,13 @@ impl Step<'_> {
         });
     }
 
-    /// None could prove it, or several did.
+    /// Handles a challenge that no terminal passed, or that several passed.
     fn leave_undecided(&mut self, slot: Slot) {
         let challenge = self.state.challenge_at(slot);
         let nobody = challenge.is_some_and(|asked| {
             self.state.claims(slot, &asked).iter().all(|(_, claim)| *claim != Claim::Proven)
         });
-        // If one terminal proved it, the others are judged separately from the device.
+        // If a terminal passed, the others are evaluated separately from the device.
         if let Some(asked) = challenge.filter(|_| nobody) {
             self.signal_challenge(slot, SignalKind::ChallengeFailed, asked.factors);
         }

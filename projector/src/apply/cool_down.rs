@@ -1,4 +1,4 @@
-//! After a person decided for somebody, automation takes nothing from them for a while.
+//! Cool-downs: after an operator decides in a subject's favor, automation does not restrict that subject for a while.
 
 use super::step::Step;
 use crate::state::timers::Timer;
@@ -15,8 +15,8 @@ impl Step<'_> {
         }
     }
 
-    /// Begins the cool-down of a device or a source. Before the first adoption of policies only a reinstated device has
-    /// one.
+    /// Starts the cool-down of a device or a NATS user. Before policies are first adopted, only a reinstated device
+    /// gets one.
     pub(crate) fn leave_alone(&mut self, subject: &FlagSubject) {
         self.note_left_alone(subject);
         if !self.state.has_policies() {
@@ -32,7 +32,7 @@ impl Step<'_> {
                 self.state.timers.set(until, Timer::HandsOffEnds, slot);
             }
             FlagSubject::Source(source) => self.state.bans.cool_downs.insert(source, until),
-            // There is nothing that automation takes from these.
+            // Automation never restricts these subjects.
             FlagSubject::Record(_)
             | FlagSubject::Lot(_)
             | FlagSubject::Station(_)

@@ -1,4 +1,4 @@
-//! What the caller must do after an entry. The projector only returns it and does nothing itself, so that a replay has no
+//! The side effects that the caller must carry out after an entry. The projector only returns them, so a replay has no
 //! side effects.
 
 use super::changes::Change;
@@ -35,23 +35,24 @@ pub struct DeviceChanges {
     pub has_others: bool,
 }
 
-/// One thing for the shell to do. Only the leader proposes; any node may dispatch, since devices obey idempotently.
+/// One action for the node to carry out. Only the leader proposes; any node may dispatch, because directives are
+/// idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Effect {
     /// The leader proposes this as `OperationOrdered`. `Projector::wanted_operations` returns those that were lost.
     Want(WantOperation),
-    /// The leader proposes this as `SourceBanned`. Lost wants come back from `Projector::wanted_bans`.
+    /// The leader proposes this as `SourceBanned`. `Projector::wanted_bans` returns those that were lost.
     WantBan(WantBan),
     /// A committed order: push it to the device. If it is lost, the next verdict contains it.
     Dispatch { device: DeviceId, directive: DirectiveView },
-    /// Tell people.
+    /// Notify operators.
     Notice(Notice),
     /// Compare this root with that of the node's own log.
     Compare(CheckpointView),
 }
 
-/// An operation that policy asks for. The projector drops the second order of one cause, kind and device.
+/// An operation that a policy requests. The projector drops a second command with the same cause, kind and device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct WantOperation {
@@ -62,7 +63,7 @@ pub struct WantOperation {
     pub expires: Timestamp,
 }
 
-/// A source that policy wants to be refused for a while.
+/// A temporary ban of a NATS user that a policy requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct WantBan {
@@ -71,18 +72,18 @@ pub struct WantBan {
     pub until: Timestamp,
 }
 
-/// What people should hear of.
+/// A notification for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A flag was raised.
     FlagRaised(Box<Flag>),
-    /// Automation restricted as many devices within an hour as it may, and stopped.
+    /// Automation reached its hourly limit of restrictions, and stopped.
     BreakerOpened { restricted: u32, limit: u32 },
-    /// An hour passed since the last automatic restriction: automation goes on.
+    /// An hour has passed since the last automatic restriction, so automation resumes.
     BreakerClosed,
     /// Too many terminals failed to install an update: its rollout was aborted.
     UpdateAborted { rollout: RolloutId, failed: u32, results: u32 },
-    /// A rollout of software update does not go on by itself: a person decides.
+    /// A software update rollout has stalled, and needs an operator's decision.
     UpdateStalled { rollout: RolloutId, told: u32, failed: u32 },
     /// A person ordered `notify` for this device.
     Notified { device: DeviceId, ordered: LogIndex },

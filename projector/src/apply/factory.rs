@@ -1,4 +1,4 @@
-//! Events of the factory: lots, stations, devices.
+//! Applies factory events for lots, stations and devices.
 
 use super::outcome::{Decline, Outcome};
 use super::step::Step;

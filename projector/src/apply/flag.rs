@@ -1,4 +1,4 @@
-//! Flags: raised by detectors, cleared by people.
+//! Raises, confirms and closes flags. Detectors raise them, and operators clear them.
 
 use super::changes::Change;
 use super::effects::Notice;
@@ -23,8 +23,8 @@ use sha2::{Digest, Sha256};
 const EVIDENCE_KEPT: usize = 16;
 
 impl WorkingState {
-    /// The device that automation restricts for this flag, if its owner could end that by the code or another answer. Once the flag
-    /// is closed nothing is asked any more, so the restriction must end with it.
+    /// The device that automation restricts for this flag, if its owner could lift the restriction with the code or
+    /// another challenge answer. Closing the flag ends the challenge, so the restriction must end too.
     fn restricted_until_answer(&self, at: u32) -> Option<Slot> {
         let flag = self.flags.get(at).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
         let slot = self.slot_of_subject(&flag.subject)?;
@@ -47,8 +47,8 @@ impl Step<'_> {
         self.raise_found(kind, subject, evidence, count, None)
     }
 
-    /// As [`Step::raise`], with the finding of a scenario. A flag of an experimental scenario is raised again when a
-    /// stable scenario, or the protocol, finds the same.
+    /// Like [`Step::raise`], with a scenario's match. An experimental scenario's flag is raised again when a stable
+    /// scenario, or the protocol, detects the same thing.
     pub(crate) fn raise_found(
         &mut self,
         kind: FlagKind,
@@ -70,7 +70,7 @@ impl Step<'_> {
             let takes_over = found.as_deref().is_some_and(is_usage) && !flag.is_about_usage();
             let counts_now =
                 takes_over || flag.reports_only() && found.as_ref().is_none_or(|found| !found.reports_only);
-            // What only an experimental scenario sees leads to no step for the finding of a stable one.
+            // Evidence that only an experimental scenario sees triggers no step for a stable scenario's flag.
             let is_seen = flag.reports_only() || found.as_ref().is_none_or(|found| !found.reports_only);
             if counts_now {
                 flag.found = found;
@@ -140,8 +140,8 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// A person closes a flag: it leads to nothing more, nobody is asked about it any more, and automation leaves its
-    /// subject alone for a while.
+    /// Closes a flag for an operator: it causes no further steps, its approval request ends, and its subject gets a
+    /// cool-down.
     pub(crate) fn close_finding(&mut self, at: u32, by: &str, reason: &str) {
         let Some(subject) = self.state.subject_of(at) else { return };
         self.forget_climbs(&subject, Some(at));
@@ -150,8 +150,8 @@ impl Step<'_> {
         self.leave_alone(&subject);
     }
 
-    /// The first person who finds it right counts, also after somebody closed it as wrong. The decision of its case
-    /// stands.
+    /// Records the first confirmation, even if somebody has closed the flag as a false positive. The decision on its
+    /// case is unchanged.
     pub(crate) fn flag_confirmed(&mut self, event: &FlagConfirmed) -> Outcome {
         let Some(at) = self.state.index.flags.get(&event.flag).copied() else {
             return Outcome::Declined(Decline::UnknownFlag);

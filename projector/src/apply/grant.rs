@@ -1,4 +1,4 @@
-//! Derives the answer to a grant, new or repeated, from the state, so that every node gives the same one.
+//! Derives the reply for a new or repeated grant from the state, so that every node sends the same reply.
 
 use super::outcome::{Grant, LicenseGrant};
 use super::working_state::WorkingState;

@@ -1,8 +1,8 @@
-//! Binds devices to hardware keys. Nodes verify the signatures; the projector checks again that a grant had one, because a node
-//! may not have applied the binding yet.
+//! Binds devices to hardware keys. Nodes verify the signatures. The projector checks again that a grant had one,
+//! because a node may not have applied the binding yet.
 //!
-//! A copy of a bound terminal's memory can still send heartbeats in the current epoch. So heartbeats of a bound device never
-//! prove a clone, and automation takes nothing from it because of them.
+//! A copy of a bound terminal's memory can still send heartbeats in the current epoch. Heartbeats of a bound device
+//! therefore never prove a clone, and never cause automation to restrict it.
 
 use super::outcome::{Decline, Outcome};
 use super::step::Step;

@@ -1,4 +1,4 @@
-//! Heartbeats that came as events, since they contain more than a routine one.
+//! Applies heartbeats that are logged as full events, because they contain more than a routine heartbeat.
 
 use super::detect::rollback;
 use super::judgement::Judgement;
@@ -138,8 +138,8 @@ impl Step<'_> {
         self.state.count_heartbeat(source, is_licensed);
     }
 
-    /// Settles the directive that a device reports as obeyed. Lower ones are void, since it obeys only higher ones
-    /// from then on.
+    /// Completes the directive that a device reports as executed. Directives with lower IDs become void, because the
+    /// device accepts only higher ones from then on.
     fn settle_obeyed(&mut self, slot: Slot, obeyed: DirectiveId) {
         let Some(record) = self.state.records.get(slot) else { return };
         let up_to: Vec<_> = record.directives.iter().map(|d| d.view.id).filter(|id| *id <= obeyed).collect();
@@ -149,9 +149,9 @@ impl Step<'_> {
         }
     }
 
-    /// Counts heartbeats of a device that verified a verdict with a directive and did not obey it. After some of them
-    /// the directive counts as refused, so that later ones do not wait for ever. `seen` belongs to a heartbeat that
-    /// reports no directive as high as this one.
+    /// Counts heartbeats from a device that verified a verdict with a directive but did not execute it. After several,
+    /// the directive counts as refused, so that later ones do not wait forever. `seen` comes from a heartbeat that
+    /// reports only lower directives.
     pub(crate) fn count_unheeded(&mut self, slot: Slot, seen: LogIndex) {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let Some(directed) = record.directives.first_mut() else { return };

@@ -1,5 +1,5 @@
-//! Compares a write with the events that wait for a second approver: a repetition adds nothing, and a correction must not hide
-//! behind the request that it corrects.
+//! Compares a write with the events that wait for a second approver. A repetition adds nothing, and a correction must
+//! not be mistaken for a repetition of the request that it corrects.
 
 use crate::state::large_change::HOUR_MILLIS;
 use events::ids::DeviceId;
@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 pub(crate) enum Overlap {
     Adds,
     Repeats,
-    /// It does the same to something, on other terms.
+    /// The same action on the same subject, with different terms.
     Contradicts,
 }
 
-/// What an event says besides its subject.
+/// An event's parameters other than its subject.
 #[derive(Clone, Copy, Default)]
 struct Terms {
     /// When it ends, and how long after the request; none for no end.

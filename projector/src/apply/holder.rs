@@ -1,13 +1,14 @@
-//! Several terminals with one identity. While a `clone` finding is open, each has a session and a legitimacy of its
-//! own, so that none takes the session from another, and each can be challenged.
+//! Tracks several terminals that use one identity. While a `clone` flag is open, each has its own session and
+//! legitimacy, so that none takes the session from another, and each can be challenged.
 //!
 //! ```text
-//!   one session ─ forked, flag `clone` open ─▶ one in the device's place, others beside it
-//!                                                 │ the finding is closed
-//!        who proved less is forgotten ◀── settled ┴ not settled ──▶ one session again: the next fork tells
+//!   one session ─ forked, flag `clone` open ─▶ one terminal in the device's row, the others in `holders`
+//!                                                 │ the flag is closed
+//!            the losers are removed ◀──── settled ┴ not settled ──▶ one session again, until the next fork
 //! ```
 //!
-//! Only after policies were adopted. Before that, two holders take one session from each other, as in older levels.
+//! This applies only after policies were adopted. Before that, two terminals take one session from each other, as at
+//! older feature levels.
 
 use super::contest::is_bound;
 use super::step::Step;
@@ -23,7 +24,7 @@ use events::ids::{BootId, Epoch, Slot};
 use events::limits::PENDING_SUCCESSORS_MAX;
 use events::vocabulary::shared::{Factors, FlagKind, Legitimacy};
 
-/// The place of a terminal that uses a device's identity.
+/// Where the state stores a terminal that uses a device's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HolderPlace {
     /// In the device's row.
@@ -89,8 +90,8 @@ impl Step<'_> {
         (0..others).for_each(|at| self.in_place_of(slot, at, &mut act));
     }
 
-    /// A terminal resumes from an epoch that another one continued, so it gets a session of its own. None if all
-    /// places are taken.
+    /// Gives a terminal its own session when it resumes from an epoch that another terminal continued. Returns `None`
+    /// if there is no room.
     pub(crate) fn part(&mut self, slot: Slot, from: Epoch) -> Option<usize> {
         let record = self.state.records.get_mut(slot)?;
         let at = record.session.superseded.iter().position(|old| old.link.epoch == from)?;
@@ -125,14 +126,14 @@ impl Step<'_> {
         }
     }
 
-    /// Keeps a place for a terminal that asks for its first session.
+    /// Reserves an entry for a terminal that requests its first session.
     pub(crate) fn add_unknown(&mut self, slot: Slot) -> Option<usize> {
         let row = self.state.rows.get(slot)?;
         let row = Row { epoch: 0, window: Window::default(), last_heard: self.now, ..row.clone() };
         self.add_holder(slot, row, Session::default())
     }
 
-    /// If all places are taken, the terminal that was silent longest is dropped.
+    /// If the list is full, drops the terminal that has been silent longest.
     fn add_holder(&mut self, slot: Slot, row: Row, session: Session) -> Option<usize> {
         let record = self.state.records.get_mut(slot)?;
         let (bound, throttled) = (record.incidents.bound_by, record.incidents.throttle.is_some());
@@ -238,8 +239,8 @@ impl Step<'_> {
     }
 }
 
-/// Whether one more epoch of another terminal can be kept. One that was never used gives way. If `evicts`, the oldest does
-/// otherwise: a terminal that is running needs its epoch more.
+/// Whether one more epoch of another terminal can be kept. An unused epoch is evicted first. Failing that, the oldest
+/// is evicted if `evicts` is set, because a running terminal has priority.
 fn has_room(session: &mut Session, evicts: bool) -> bool {
     let places = SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT;
     if session.superseded.len() == places {

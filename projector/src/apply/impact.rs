@@ -1,5 +1,6 @@
-//! Whom a write hits, before it is applied. An event that takes something away has an arm here, and its words in the API's
-//! guard. What gives service is only recorded, so that nobody waits for it.
+//! Computes which devices a write affects, before it is applied. Each event that takes something away needs a match arm
+//! here, and a description in the API's guard. Events that grant service are only recorded, so they never wait for
+//! approval.
 
 use super::license_undo::Reversal;
 use super::working_state::WorkingState;
@@ -21,7 +22,7 @@ use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{Event, OperationOrdered, SourceBanned, UpdatePushed};
 use std::collections::BTreeSet;
 
-/// What the events of one write name. Each is counted once, however often it is named.
+/// The targets of one write's events. Each counts once, however often it is named.
 #[derive(Default)]
 struct Targets<'a> {
     terminals: Vec<(Slot, Harm)>,
@@ -107,7 +108,7 @@ impl WorkingState {
                     self.add_step(climb.flag, rung.kind, targets);
                 }
             }
-            // The breaker holds the others again.
+            // The circuit breaker blocks the remaining steps again.
             Event::BreakerReset(_) => {
                 let allowed = Breaker::default().left(self.stamp, &self.limits()) as usize;
                 for (at, (key, climb)) in self.held().enumerate() {
@@ -234,7 +235,7 @@ impl WorkingState {
             .then_some((slot, Harm::LosesService))
     }
 
-    /// A cancellation to the end of the term takes nothing.
+    /// A cancellation at the end of the term takes nothing away.
     fn hit_by_end(&self, at: u32, ends: Timestamp) -> Option<(Slot, Harm)> {
         let license = self.licenses.get(at).filter(|license| !license.has_ended())?;
         let harm = if ends > self.stamp { Harm::LosesServiceLater } else { Harm::LosesService };
@@ -248,7 +249,7 @@ impl WorkingState {
             || self.records.get(slot).is_some_and(|record| record.incidents.license_held_by.is_some())
     }
 
-    /// A step of automation for this finding.
+    /// Adds the targets of an automated step for this flag.
     fn add_step<'a>(&'a self, flag: u32, kind: OperationKind, targets: &mut Targets<'a>) {
         let Some(found) = self.flags.get(flag).filter(|_| takes(kind)) else { return };
         targets.findings.insert(flag);

@@ -1,5 +1,5 @@
-//! Judges a message from applied state, before it is proposed. `apply` judges it again, since the state may have
-//! changed.
+//! Validates a message against the applied state before it is proposed. `apply` validates it again, because the state
+//! may have changed.
 
 use super::holder::HolderPlace;
 use super::working_state::WorkingState;
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 /// The number of log indices that are enough as evidence of a clone; further evidence is not logged.
 pub const CLONE_EVIDENCE_ENOUGH: usize = 4;
 
-/// What the header of an authentic heartbeat means.
+/// The classification of an authentic heartbeat's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
     /// Current epoch and new sequence. It becomes a row of the batch if source and body are unchanged too.
@@ -29,10 +29,10 @@ pub enum Judgement {
     Irregular,
     /// The same bytes, possibly not answered: answer again, log nothing.
     Retry,
-    /// The same bytes after they were answered, or in an older epoch: charge it to the source.
+    /// The same bytes after they were answered, or in an older epoch: attribute it to the NATS user.
     Replay,
-    /// Its sequence was answered so long ago that the bytes cannot be compared any more. It is a replay, or the
-    /// first word of a copy that lags: charge it to the source, and tell its sender to resume.
+    /// Its sequence was answered so long ago that the bytes can no longer be compared. It is a replay, or the first
+    /// message of a lagging copy: attribute it to the NATS user, and tell the sender to resume.
     AnsweredLongAgo,
     /// Two terminals hold one secret: propose it as an event.
     CloneEvidence,
@@ -104,9 +104,9 @@ impl WorkingState {
         }
     }
 
-    /// As [`WorkingState::judge_code`], but a re-key without a reason is granted only some time after the last one.
-    /// Otherwise two holders of one seed could take the session from each other by re-keys alone, and one who also
-    /// knows the code, such as the shop, could displace the honest epoch from the kept ones.
+    /// Like [`WorkingState::judge_code`], but rate-limits re-keys that have no external reason. Otherwise two holders
+    /// of one seed could take the session from each other by re-keys alone, and one who also knows the code, such as
+    /// the shop, could evict the legitimate epoch.
     pub(crate) fn judge_root(
         &self,
         slot: Slot,
@@ -140,7 +140,7 @@ impl WorkingState {
         if rests { Err(RejectionReason::RateExceeded) } else { Ok(()) }
     }
 
-    /// Whether a re-key has a reason outside of the device: a redeemed code, a demand by others, or an epoch that a
+    /// Whether a re-key has a reason external to the device: a redeemed code, an outside request, or an epoch that a
     /// restore may have lost.
     pub(crate) fn root_is_demanded(&self, slot: Slot, code: Option<&CodeDigest>, boot: &BootId) -> bool {
         self.redeems(code)

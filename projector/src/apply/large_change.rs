@@ -1,13 +1,13 @@
-//! Bulk changes: counts what each author hits, and holds a write for a second approver when that is too much. The projector
-//! decides it, so that requests to different nodes at the same time are counted together.
+//! Bulk changes: counts the devices that each author's writes affect, and requires a second approver above a limit. The
+//! projector does this so that concurrent requests to different nodes are counted together.
 //!
 //! ```text
-//!   write ─▶ within the author's limit of the hour? ─ yes ─▶ done ─▶ undone
-//!                └─ no ─▶ waiting ─▶ confirmed ──────────────▶ done
+//!   write ─▶ within the author's hourly limit? ──── yes ─▶ done ─▶ undone
+//!                └─ no ─▶ waiting ─▶ confirmed ──────────▶ done
 //!                            └─▶ rejected, or expired after an hour
 //! ```
 //!
-//! Writes of one author are parts of one change if they have the same list id, or else the same words and the same reason.
+//! An author's writes are parts of one change if they have the same list ID, or else the same description and reason.
 
 use super::held_terms::{Overlap, overlap};
 use super::outcome::{Decline, Outcome};
@@ -30,7 +30,7 @@ use std::collections::BTreeSet;
 /// The guarded write of the entry that is being applied.
 #[derive(Default)]
 pub(crate) struct GuardedWrite {
-    /// The place of its first event in the batch.
+    /// The position of its first event in the batch.
     first: usize,
     events: Vec<Event>,
     list: Option<String>,
@@ -105,7 +105,8 @@ impl LargeChange {
         self.is_by(write) && self.what == clip(&write.what) && self.asked.reason == clip(&write.reason)
     }
 
-    /// Whoever confirms or undoes a change needs one right, so parts that needed different ones stay apart.
+    /// Confirming or undoing a change needs a single permission, so parts that need different permissions stay
+    /// separate.
     pub(crate) fn has_part(&self, write: &WriteGuarded, list: Option<&str>) -> bool {
         self.list.as_deref() == list
             && match list {
@@ -138,7 +139,7 @@ impl LargeChange {
 }
 
 impl WorkingState {
-    /// A program's token cannot confirm for a person, who may well know that token.
+    /// A program's token cannot confirm a user's change, because that user may know the token.
     pub(crate) fn may_confirm(&self, change: &LargeChange, name: &str, is_person: bool) -> bool {
         !self.names_of_caller(name, is_person).contains(&change.author) && (is_person || !change.is_person)
     }
@@ -191,7 +192,8 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Compares the write with what its author has asked for already. Before level 12, [`Step::hold`] goes by the counts.
+    /// Compares the write with its author's pending changes. Before feature level 12, [`Step::hold`] compares counts
+    /// instead.
     fn overlap_with_waiting(&self, write: &WriteGuarded) -> Overlap {
         let all = self
             .state
@@ -359,7 +361,7 @@ impl Step<'_> {
     }
 }
 
-/// Names that differ only in case are one person's.
+/// Names that differ only in case belong to the same user.
 fn name_key(name: &str) -> String {
     clip(&name.to_ascii_lowercase())
 }

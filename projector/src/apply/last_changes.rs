@@ -1,4 +1,4 @@
-//! Notes when devices and licenses change. What each heartbeat or lease changes does not count.
+//! Records when devices and licenses change. Routine changes from heartbeats and leases do not count.
 
 use super::changes::Change;
 use super::step::Step;

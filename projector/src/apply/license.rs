@@ -1,5 +1,5 @@
-//! Changes of a license by people: transfer, renewal, suspension and its end, reissue. Each is idempotent by its
-//! content, and recorded with who did it and why.
+//! Applies operators' license changes: transfer, renewal, suspension, end of suspension, and reissue. Each is
+//! idempotent by its content, and is recorded with its author and reason.
 
 use super::judgement::may_redeem;
 use super::license_edit::LicenseEdit;
@@ -230,7 +230,7 @@ impl Step<'_> {
             return Err(Outcome::Declined(Decline::LicenseEnded));
         }
         if license.state == to {
-            // A person wants to keep suspended what automation suspended for a while.
+            // An operator takes over a temporary suspension by automation, so that it stays in force.
             let is_taken_over = to == LicenseState::Suspended && self.let_license_go(license.slot);
             return is_taken_over.then_some(()).ok_or(Outcome::Duplicate);
         }
@@ -248,10 +248,11 @@ impl Step<'_> {
         self.set_license_state(at, LicenseState::Active);
     }
 
-    /// Whoever ended the suspension of a license, its case is over, and the next verdict brings a new token.
+    /// Handles the end of a license's suspension, whoever ended it: its case ends, and the next verdict delivers a new
+    /// token.
     pub(crate) fn end_suspension(&mut self, slot: Slot) {
         self.let_license_go(slot);
-        // Before the first adoption the projector judges as earlier levels did.
+        // Before policies are first adopted, the projector behaves as at earlier feature levels.
         if (self.state.has_policies() || self.state.has_level(features::SUBSCRIPTIONS))
             && let Some(row) = self.state.rows.get_mut(slot)
         {
@@ -259,7 +260,7 @@ impl Step<'_> {
         }
     }
 
-    /// Automation holds the device's license no more. True if it did until now.
+    /// Releases automation's suspension of the device's license. Returns true if there was one.
     pub(crate) fn let_license_go(&mut self, slot: Slot) -> bool {
         let held_by = |record: &Record| record.incidents.license_held_by;
         let Some(order) = self.state.records.get(slot).and_then(held_by) else { return false };

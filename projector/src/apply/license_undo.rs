@@ -41,14 +41,14 @@ impl LicenseChange {
         }
     }
 
-    /// Whether `LicenseChangeUndone` is the way to take it back.
+    /// Whether it is undone with `LicenseChangeUndone`.
     pub(crate) fn has_terms(&self) -> bool {
         self.before.is_some() && self.part().is_some()
     }
 }
 
 impl WorkingState {
-    /// The latest change of a license that was not undone, if it can be.
+    /// The latest change of a license that has not been undone, if it can be undone.
     pub(crate) fn undoable_change(&self, at: u32) -> Option<LogIndex> {
         let mut undone = BTreeSet::new();
         let mut changes = self.changes_of(at).rev().filter(|change| change.part().is_some());
@@ -97,7 +97,8 @@ impl WorkingState {
         result
     }
 
-    /// The present terms with these parts as they were before a change at `changed`, after the time that has passed since.
+    /// The current terms with `parts` reverted to their values before the change at `changed`, adjusted for the time
+    /// since.
     fn restored(&self, now: Terms, before: Terms, parts: &BTreeSet<Part>, changed: Timestamp) -> Terms {
         let mut to = now;
         let is_paused = |terms: &Terms| terms.subscription.paused_until != Timestamp::ZERO;

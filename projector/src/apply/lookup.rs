@@ -1,4 +1,4 @@
-//! Finds what is stored, with the help of the index.
+//! Looks up stored items through the index.
 
 use super::working_state::WorkingState;
 use crate::state::case::Case;

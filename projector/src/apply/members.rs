@@ -1,4 +1,4 @@
-//! Nodes that are added to the cluster, or removed.
+//! Applies cluster membership changes.
 
 use super::outcome::{Decline, Outcome};
 use crate::state::members::Members;

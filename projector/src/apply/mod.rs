@@ -1,8 +1,8 @@
-//! The only module that changes the state: one committed entry at a time, one file per family of events.
+//! The state transition for one committed entry, with one file per family of events. No other module changes the state.
 //!
 //! ```text
-//!   entry ─▶ decode everything ─▶ time passes ─▶ came before? ─▶ rows ─▶ events ─▶ outcomes, effects
-//!                  │                (timers)           └── yes: answer from what was kept, change nothing
+//!   entry ─▶ decode everything ─▶ run timers ─▶ duplicate? ─▶ rows ─▶ events ─▶ outcomes, effects
+//!                  │                                └── yes: reply from the stored state, change nothing
 //!                  └── unreadable: error, state untouched
 //! ```
 
@@ -108,7 +108,7 @@ pub(crate) fn entry(
     let batch = access(bytes).map_err(unreadable)?;
     let events: Vec<Event> =
         batch.decode_events().collect::<Result<_, _>>().map_err(|e| unreadable(e.into()))?;
-    // A level that this version does not know stops it like a kind that it does not know.
+    // An unknown feature level stops the projector, just like an unknown event kind.
     if let Some(later) = events.iter().find(|event| is_later_level(event)) {
         return Err(unreadable(EventError::UnknownKind(later.kind()).into()));
     }
@@ -154,7 +154,7 @@ fn is_later_level(event: &Event) -> bool {
     matches!(event, Event::LevelRaised(raised) if raised.level > VERSION)
 }
 
-/// An order at the last entry that is in no log.
+/// Applies a command that is not in the log, as part of the last entry.
 pub(crate) fn order_unlogged(state: &mut WorkingState, want: WantOperation, ordinal: u16) -> AppliedEntry {
     let (index, stamp) = (state.applied, state.stamp);
     let mut step = Step::begin(state, index, stamp);
@@ -172,7 +172,7 @@ pub(crate) fn order_unlogged(state: &mut WorkingState, want: WantOperation, ordi
 }
 
 impl Step<'_> {
-    /// Applies one event; `ordinal` is its place in the batch.
+    /// Applies one event. `ordinal` is its position in the batch.
     fn event(&mut self, ordinal: u16, event: Event) -> Outcome {
         if self.state.cluster.is_none() && !matches!(event, Event::ClusterCreated(_) | Event::Tick(_)) {
             return Outcome::Declined(Decline::NoCluster);

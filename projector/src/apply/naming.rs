@@ -1,4 +1,4 @@
-//! Labels and references.
+//! Sets device labels and code references.
 
 use super::outcome::{Decline, Outcome};
 use super::step::Step;

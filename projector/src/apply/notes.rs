@@ -1,7 +1,7 @@
-//! Notes of an entry for later back-tests without the log: signals, proofs of the protocol, decisions of people, and
-//! actions of automation.
+//! Produces *notes*, a summary of each entry that lets back-tests run without the log: signals, protocol-level proofs,
+//! operator decisions, and automated actions.
 //!
-//! Notes are made only on request ([`Projector::keeping_signals`]). A routine heartbeat gives none.
+//! Notes are produced only on request ([`Projector::keeping_signals`]). A routine heartbeat produces none.
 
 use super::changes::{Change, LicenseMoveView};
 use super::decide::POLICY;
@@ -42,7 +42,7 @@ pub enum Note {
         subject: FlagSubject,
     },
     Ordered(Box<OrderNote>),
-    /// People were told of a finding about which automation does nothing else.
+    /// Operators were notified of a flag for which automation takes no other action.
     Reported {
         kind: FlagKind,
         subject: FlagSubject,
@@ -51,7 +51,7 @@ pub enum Note {
     Banned {
         source: SourceId,
     },
-    /// People were asked to allow a step.
+    /// Approval was requested for a step.
     Asked {
         subject: FlagSubject,
         kind: OperationKind,
@@ -72,24 +72,24 @@ pub enum Note {
     PoliciesAdopted {
         text: String,
     },
-    /// A person let automation go on, or stopped it.
+    /// An operator reset or tripped the circuit breaker.
     BreakerReset,
     BreakerTripped,
     /// The cluster was restored, so former counts are void.
     Restored,
     /// How large the fleet is now.
     Fleet(Box<Fleet>),
-    /// A person let automation take a step that the breaker held.
+    /// An operator released a step that the circuit breaker blocked.
     HeldStepAllowed {
         kind: FlagKind,
         subject: FlagSubject,
     },
-    /// A person answered whether automation may take a step.
+    /// An operator approved or rejected an automated step.
     Answered {
         kind: FlagKind,
         subject: FlagSubject,
         step: OperationKind,
-        /// How many people allowed it, with this one; none if this one did not.
+        /// The number of approvals including this one, or `None` for a rejection.
         allowed_by: Option<u8>,
     },
     /// A person banned a source; zero is without end.
@@ -97,11 +97,11 @@ pub enum Note {
         source: SourceId,
         until: Timestamp,
     },
-    /// A person let a source in again.
+    /// An operator unbanned a NATS user.
     Unbanned {
         source: SourceId,
     },
-    /// A person decided for somebody, whom automation leaves alone for a while.
+    /// An operator decided in a subject's favor, which starts a cool-down.
     LeftAlone {
         subject: FlagSubject,
         device: Option<Box<DeviceFacts>>,
@@ -122,9 +122,9 @@ pub struct ProofNote {
     pub subject: FlagSubject,
     pub evidence: Vec<LogIndex>,
     pub count: u64,
-    /// The device that it is about, if it is about one. For a record, the device that it was burned for.
+    /// The affected device, if any. For an OTP record, the device that it was provisioned for.
     pub device: Option<DeviceFacts>,
-    /// Those that the signal of its flag has.
+    /// The group sizes in its flag's signal.
     pub sizes: GroupSizes,
 }
 
@@ -157,7 +157,7 @@ impl Step<'_> {
         }
     }
 
-    /// Notes the finding of a detector that does not count.
+    /// Notes a detection that needs no counting.
     pub(crate) fn note_proof(
         &mut self,
         kind: FlagKind,
@@ -194,7 +194,7 @@ impl Step<'_> {
         }
     }
 
-    /// Notes the answer of a person who was asked for a step.
+    /// Notes an operator's response to an approval request.
     pub(crate) fn note_answer(&mut self, flag: u32, step: OperationKind, allowed_by: Option<usize>) {
         let Some((kind, subject)) = self.state.flags.get(flag).map(|flag| (flag.kind, flag.subject.clone()))
         else {
@@ -204,7 +204,7 @@ impl Step<'_> {
         self.note(|| Note::Answered { kind, subject, step, allowed_by });
     }
 
-    /// Notes that a person decided for somebody.
+    /// Notes that an operator decided in a subject's favor.
     pub(crate) fn note_left_alone(&mut self, subject: &FlagSubject) {
         if self.state.keeps_signals {
             let device = self.state.known_subject(subject).map(Box::new);

@@ -1,4 +1,5 @@
-//! Operations: ordered by policy or a person with the same event, obeyed by the device, settled.
+//! The lifecycle of commands (operations): a policy or an operator issues one with the same event, the device executes
+//! it, and the projector marks it complete (settled).
 
 use super::changes::Change;
 use super::decide;
@@ -26,7 +27,7 @@ use events::vocabulary::{OperationOrdered, OperationSettled};
 const REKEY_GRACE_MILLIS: u64 = 600_000;
 
 impl Step<'_> {
-    /// One order per cause, kind and device; `ordinal` is its place in the batch and part of its name.
+    /// Allows one command per cause, kind and device. `ordinal` is its position in the batch, and part of its ID.
     pub(crate) fn operation_ordered(&mut self, ordinal: u16, event: OperationOrdered) -> Outcome {
         let Some(slot) = self.state.slot_of(&event.device) else {
             return Outcome::Declined(Decline::UnknownDevice);
@@ -59,8 +60,8 @@ impl Step<'_> {
         self.direct(slot, at, directive)
     }
 
-    /// A flag never causes the same order twice; a person may repeat an order once the first is settled. An order that ends
-    /// and one that does not are two, except in what was judged before policies were adopted.
+    /// A flag never causes the same command twice. An operator may repeat a command once the first is complete. A
+    /// temporary and a permanent command count as different, except before policies were adopted.
     pub(crate) fn was_ordered(&self, event: &OperationOrdered) -> bool {
         match event.cause {
             Cause::Flag(flag) => {
@@ -117,7 +118,7 @@ impl Step<'_> {
             OperationKind::Throttle if self.state.has_policies() => {
                 !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
             }
-            // A person must name the factors, for which there is an event of its own.
+            // An operator must name the factors, which needs a separate event.
             OperationKind::Challenge
                 if self.state.has_policies() && matches!(event.cause, Cause::Flag(_)) =>
             {
@@ -164,7 +165,7 @@ impl Step<'_> {
         at
     }
 
-    /// What the order changes in the cluster; the device follows when it obeys.
+    /// Applies a command's effect in the cluster. The device follows when it executes the directive.
     fn carry_out(&mut self, slot: Slot, at: u32, order: DirectiveId, event: &OperationOrdered) {
         match event.kind {
             OperationKind::Restrict => self.bind(slot, at, Legitimacy::Restricted, event),
@@ -204,8 +205,8 @@ impl Step<'_> {
         }
         if self.state.spares_owner(slot, event.kind, &event.cause) {
             self.spare(slot);
-            // Nobody revokes an identity that has an owner. The others get no service as long as the order is in force,
-            // and the license's code is their way back.
+            // An identity with a proven owner is never revoked. The other terminals get no service while the command is
+            // in force, and can recover with the license's code.
             return self.for_others(slot, |step| step.bind_one(slot, at, Legitimacy::Restricted));
         }
         self.bind_one(slot, at, to);
@@ -225,7 +226,7 @@ impl Step<'_> {
         }
     }
 
-    /// The restriction of the device ends. Its case and its finding end with the ladder, or with `end_outlived`.
+    /// Lifts the device's restriction. Its case and its flag end with the escalation, or in `end_outlived`.
     pub(crate) fn unbind(&mut self, slot: Slot) {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         record.incidents.bound_by = None;
@@ -326,7 +327,7 @@ impl Step<'_> {
         Outcome::Ordered { directive: Some(directive) }
     }
 
-    /// Records how an order ended.
+    /// Records how a command ended.
     pub(crate) fn operation_settled(&mut self, event: &OperationSettled) -> Outcome {
         let orders = self.state.index.operations.range((event.ordered, 0)..=(event.ordered, u16::MAX));
         let of_device = |&at: &u32| {
@@ -349,7 +350,7 @@ impl Step<'_> {
         }
     }
 
-    /// Closes an order and removes its directive; verdicts then name the lowest remaining one.
+    /// Completes a command and removes its directive. Verdicts then carry the lowest remaining directive.
     pub(crate) fn settle(&mut self, slot: Slot, id: DirectiveId, settlement: Settlement) {
         if let Some((row, record)) = self.state.device_mut(slot) {
             let rekey = |d: &OpenDirective| d.view.id == id && d.view.kind == OperationKind::Rekey;
@@ -382,7 +383,7 @@ impl Step<'_> {
     }
 }
 
-/// Shortens the text of a person.
+/// Truncates an operator's text.
 pub(crate) fn clipped(cause: Cause) -> Cause {
     match cause {
         Cause::Flag(flag) => Cause::Flag(flag),

@@ -1,4 +1,4 @@
-//! When and where a finding began. A flag keeps this, since devices move and get other licenses.
+//! Computes when and where a flag's activity began. The flag stores this, because devices move and change licenses.
 
 use super::working_state::WorkingState;
 use crate::features;

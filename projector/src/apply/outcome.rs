@@ -36,9 +36,9 @@ pub enum Outcome {
     Resumed(Box<Grant>),
     /// `HeartbeatObserved`.
     Observed(HeartbeatOutcome),
-    /// `DeviceProvisioned`: the device's slot, for ever.
+    /// `DeviceProvisioned`: the device's permanent slot.
     Imported { slot: Slot },
-    /// `OperationOrdered`: what the device is to obey, if the operation is of that kind.
+    /// `OperationOrdered`: the directive for the device, if the operation has one.
     Ordered { directive: Option<DirectiveView> },
     /// The state has this already; nothing was changed.
     Duplicate,
@@ -48,7 +48,7 @@ pub enum Outcome {
     Refused(RejectionReason),
     /// An event of the factory or of an operator is refused; nothing was changed.
     Declined(Decline),
-    /// A request of this key was done before, by this entry; nothing was changed.
+    /// This entry already applied a request with this idempotency key; nothing was changed.
     Repeated { first: LogIndex },
 }
 
@@ -203,7 +203,7 @@ pub struct Grant {
     pub from_epoch: Epoch,
     /// The log index that granted it.
     pub granted: LogIndex,
-    /// Of a resume; an activation is known by its transcript.
+    /// Set for a resume. An activation is identified by its transcript.
     pub client_nonce: Option<[u8; 16]>,
     pub server_nonce: [u8; 32],
     pub resumption: Wrapped,
@@ -236,7 +236,7 @@ pub enum HeartbeatStatus {
     Retried,
     /// The same bytes were committed and answered before: a replay, to be charged to the source.
     Replayed,
-    /// Not routine any more: propose it again as a `HeartbeatObserved`.
+    /// No longer routine: propose it again as a `HeartbeatObserved`.
     Again,
     /// Of a superseded or unknown epoch, or too old for the window: the device must resume.
     EpochStale,

@@ -1,4 +1,4 @@
-//! The projector: one committed entry after the other, the same on every node.
+//! The [`Projector`] type, which applies committed entries in order, with the same result on every node.
 
 use super::decide::wanted;
 use super::effects::{AppliedEntry, WantOperation};
@@ -54,8 +54,9 @@ impl Projector {
         self
     }
 
-    /// Orders what policy wants after the last entry, although the log has no such order. Only a replay with other
-    /// settings may call this, since the log has no orders that the live cluster did not want. `ordinal` names it.
+    /// Applies a command that a policy requests after the last entry, although it is not in the log. Only a replay with
+    /// different settings may call this: the log lacks commands that the live cluster did not request. `ordinal`
+    /// identifies the command.
     pub fn danger_order(&mut self, want: WantOperation, ordinal: u16) -> AppliedEntry {
         order_unlogged(&mut self.state, want, ordinal)
     }
@@ -80,7 +81,7 @@ impl Projector {
         self.state.applied
     }
 
-    /// When the log was told of its last restore from a backup.
+    /// When the last restore from a backup was logged.
     #[must_use]
     pub fn restored_at(&self) -> Option<Timestamp> {
         self.state.restored_at()
@@ -133,7 +134,7 @@ impl Projector {
         self.state.cluster
     }
 
-    /// The operations that policy wants now and that were not ordered yet. A new leader proposes them.
+    /// The operations that policies request and that have not been issued yet. A new leader proposes them.
     #[must_use]
     pub fn wanted_operations(&self) -> Vec<WantOperation> {
         wanted(&self.state)

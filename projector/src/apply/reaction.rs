@@ -1,4 +1,4 @@
-//! Adoption of policies, and effects of their steps besides the legitimacy.
+//! Adopts policies, and applies those effects of their steps that go beyond a device's legitimacy.
 
 use super::changes::Change;
 use super::outcome::{Decline, Outcome};
@@ -52,7 +52,7 @@ impl Projector {
 }
 
 impl Step<'_> {
-    /// They replace the former ones. Running restrictions of removed ladders end as planned.
+    /// Replaces the former policies. Running restrictions of removed policies end as planned.
     pub(crate) fn policies_adopted(&mut self, event: PoliciesAdopted) -> Outcome {
         let Ok(policies) = policy::read_adopted(&event.text) else {
             return Outcome::Declined(Decline::Malformed);
@@ -75,7 +75,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Records a carried-out order: one of automation in a case, one of a person as the decision of open cases.
+    /// Records an executed command: an automated one in a case, and an operator's as the decision on open cases.
     pub(crate) fn keep_case(&mut self, event: &OperationOrdered, by_policy: Option<(ClimbKey, Timestamp)>) {
         let flag = match &event.cause {
             Cause::Flag(flag) => self.state.index.flags.get(flag).copied(),
@@ -98,8 +98,8 @@ impl Step<'_> {
         }
     }
 
-    /// A person's order takes the place of the restriction by automation, whose cases and ladders last as long as the
-    /// person says.
+    /// Replaces an automated restriction with an operator's command. Its cases and escalations now last until the
+    /// operator's end time.
     fn take_over(&mut self, subject: &FlagSubject, until: Timestamp) {
         self.prolong_restriction(subject, until);
         for flag in self.state.bound_for(subject) {
@@ -119,7 +119,7 @@ impl Step<'_> {
         }
     }
 
-    /// Gives back a license that automation suspended.
+    /// Releases a license that automation suspended.
     pub(crate) fn release_license(&mut self, slot: Slot) {
         let Some(record) = self.state.records.get(slot) else { return };
         if let (Some(license), Some(_)) = (record.license, record.incidents.license_held_by) {
@@ -127,8 +127,7 @@ impl Step<'_> {
         }
     }
 
-    /// Gives back what does not end with the restriction: a license and the usual interval that were taken for this
-    /// finding.
+    /// Reverts this flag's effects that do not end with the restriction: a license suspension and a throttle.
     pub(crate) fn give_back_for(&mut self, slot: Slot, flag: FlagId) {
         let Some(record) = self.state.records.get(slot) else { return };
         let is_for_it = |order: u32| {

@@ -1,4 +1,4 @@
-//! Summaries of refusals, and tamper reports.
+//! Applies summaries of rejected messages, and tamper reports.
 
 use super::detect::{code_bruteforce, replay, tamper};
 use super::outcome::{Decline, Outcome};
@@ -38,7 +38,7 @@ impl Step<'_> {
             return;
         }
         self.signal_refused(entry, known);
-        // From the first adoption on these are scenarios.
+        // Once scenarios are adopted, they replace these detectors.
         let counts_itself = self.state.index.scenarios.is_none();
         match entry.reason {
             RejectionReason::Replayed if counts_itself => replay::refused(self, entry),
@@ -117,8 +117,8 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Whether the terminal that owns a code is running at another place than the one that tried it. Places are addresses
-    /// if both are known, else sources.
+    /// Whether the terminal that owns a code is running somewhere other than the terminal that tried it. Compares
+    /// addresses if both are known, and NATS users otherwise.
     fn owner_runs_elsewhere(&self, code: CodeStatus, device: &DeviceId, source: &SourceId) -> bool {
         let CodeStatus::Used(license) = code else { return false };
         let owner = self.state.licenses.get(license).map(|license| license.slot);

@@ -24,7 +24,7 @@ impl Step<'_> {
             }
             Event::HeartbeatObserved(event) => self.repeated_heartbeat(&event),
             Event::SpoolDrained(event) => self.repeated_heartbeat(&event.heartbeat),
-            // Nobody waits for more than that these were applied.
+            // For these events, the caller only needs to know that they were applied.
             _ => Outcome::Duplicate,
         }
     }

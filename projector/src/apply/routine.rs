@@ -1,9 +1,9 @@
-//! Routine heartbeats: nearly all of the log. Found by slot, without hashing, without the cold record, and mostly
-//! without allocation.
+//! The fast path for routine heartbeats, which make up nearly all of the log. It looks devices up by slot, without
+//! hashing, without the cold record, and mostly without allocation.
 //!
 //! ```text
-//!   rows ─▶ a few at a time: look at all their devices ─▶ one after the other ─┬─▶ as nearly all: hear ─▶ the usual outcome
-//!                            (memory answers together)                         └─▶ judge everything ─▶ an outcome of its own
+//!   rows ─▶ prefetch devices in chunks ─▶ apply in order ─┬─▶ common case: record it ─▶ the usual outcome
+//!           (cache misses overlap)                        └─▶ full validation ─▶ an individual outcome
 //! ```
 
 use super::outcome::{HeartbeatOutcome, HeartbeatOutcomes, HeartbeatStatus};
@@ -20,7 +20,7 @@ use events::vocabulary::shared::Legitimacy;
 /// have in flight.
 const PREFETCH_ROWS: usize = 32;
 
-/// Marks that need the full judgement.
+/// Marks that require full validation.
 const UNUSUAL: u8 = marks::FORKED | marks::DIRECTED | marks::THROTTLED | marks::SILENT;
 
 impl Step<'_> {
@@ -101,8 +101,8 @@ impl Step<'_> {
             self.record_condition(heard.slot, condition_before, heard.condition);
         }
         if directed {
-            // While a directive is open, a heartbeat that reports it as obeyed comes as an event, so this row does
-            // not.
+            // While a directive is open, a heartbeat that reports it as executed arrives as an event. This row
+            // therefore does not report it.
             self.count_unheeded(heard.slot, seen_of_row(self.index, heard.seen_low));
         }
         if legitimacy != Legitimacy::Legitimate {
@@ -144,7 +144,7 @@ impl Step<'_> {
     }
 }
 
-/// Only the low bits of the epoch travel; a device never has two epochs that share them.
+/// A row carries only the low bits of the epoch. A device never has two epochs that share them.
 fn is_routine(row: &Row, heard: &HeartbeatRow) -> bool {
     row.epoch != 0 && row.epoch as u16 == heard.epoch_low && heard.sequence != 0 && !row.has(marks::FORKED)
 }
@@ -176,7 +176,7 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::from_millis(50);
 
-    /// Devices in every state that a row is judged by.
+    /// Generates devices in every state that affects the validation of a row.
     fn state() -> impl Strategy<Value = WorkingState> {
         let row = (0u32..3, any::<bool>(), prop::sample::select(Legitimacy::ALL), 0u8..8, 0u64..100, 0u32..4);
         prop::collection::vec(row, 1..80).prop_map(|rows| {

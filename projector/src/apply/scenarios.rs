@@ -1,4 +1,4 @@
-//! Adoption of scenarios, and exceptions from them.
+//! Adopts detection rules (scenarios), and manages exceptions to them.
 
 use super::notes::Note;
 use super::outcome::{Decline, Outcome};
@@ -23,7 +23,7 @@ impl Step<'_> {
         let Ok(set) = ScenarioSet::read_adopted(&event.text) else {
             return Outcome::Declined(Decline::Malformed);
         };
-        // Older members cannot read it, and all members must agree. A back-test may try it on any past.
+        // Older members cannot read it, and all members must agree. A back-test may run it on any part of the history.
         let lacks_level = set.needs_level_11() && !self.state.has_level(11)
             || set.needs_level_12() && !self.state.has_level(12);
         if lacks_level && self.state.trial.is_none() {

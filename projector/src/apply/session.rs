@@ -1,4 +1,5 @@
-//! Resume: the ratchet, its forks, and what they prove (protocol.md rules 4 and 5).
+//! Applies session resumes: advances the ratchet, detects forks, and decides what they prove (protocol.md rules 4 and
+//! 5).
 
 use super::detect::rollback;
 use super::outcome::{Grant, Outcome};

@@ -9,8 +9,8 @@ use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, Slot};
 use events::vocabulary::shared::FlagKind;
 
-/// The first terminals of a place that gets another address count so many of those that may follow. Copies of terminals
-/// from a large place can hide behind no more.
+/// When a site's address changes, the first terminals to move count at most this many others as likely to follow. This
+/// limits how far copies of terminals from a large site can hide behind them.
 const MAY_FOLLOW_MAX: u32 = 8;
 
 impl Step<'_> {
@@ -107,13 +107,13 @@ impl WorkingState {
         let license = record.license.and_then(|at| self.licenses.get(at));
         signal.licensed = license.is_some_and(|license| !license.has_ended());
         signal.answers = self.can_answer_challenge(slot);
-        // These show that an identity is used twice, so a place that had it before is not accused.
+        // These signals show that an identity is used twice, so a network that had it earlier is not blamed.
         let place = match (signal.kind, signal.detail) {
             (SignalKind::Fork | SignalKind::ChallengeFailed, _)
             | (SignalKind::Flag, Some(Detail::Flag(FlagKind::Clone))) => row.places.newer(self.stamp),
             _ => row.places.here(),
         };
-        // A back-test does not follow the moves of devices. Its notes say who has just moved.
+        // A back-test does not track device moves. Its notes list the devices that just moved.
         if self.trial.is_none() {
             signal.new_address = row.places.has_just_moved(self.stamp);
         }

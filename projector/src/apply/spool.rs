@@ -1,7 +1,7 @@
-//! Heartbeat bodies from a terminal's spool.
+//! Applies heartbeat bodies from a terminal's spool.
 //!
-//! Invariant: spooled bodies affect only counts and lines for people. Their times are the terminal's claim, so they
-//! change neither when the device was last heard, nor its condition, nor any finding.
+//! Invariant: spooled bodies affect only counts and the device history. Their timestamps are unverified, so they never
+//! change the device's last-seen time, its condition, or any flag.
 
 use super::outcome::{HeartbeatStatus, Outcome};
 use super::step::Step;

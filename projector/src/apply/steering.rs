@@ -1,4 +1,4 @@
-//! Steered rollouts: planned, retried, moved to the next phase; and reports of terminals.
+//! Applies operator control of rollouts (plan, retry, advance to the next phase), and terminals' update reports.
 //!
 //! A terminal can only report its own result.
 

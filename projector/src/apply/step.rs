@@ -33,19 +33,19 @@ pub(crate) struct Step<'a> {
     pub changed_devices: DeviceChanges,
     /// Facts for detectors, judged at the end.
     pub signals: Vec<Signal>,
-    /// Decisions of people, for folds that keep signals.
+    /// Operator decisions, for projectors that keep signals.
     pub noted: Vec<Note>,
     /// Licenses that ended early or were paused, whose tokens are recalled at the end.
     pub recalls: Vec<u32>,
-    /// What the batch's key says about its events.
+    /// The effect of the batch's idempotency key on its events.
     pub keyed: RequestStatus,
     pub guarded: GuardedWrite,
     /// What a node reported about the next resume or activation.
     pub seen: Option<AbilitiesSeen>,
     pub proven_key: Option<HardwareKeyProven>,
-    /// Another terminal with the device's identity is in its row while that one is judged.
+    /// Another terminal with the device's identity is swapped into the row while its message is validated.
     pub beside: bool,
-    /// Of each source whether too many use it to ban it, once that was asked.
+    /// For each NATS user, whether too many terminals share it for an automated ban. Computed on first use.
     pub shared_sources: Option<Vec<bool>>,
 }
 
@@ -115,7 +115,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The legitimacy of a device without findings and orders against it.
+    /// The legitimacy of a device with no flags or commands against it.
     pub(crate) fn normal_legitimacy(&self, slot: Slot) -> Legitimacy {
         match self.state.records.get(slot).and_then(|record| record.license) {
             Some(_) => Legitimacy::Legitimate,

@@ -1,4 +1,4 @@
-//! The stolen mark. It revokes the device, and keeps it revoked until the mark is lifted.
+//! Marks devices as stolen. The mark revokes the device, and keeps it revoked until the mark is lifted.
 
 use super::changes::Change;
 use super::operation::clipped;

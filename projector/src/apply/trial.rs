@@ -1,4 +1,4 @@
-//! What a back-test knows besides notes: facts about devices that appear in notes, and the size of the fleet.
+//! The extra state of a back-test: facts about the devices that appear in notes, and the size of the fleet.
 
 use super::step::Step;
 use super::working_state::WorkingState;
@@ -29,7 +29,7 @@ pub struct DeviceFacts {
     pub station: StationId,
     pub source: Option<SourceId>,
     pub address: Option<AddressDigest>,
-    /// What its license was sold as.
+    /// The code batch that its license was sold in.
     pub batch: Option<CodeBatchId>,
     pub reseller: Option<String>,
     /// It has a license that has not ended.
@@ -44,7 +44,7 @@ pub struct Fleet {
     pub devices: u32,
     pub(crate) lots: BTreeMap<LotId, u32>,
     pub(crate) regions: BTreeMap<String, u32>,
-    /// Sources of so many devices that automation does not ban them.
+    /// NATS users shared by so many devices that automation does not ban them.
     pub(crate) shared: BTreeSet<SourceId>,
 }
 
@@ -54,7 +54,7 @@ pub struct Fleet {
 pub struct Tally {
     /// Signals that it counted.
     pub signals: u64,
-    /// The most that one bucket held, and whose bucket that was.
+    /// The highest level that any bucket reached, and that bucket's subject.
     pub most: u64,
     pub most_of: Option<FlagSubject>,
 }
@@ -73,7 +73,7 @@ impl Tally {
 pub(crate) struct Trial {
     /// The log's adoptions are ignored, since other scenarios are tried.
     pub scenarios_are_given: bool,
-    /// These are tried beside all that the log adopts.
+    /// Scenarios that are tested in addition to those adopted in the log.
     pub beside: Option<ScenarioSet>,
     pub policies_are_given: bool,
     pub fleet: Fleet,

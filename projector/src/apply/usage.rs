@@ -61,7 +61,7 @@ impl Step<'_> {
 
     fn take_usage(&mut self, slot: Slot, entry: &UsageEntry, window_seconds: u32) {
         let Some(floor) = self.state.license_at(slot).map(|license| license.floor) else { return };
-        // What copies did with a token that is refused by now must not count against the owner.
+        // Copies' use of a token that is now rejected must not count against the owner.
         if entry.kind != UsageKind::OutdatedToken && entry.lease < floor.to_continue {
             return;
         }

@@ -63,7 +63,7 @@ impl Step<'_> {
         }
     }
 
-    /// Whether a challenge that no terminal heard counts as failed. After an outage of the cluster it waits again.
+    /// Whether a challenge that no terminal received counts as failed. After a cluster outage, the wait starts over.
     pub(crate) fn fails_by_silence(&mut self, slot: Slot, asked: &Challenge) -> bool {
         if self.state.usage_flag_of(asked.order).is_none() {
             return false;
@@ -78,8 +78,8 @@ impl Step<'_> {
         self.now >= until
     }
 
-    /// An activation was granted and weighed. `flags` are the answerable usage flags from before it, and `typed_code` says
-    /// that it brought the code of the license that the device had already.
+    /// Runs after an activation was granted and evaluated. `flags` are the answerable usage flags from before it.
+    /// `typed_code` is true if it presented the code of the device's existing license.
     pub(crate) fn resolve_usage_flags(&mut self, slot: Slot, flags: &[u32], typed_code: bool) {
         if typed_code {
             self.supersede_now(slot);

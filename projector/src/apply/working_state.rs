@@ -1,4 +1,4 @@
-//! The state with what a projector needs beside it.
+//! The stored state, together with the projector's runtime data.
 
 use super::trial::Trial;
 use crate::rules::settings::Settings;
@@ -6,8 +6,8 @@ use crate::state::State;
 use crate::state::index::Index;
 use std::ops::{Deref, DerefMut};
 
-/// Only `stored` is in snapshots and digests. Its fields can be used as if they stood here; code that borrows two of
-/// them at once names `stored`.
+/// Only `stored` is part of snapshots and digests. Its fields can be accessed directly on this type; code that borrows
+/// two of them at once goes through `stored`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkingState {
     pub stored: State,

@@ -1,4 +1,4 @@
-//! Steps that people must allow.
+//! Escalation steps that require operator approval.
 
 use crate::apply::step::Step;
 use crate::features;
@@ -7,11 +7,11 @@ use crate::state::climb::{Climb, ClimbKey, Phase};
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 
-/// How long people are asked, unless the step says otherwise.
+/// How long an approval request stays open, unless the step overrides it.
 pub(crate) const ASK_MILLIS: u64 = 7 * 86_400_000;
 
 impl Step<'_> {
-    /// Asks people. Meanwhile the last restriction before this step is extended as far as allowed.
+    /// Requests approval. Meanwhile, the last restriction before this step is extended as far as allowed.
     pub(crate) fn ask(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
         let asked = usize::from(climb.rung);
         let Some(rung) = policy.ladder.get(asked) else { return };
@@ -40,7 +40,7 @@ impl Step<'_> {
         self.want(&key);
     }
 
-    /// Enough people allowed the step: the leader is to order it.
+    /// Handles a step that has enough approvals: the leader can now issue its command.
     pub(crate) fn allow_step(&mut self, flag: u32) {
         let of_flag = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
         let Some(subject) = self.state.subject_of(flag) else { return };
@@ -68,7 +68,7 @@ impl Step<'_> {
         self.want(&key);
     }
 
-    /// People refused the step: running restrictions end as planned, and this finding leads to nothing more.
+    /// Handles a rejected step: running restrictions end as planned, and this flag causes no further steps.
     pub(crate) fn refuse_step(&mut self, flag: u32) {
         let Some(subject) = self.state.subject_of(flag) else { return };
         self.end_undecided(&subject);

@@ -1,4 +1,4 @@
-//! `ban_source`: policy has a connection refused for a while, as `muster source ban` does.
+//! The `ban_source` step: a policy temporarily bans a NATS user, like `muster source ban`.
 
 use super::breaker::pass_breakers;
 use crate::apply::effects::WantBan;
@@ -16,11 +16,11 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 
-/// A connection that more terminals in good standing use is for people to cut off: behind one bad phone there are many good
-/// ones.
+/// Only an operator can ban a NATS user that more terminals in good standing share, because one bad terminal would cut
+/// off many good ones.
 pub(crate) const SHARED_BY_MAX: usize = 3;
 
-/// A terminal that was not heard for so long uses its connection no more, in milliseconds.
+/// A terminal that is inactive for this long, in milliseconds, no longer counts as using its NATS user.
 const IN_USE_MILLIS: u64 = 24 * 3_600_000;
 
 /// The same for a terminal with a license. It is longer than a shop is closed for a holiday.
@@ -29,11 +29,11 @@ const LICENSED_USE_MILLIS: u64 = 7 * IN_USE_MILLIS;
 /// A guard that keeps automation from banning a source now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BanGuard {
-    /// A person decided for it, and automation leaves it alone until then.
+    /// An operator decided in its favor, and the cool-down lasts until this time.
     CoolDown(Timestamp),
-    /// The breaker of the fleet stopped automation.
+    /// The fleet-wide circuit breaker is open.
     Breaker,
-    /// That of its region or lot did.
+    /// The circuit breaker of its region or lot is open.
     PartBreaker,
 }
 
@@ -44,7 +44,7 @@ impl WorkingState {
             && self.stamp.millis_since(row.last_heard) < IN_USE_MILLIS
     }
 
-    /// Whether a terminal with a license was heard on this connection lately, or has this name at the auth callout.
+    /// Whether a licensed terminal recently connected as this NATS user, or has this name at the auth callout.
     pub(crate) fn is_licensed(&self, source: &SourceId) -> bool {
         if let Some(trial) = &self.trial {
             return trial.licensed_sources.contains(source);
@@ -59,7 +59,7 @@ impl WorkingState {
         })
     }
 
-    /// Of each source, by its index, whether too many use it. Looks at every device.
+    /// For each NATS user, by index, whether too many terminals share it. Scans all devices.
     fn shared_sources(&self) -> Vec<bool> {
         let mut users = vec![0; self.sources.len()];
         for row in self.rows.iter().filter(|row| self.uses_its_source(row)) {
@@ -70,8 +70,8 @@ impl WorkingState {
         users.into_iter().map(|users| users > SHARED_BY_MAX).collect()
     }
 
-    /// What keeps automation from banning a source that it wants to ban, unless people allowed it. A source that a person
-    /// banned loses nothing more.
+    /// The guard that blocks an automated ban of this NATS user, unless operators approved the ban. Banning a NATS user
+    /// that an operator has already banned does no further harm.
     pub(crate) fn ban_guard(&self, source: &SourceId) -> Option<BanGuard> {
         if self.bans.of_person(source).is_some() {
             return None;
@@ -87,7 +87,7 @@ impl WorkingState {
         is_stopped.then_some(BanGuard::PartBreaker)
     }
 
-    /// Whether nothing but a breaker keeps automation from banning this source.
+    /// Whether a circuit breaker is the only guard that blocks an automated ban of this NATS user.
     pub(crate) fn breaker_holds_ban(&self, subject: &FlagSubject) -> bool {
         let FlagSubject::Source(source) = subject else { return self.breaker.is_open() };
         matches!(self.ban_guard(source), Some(BanGuard::Breaker | BanGuard::PartBreaker))
@@ -102,7 +102,7 @@ impl WorkingState {
         until.filter(|until| *until > self.stamp)
     }
 
-    /// What the leader is to propose for one climb, unless a guard holds it.
+    /// The ban that the leader should propose for one escalation, unless a guard blocks it.
     pub(crate) fn want_ban_of(&self, key: &ClimbKey) -> Option<WantBan> {
         let (climb, FlagSubject::Source(source)) = (self.reactions.climbs.get(key)?, &key.0) else {
             return None;
@@ -115,7 +115,7 @@ impl WorkingState {
         Some(WantBan { source: source.clone(), cause, until: self.step_ends(key)? })
     }
 
-    /// The position that wants this ban because of this finding.
+    /// The escalation that requests this ban for this flag.
     pub(crate) fn wanting_ban(&self, source: &SourceId, flag: FlagId) -> Option<ClimbKey> {
         let subject = FlagSubject::Source(source.clone());
         let is_cause = |(key, climb): &(&ClimbKey, &Climb)| {
@@ -133,7 +133,7 @@ impl WorkingState {
 }
 
 impl Projector {
-    /// Bans that policy asks for now and nobody ordered yet. A new leader proposes these.
+    /// Bans that policies request and that have not been issued yet. A new leader proposes these.
     #[must_use]
     pub fn wanted_bans(&self) -> Vec<WantBan> {
         self.state.wanted_bans()
@@ -141,13 +141,13 @@ impl Projector {
 }
 
 impl Step<'_> {
-    /// Whether the step applies to the subject, and automation may take it or ask for it.
+    /// Whether the step applies to the subject, and automation may execute it or request approval for it.
     pub(crate) fn may_enter(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
         self.state.fits(subject, rung) && !self.needs_person(subject, rung)
     }
 
-    /// Whether this step would cut off a connection that is for people to cut off: many terminals use it, or one with a
-    /// license does. A step that asks people first is their decision.
+    /// Whether this step would ban a NATS user that only an operator may ban, because many terminals or a licensed
+    /// terminal use it. A step that requires approval counts as the operator's decision.
     pub(crate) fn needs_person(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
         let (FlagSubject::Source(source), OperationKind::BanSource) = (subject, rung.kind) else {
             return false;
@@ -158,8 +158,8 @@ impl Step<'_> {
         rung.approvals == 0 && (self.state.is_licensed(source) || self.is_shared(source))
     }
 
-    /// Whether more terminals use this connection than automation cuts off at once. The first such question of an entry
-    /// looks at every device.
+    /// Whether more terminals share this NATS user than automation may cut off at once. The first call in an entry
+    /// scans all devices.
     fn is_shared(&mut self, source: &SourceId) -> bool {
         if let Some(trial) = &self.state.trial {
             return trial.fleet.shares(source);
@@ -174,7 +174,8 @@ impl Step<'_> {
         shared.get(at as usize).copied().unwrap_or(false)
     }
 
-    /// Other terminals use the connection than when the ban came up, so that it is left to people.
+    /// Leaves a ban to operators, because the terminals that use the NATS user have changed since the ban was
+    /// requested.
     fn pass_ban_over(&mut self, key: &ClimbKey) {
         let policy = self.state.policy(&key.1).cloned();
         if let (Some(policy), Some(climb)) = (policy, self.state.reactions.climbs.get(key).cloned()) {
@@ -182,7 +183,7 @@ impl Step<'_> {
         }
     }
 
-    /// The steps that ban this source last as long as the ban that a person ordered.
+    /// Makes the steps that ban this NATS user last as long as an operator's ban.
     pub(crate) fn last_as_ban(&mut self, source: &SourceId, until: Timestamp) {
         for subject in self.state.names_on_ladders(source) {
             let bans = self.on_step(&subject, OperationKind::BanSource).into_iter();
@@ -193,7 +194,7 @@ impl Step<'_> {
     }
 }
 
-/// Lets a ban by policy pass and returns its end, or says which guard stopped it.
+/// Admits a policy's ban and returns its end time, or returns the guard that blocked it.
 pub(crate) fn admit_ban(
     step: &mut Step<'_>,
     key: &ClimbKey,

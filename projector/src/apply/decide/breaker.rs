@@ -1,5 +1,6 @@
-//! Counts steps in the breakers of the fleet, of lots and of regions. The last two stop automation that restricts a large
-//! share of one of them, even if it is a small share of the fleet.
+//! Counts automated steps against the circuit breakers of the fleet, of lots and of regions. A lot or a region is
+//! called a *part*. Its breaker stops automation that restricts a large share of that part, even if that is a small
+//! share of the fleet.
 
 use crate::apply::changes::Change;
 use crate::apply::outcome::Decline;
@@ -36,7 +37,7 @@ impl WorkingState {
         self.sources.get(source)?.name.region()
     }
 
-    /// Whether a part that the device belongs to was stopped.
+    /// Whether the circuit breaker of the device's lot or region is open.
     pub(crate) fn part_is_stopped(&self, slot: Slot) -> bool {
         // Nearly always there are none.
         !self.reactions.parts.is_empty() && self.any_is_stopped(&self.parts_of(slot))
@@ -51,7 +52,7 @@ impl WorkingState {
         self.breaker.is_open() || self.reactions.parts.values().any(|part| part.breaker.is_open())
     }
 
-    /// Counts the devices of a part. For a region it reads every device of the fleet, once in a window.
+    /// Counts the devices of a part. For a region this scans the whole fleet, once per window.
     fn devices_of(&self, part: &FleetPart) -> u32 {
         if let Some(trial) = &self.trial {
             return trial.fleet.part(part);
@@ -68,7 +69,7 @@ impl WorkingState {
         }
     }
 
-    /// The limits for so many devices. Before level 11 only the hour has one.
+    /// The limits for this number of devices. Before feature level 11 there is only an hourly limit.
     pub(crate) fn limits_of(&self, devices: u32) -> Limits {
         use BreakerPeriod::{Day, Hour, Week};
         let settings = &self.settings.breaker;
@@ -91,7 +92,8 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Whether automation may take something from one more of each of these parts; if not, it stops for the full one.
+    /// Whether each of these parts allows one more restriction. If not, opens the breaker of the part that is at its
+    /// limit.
     pub(crate) fn parts_allow(&mut self, parts: &[FleetPart]) -> bool {
         for part in parts {
             let has_rested = |PartBreaker { breaker, .. }: &PartBreaker| {
@@ -132,7 +134,7 @@ impl Step<'_> {
         true
     }
 
-    /// Forgets restrictions that left the longest period; true if automation continues in a part.
+    /// Drops restrictions older than the longest period. Returns true if automation resumes in a part.
     pub(crate) fn pass_part_windows(&mut self) -> bool {
         if self.state.reactions.parts.is_empty() {
             return false;
@@ -163,7 +165,7 @@ impl Step<'_> {
     }
 }
 
-/// Counts a step in the breakers of the fleet and of these parts, unless one of them holds it.
+/// Counts a step against the breakers of the fleet and of these parts, unless one of them blocks it.
 pub(crate) fn pass_breakers(step: &mut Step<'_>, key: &ClimbKey, parts: &[FleetPart]) -> Result<(), Decline> {
     let is_full = !step.state.breaker.is_open() && !step.parts_allow(parts);
     if is_full || pass_breaker(step).is_err() {
@@ -174,7 +176,7 @@ pub(crate) fn pass_breakers(step: &mut Step<'_>, key: &ClimbKey, parts: &[FleetP
     Ok(())
 }
 
-/// An order beyond a limit opens the breaker: automation stops and people are notified.
+/// A command that exceeds a limit opens the breaker: automation stops and operators are notified.
 pub(crate) fn pass_breaker(step: &mut Step<'_>) -> Result<(), Decline> {
     let limits = step.state.limits();
     if step.state.breaker.open_if_full(step.now, &limits) {

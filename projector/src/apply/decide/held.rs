@@ -1,5 +1,5 @@
-//! Steps that policies want and a breaker holds. People look at them, then let them go or close their findings. One
-//! finding has one ladder, so no more than one step is held for it.
+//! Steps that a policy requests but a circuit breaker blocks (*held* steps). Operators review them, and either release
+//! them or close their flags. A flag has one escalation, so it has at most one held step.
 
 use super::may_enter;
 use crate::apply::changes::Change;
@@ -13,7 +13,7 @@ use crate::vocabulary::subject::FlagSubject;
 use events::vocabulary::{HeldStepAllowed, HeldStepDropped};
 
 impl WorkingState {
-    /// Whether nothing but a breaker holds the step that a position wants.
+    /// Whether a circuit breaker is the only guard that blocks this escalation's step.
     fn is_held(&self, key: &ClimbKey, climb: &Climb) -> bool {
         let Some(kind) = self.rung_of(key).map(|rung| rung.kind).filter(|kind| takes(*kind)) else {
             return false;
@@ -26,7 +26,8 @@ impl WorkingState {
         self.slot_of(device).is_some_and(|slot| is_stopped(slot) && may_enter(self, slot, kind).is_ok())
     }
 
-    /// The positions whose steps a breaker holds. Nearly always no breaker is open, and nothing is searched.
+    /// The escalations whose steps a circuit breaker blocks. Skips the search in the common case that no breaker is
+    /// open.
     pub(crate) fn held(&self) -> impl Iterator<Item = (&ClimbKey, &Climb)> {
         let wanted = self.is_stopped().then_some(&self.index.reactions.wanted);
         let climbs =
@@ -34,7 +35,7 @@ impl WorkingState {
         climbs.filter(move |(key, climb)| self.is_held(key, climb))
     }
 
-    /// The position whose step a breaker holds because of this finding, if this policy wants it; none is any policy.
+    /// The escalation of this flag and policy whose step a circuit breaker blocks. `None` matches any policy.
     pub(crate) fn held_for(&self, flag: u32, policy: Option<&str>) -> Option<(&ClimbKey, &Climb)> {
         let subject = &self.flags.get(flag)?.subject;
         self.climbs_of(subject).find(|(key, climb)| {
@@ -44,7 +45,7 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Tells people that a breaker holds a step, if it does.
+    /// Notifies operators if a circuit breaker blocks the step.
     pub(crate) fn report_if_held(&mut self, key: &ClimbKey) {
         let climb = self.state.reactions.climbs.get(key).filter(|climb| self.state.is_held(key, climb));
         let flag = climb.and_then(|climb| self.state.flags.get(climb.flag));
@@ -54,7 +55,7 @@ impl Step<'_> {
         }
     }
 
-    /// A person lets automation take the step for this finding, although a breaker holds it.
+    /// An operator releases the blocked step for this flag, despite the open circuit breaker.
     pub(crate) fn held_step_allowed(&mut self, event: &HeldStepAllowed) -> Outcome {
         let Some(&at) = self.state.index.flags.get(&event.flag) else {
             return Outcome::Declined(Decline::UnknownFlag);
@@ -65,7 +66,7 @@ impl Step<'_> {
         }
     }
 
-    /// True if a step was held that this policy wants; none is any policy.
+    /// Returns true if a step of this policy was blocked. `None` matches any policy.
     pub(crate) fn allow_held(&mut self, flag: u32, policy: Option<&str>) -> bool {
         let held = self.state.held_for(flag, policy).map(|(key, climb)| (key.clone(), climb.clone()));
         let Some((key, climb)) = held else { return false };
@@ -77,7 +78,7 @@ impl Step<'_> {
         true
     }
 
-    /// A person closes this finding, so that the step that a breaker holds is not taken.
+    /// An operator closes this flag, so that its blocked step is never executed.
     pub(crate) fn held_step_dropped(&mut self, event: &HeldStepDropped) -> Outcome {
         let Some(&at) = self.state.index.flags.get(&event.flag) else {
             return Outcome::Declined(Decline::UnknownFlag);

@@ -1,15 +1,16 @@
-//! The ladders of policies: a finding leads to a step. After the step ended, a new finding leads to the next step,
-//! and a quiet time leads one step down.
+//! Runs the escalation steps of policies. A flag triggers a step. After that step ends, a new flag triggers the next
+//! step, and a quiet period de-escalates by one step. In identifiers, a `ladder` is a policy's list of steps, a `Rung`
+//! is one step, and a `Climb` is one subject's escalation.
 //!
 //! ```text
-//!   flag raised ─▶ Wanted ─▶ leader orders ─▶ Running ─┬─ took something: it ends, the flag closes ─▶ Over ─▶ down, gone
-//!                    ▲  (guards: breaker, cool-down)   └─ only asked or told, the flag is open ─▶ the next step
-//!                    └────────── people allow it ◀─ Asking (what came before lasts meanwhile)
+//!   flag raised ─▶ Wanted ─▶ leader issues ─▶ Running ─┬─ restrictive: ends, the flag closes ─▶ Over ─▶ down, removed
+//!                    ▲  (guards: breaker, cool-down)   └─ only challenges or notifies, flag stays open ─▶ next step
+//!                    └────────── operators approve ◀─ Asking (the previous step stays in force meanwhile)
 //! ```
 //!
-//! A step that ended closes its flag, so that a repeated attack is a new finding and leads to the next step. If a
-//! challenge comes before that step, the terminals are asked again first: another one may be the copy this time. Steps
-//! of a simulated policy are only counted and reported.
+//! A step closes its flag when it ends, so a repeated attack raises a new flag and triggers the next step. If a
+//! challenge precedes that step, the terminals are challenged again first, because a different one may be the copy this
+//! time. Steps of a simulated policy are only counted and reported.
 
 use super::POLICY;
 use crate::apply::changes::Change;
@@ -23,8 +24,8 @@ use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 
 impl Step<'_> {
-    /// A finding begins a ladder, or leads to its next step. One of an experimental scenario does so for simulated policies
-    /// only.
+    /// Starts an escalation for a flag, or advances it to the next step. A flag from an experimental scenario triggers
+    /// only simulated policies.
     pub(crate) fn react(&mut self, at: u32) {
         let Some(policies) = self.state.index.reactions.policies.clone() else { return };
         let Some(flag) = self.state.flags.get(at) else { return };
@@ -41,7 +42,7 @@ impl Step<'_> {
         let Some(climb) = self.state.reactions.climbs.get(&key) else {
             return self.enter(policy, key, flag, (0, 0));
         };
-        // One finding leads to each step once.
+        // A flag triggers each step at most once.
         if climb.phase != Phase::Over || climb.flag == flag {
             return;
         }
@@ -135,7 +136,7 @@ impl Step<'_> {
         self.changed(Change::FlagNotified { flag, kind, subject, policy: policy.name.clone() });
     }
 
-    /// Records what a simulated policy would do, and lets its time pass.
+    /// Records what a simulated policy would do, and waits for the step's duration.
     fn simulate_step(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
         let Some(rung) = policy.ladder.get(usize::from(climb.rung)) else { return };
         if self.state.is_outdated(&key, &climb) {
@@ -154,7 +155,7 @@ impl Step<'_> {
         self.state.set_climb(key, Some(Climb { phase: Phase::Running, until, ..climb }));
     }
 
-    /// The leader ordered the wanted step.
+    /// Handles the leader's command for the requested step.
     pub(crate) fn step_taken(&mut self, key: ClimbKey, expires: Timestamp) {
         let Some(climb) = self.state.reactions.climbs.get(&key).cloned() else { return };
         let Some(rung) =
@@ -173,8 +174,7 @@ impl Step<'_> {
         self.state.set_climb(key, Some(Climb { phase: Phase::Running, until, approved: false, ..climb }));
     }
 
-    /// A challenge ended with an answer or without one. If the terminal proved itself, the finding leads to nothing
-    /// more.
+    /// Handles the end of a challenge, answered or not. If the terminal passed, the flag causes no further steps.
     pub(crate) fn challenge_settled(&mut self, subject: &FlagSubject, is_proven: bool) {
         self.note_challenge(subject, is_proven);
         for (key, climb) in self.challenged(subject) {
@@ -197,7 +197,7 @@ impl Step<'_> {
         }
     }
 
-    /// Some terminals cannot answer challenges: people are notified, and asked if it is a clone.
+    /// Handles terminals that do not support challenges: notifies operators and, for a clone, requests their approval.
     pub(crate) fn leave_challenge_to_people(&mut self, subject: &FlagSubject) {
         for (key, climb) in self.challenged(subject) {
             if let Some(policy) = self.state.policy(&key.1).cloned() {
@@ -215,7 +215,7 @@ impl Step<'_> {
         climbs
     }
 
-    /// Positions on steps of this kind. What a simulated policy would do is not done, so its positions do not count.
+    /// The escalations that are on a step of this kind. Simulated policies execute nothing, so theirs are excluded.
     pub(crate) fn on_step(&self, subject: &FlagSubject, kind: OperationKind) -> Vec<(ClimbKey, Climb)> {
         let is_there = |(key, _): &(&ClimbKey, &Climb)| {
             self.state.rung_of(key).is_some_and(|rung| rung.kind == kind)
@@ -225,8 +225,8 @@ impl Step<'_> {
         climbs.map(|(key, climb)| (key.clone(), climb.clone())).collect()
     }
 
-    /// The owner of the device proved itself, so its license is not suspended for what another terminal does. Ladders go on
-    /// with the next step.
+    /// Skips license suspension because the owner proved ownership, and must not lose the license for another
+    /// terminal's behavior. Escalations continue with the next step.
     pub(crate) fn pass_over_license(&mut self, subject: &FlagSubject) {
         for (key, climb) in self.on_step(subject, OperationKind::SuspendLicense) {
             if climb.phase == Phase::Over {
@@ -238,8 +238,8 @@ impl Step<'_> {
         }
     }
 
-    /// A person restricted or revoked a device for which automation had taken a step. That step lasts as long as the
-    /// person says; zero is without end.
+    /// Handles an operator restricting or revoking a device that is under an automated step. That step now lasts until
+    /// the operator's end time; zero means no end time.
     pub(crate) fn prolong_restriction(&mut self, subject: &FlagSubject, until: Timestamp) {
         for kind in [OperationKind::Restrict, OperationKind::Revoke] {
             for (key, climb) in self.on_step(subject, kind) {
@@ -250,7 +250,7 @@ impl Step<'_> {
         }
     }
 
-    /// Lets time pass for all positions on ladders.
+    /// Advances all escalations to the current time.
     pub(crate) fn pass_ladders(&mut self) {
         while let Some((until, key)) = self.state.index.reactions.due.first().cloned() {
             if until > self.now {
@@ -293,7 +293,7 @@ impl Step<'_> {
         }
     }
 
-    /// No step is running any more; the position on the ladder is kept for a while.
+    /// Marks an escalation as having no running step. Its position is kept for a while.
     pub(crate) fn rest(&mut self, policy: &Policy, key: ClimbKey) {
         let Some(climb) = self.state.reactions.climbs.get(&key).cloned() else { return };
         let (rung, repeats) = climb.reached.unwrap_or((climb.rung, climb.repeats));
@@ -323,15 +323,14 @@ impl Step<'_> {
         self.state.set_climb(key, lower);
     }
 
-    /// A person decided about this finding, so it leads to nothing more.
+    /// Removes escalations after an operator's decision, so that the flag causes no further steps.
     pub(crate) fn forget_climbs(&mut self, subject: &FlagSubject, flag: Option<u32>) {
         let meant = |(_, climb): &(&ClimbKey, &Climb)| flag.is_none_or(|flag| climb.flag == flag);
         let keys: Vec<_> = self.state.climbs_of(subject).filter(meant).map(|(key, _)| key.clone()).collect();
         keys.into_iter().for_each(|key| self.state.set_climb(key, None));
     }
 
-    /// Open findings without a reaction begin their ladders, and wanted steps that were held back are requested
-    /// again.
+    /// Starts escalations for open flags that have none, and requests blocked steps again.
     pub(crate) fn react_anew(&mut self, subject: &FlagSubject) {
         for at in self.state.open_flags_of(subject) {
             if !self.state.is_on_ladder(at) && !self.state.is_answered(at) {
@@ -345,7 +344,7 @@ impl Step<'_> {
     }
 }
 
-/// Whether a step only notifies or asks. Then the next step follows while the finding is open.
+/// Whether a step only notifies or challenges. If so, the next step follows while the flag is open.
 pub(crate) fn is_only_told(kind: OperationKind) -> bool {
     matches!(kind, OperationKind::Notify | OperationKind::Challenge)
 }

@@ -1,8 +1,9 @@
-//! Reactions: which flag leads to which operation, and its guards.
+//! Decides which operation follows from a flag, and which guards can block it.
 //!
-//! The projector computes wanted operations, the leader orders them, and [`admit`] checks the guards again, since the
-//! state may have changed. Wanted operations follow from the adopted policies (`ladder`). Before the first adoption
-//! there is only one reaction: a proven clone is restricted until a person reinstates it.
+//! The projector computes the requested (`wanted`) operations, and the leader issues them as commands. [`admit`] then
+//! checks the guards again, because the state may have changed. The requests follow from the adopted policies
+//! (`ladder`). Before policies are first adopted there is only one reaction: a proven clone is restricted until an
+//! operator reinstates it.
 
 mod asking;
 pub(crate) mod ban;
@@ -34,8 +35,8 @@ use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 /// The name under which automation acts.
 pub(crate) const POLICY: &str = "policy";
 
-/// The operations that policy wants and that were not ordered yet, the earliest finding first; none while the breaker
-/// is open.
+/// The operations that policies request and that have not been issued yet, earliest flag first. Empty while the circuit
+/// breaker is open.
 pub(crate) fn wanted(state: &WorkingState) -> Vec<WantOperation> {
     if state.has_policies() {
         let flag = |key| state.reactions.climbs.get(key).map(|climb| climb.flag);
@@ -50,7 +51,7 @@ pub(crate) fn wanted(state: &WorkingState) -> Vec<WantOperation> {
     clones.into_iter().filter_map(|(_, subject)| wanted_for(state, subject)).collect()
 }
 
-/// The operation that is wanted for an open `clone` flag before the first adoption.
+/// The operation requested for an open `clone` flag before policies are first adopted.
 pub(crate) fn wanted_for(state: &WorkingState, subject: &FlagSubject) -> Option<WantOperation> {
     if state.has_policies() {
         return None;
@@ -87,7 +88,8 @@ pub(crate) fn may_enter(state: &WorkingState, slot: Slot, kind: OperationKind) -
     if state.stamp < record.incidents.hands_off_until { Err(Decline::CoolingDown) } else { Ok(()) }
 }
 
-/// As [`may_enter`], for a step of a policy. What people allowed after they decided for the device is taken at once.
+/// Like [`may_enter`], for a policy step. A step that operators approved after deciding in the device's favor runs
+/// immediately.
 pub(crate) fn may_step(
     state: &WorkingState,
     slot: Slot,
@@ -100,13 +102,13 @@ pub(crate) fn may_step(
     }
 }
 
-/// An order of automation that passed all guards.
+/// An automated command that passed all guards.
 pub(crate) struct Admission {
-    /// The position that wanted it, and the end of the step; none before the first adoption.
+    /// The escalation that requested it, and the step's end time. `None` before policies are first adopted.
     pub by_policy: Option<(ClimbKey, Timestamp)>,
 }
 
-/// Admits an order of automation, or returns the guard that stopped it.
+/// Admits an automated command, or returns the guard that blocked it.
 pub(crate) fn admit(
     step: &mut Step<'_>,
     slot: Slot,
@@ -144,7 +146,7 @@ fn admit_by_policy(
     let key = step.state.wanting(&device, kind, flag).ok_or(Decline::CauseNotOpen)?;
     let approved = step.state.reactions.climbs.get(&key).is_some_and(|climb| climb.approved);
     may_step(step.state, slot, kind, approved)?;
-    // Steps that people allowed do not count for the breaker.
+    // Approved steps do not count toward the circuit breaker.
     if policy::takes(kind) && !approved {
         let parts = step.state.parts_of(slot);
         pass_breakers(step, &key, &parts)?;

@@ -1,5 +1,6 @@
-//! Automation takes no new step for a finding that ended long ago, whatever delayed the step: a cluster that was down, the
-//! breaker, an exception, or a policy that came later. The step stays wanted, and is taken if the finding is seen again.
+//! Prevents new automated steps for stale flags, regardless of what delayed the step: a cluster outage, the circuit
+//! breaker, an exception, or a policy that was adopted later. The step stays pending, and runs if the flag gets new
+//! evidence.
 
 use super::ladder::is_only_told;
 use crate::apply::step::Step;
@@ -10,7 +11,7 @@ use crate::vocabulary::subject::FlagSubject;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 
-/// How late a step against a device may come, in milliseconds.
+/// The maximum delay of a step against a device, in milliseconds.
 const LATE_MILLIS_MAX: u64 = 24 * 3_600_000;
 /// The same for a ban, which only stops messages that still come.
 const BAN_LATE_MILLIS_MAX: u64 = 3 * 3_600_000;
@@ -36,14 +37,14 @@ impl WorkingState {
         self.stamp.millis_since(flag.last_seen().max(climb.resumed_at)) >= late + waits
     }
 
-    /// Whether the step of a position is still to be ordered.
+    /// Whether an escalation's step has yet to be issued.
     pub(crate) fn is_wanted(&self, key: &ClimbKey, climb: &Climb) -> bool {
         climb.phase == Phase::Wanted && !self.is_outdated(key, climb)
     }
 }
 
 impl Step<'_> {
-    /// There is new evidence of this time for a finding. Steps for which it was too old are wanted again.
+    /// Records new evidence for a flag at time `when`. Steps for which the flag was too old are requested again.
     pub(crate) fn see_again(&mut self, at: u32, when: Timestamp) {
         let flag = self.state.flags.get(at).filter(|flag| flag.last_seen() < when);
         let Some(flag) = flag.filter(|_| self.state.has_level(features::STALE_FLAGS)) else { return };
@@ -58,7 +59,7 @@ impl Step<'_> {
         keys.iter().for_each(|key| self.want(key));
     }
 
-    /// A person lets automation go on with the steps against devices that the breaker holds, however old they are.
+    /// An operator releases the steps against devices that the circuit breaker blocked, regardless of their age.
     pub(crate) fn resume_held(&mut self) {
         if !self.state.has_level(features::STALE_FLAGS) {
             return;

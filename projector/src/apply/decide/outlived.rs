@@ -1,9 +1,9 @@
-//! Steps that outlive their ladder. When a policy is changed or removed, its positions may be dropped, but a
-//! running step ends as planned. Then its finding is closed, as its ladder would have done: one finding never leads to
-//! the same step twice.
+//! Handles steps that outlive their escalation. Changing or removing a policy may drop its escalations, but a running
+//! step ends as planned. Its flag is then closed, as the escalation would have done, so one flag never triggers the
+//! same step twice.
 //!
-//! What is taken from a terminal has a case, which is open while the step runs, whichever of several terminals with one
-//! identity it hits. A throttle has none.
+//! A restrictive step has a case that stays open while the step runs, whichever of the terminals with that identity it
+//! affects. A throttle has no case.
 
 use super::POLICY;
 use crate::apply::step::Step;
@@ -32,7 +32,7 @@ impl WorkingState {
         }
     }
 
-    /// The case of a finding, while what was taken is not given back.
+    /// The case of a flag, while its step is still in force.
     fn running_case(&self, flag: u32) -> Option<&Case> {
         let case = self.cases.get(*self.index.reactions.cases.get(&flag)?)?;
         (case.is_open() && case.step.is_some()).then_some(case)
@@ -49,7 +49,7 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Ends the steps against a device whose time is over and that are on no ladder any more.
+    /// Ends expired steps against a device that no longer belong to an escalation.
     pub(crate) fn end_outlived(&mut self, slot: Slot) {
         let Some(subject) =
             self.state.records.get(slot).map(|record| FlagSubject::Device(record.factory.device))
@@ -66,7 +66,7 @@ impl Step<'_> {
         over.into_iter().for_each(|(flag, kind)| self.end_without_ladder(flag, kind));
     }
 
-    /// A step for this finding ended. Closes the finding if it is on no ladder any more.
+    /// Handles the end of a step. Closes its flag if that no longer has an escalation.
     pub(crate) fn close_answered(&mut self, flag: FlagId, kind: OperationKind) {
         if let Some(&at) = self.state.index.flags.get(&flag) {
             self.end_without_ladder(at, kind);

@@ -1,4 +1,4 @@
-//! Whom a step for a finding hits.
+//! Computes which devices a flag's step affects.
 
 use crate::apply::working_state::WorkingState;
 use crate::features;
@@ -11,8 +11,8 @@ use events::vocabulary::shared::{Legitimacy, OperationKind};
 use std::collections::BTreeMap;
 
 impl WorkingState {
-    /// The devices in service that spoke last on each of these sources. Reads every device once, unless all are names at the
-    /// gate.
+    /// The devices in service that last connected as each of these NATS users. Scans all devices once, unless all names
+    /// come from the auth callout.
     pub(crate) fn on_sources<'a>(
         &self,
         sources: impl Iterator<Item = &'a SourceId>,
@@ -74,7 +74,8 @@ impl WorkingState {
         }
     }
 
-    /// Whom a step for this finding hits now. Its case keeps that from level 11 on; a back-test does not know all devices.
+    /// The terminals that a step for this flag affects now. The case stores this from feature level 11 on. A back-test
+    /// does not know all devices.
     pub(crate) fn reach(&self, flag: u32, kind: OperationKind) -> Option<Reach> {
         let flag = self
             .flags

@@ -1,4 +1,4 @@
-//! What stays when other policies are adopted: a position stays as long as its step means the same.
+//! Carries escalations over to newly adopted policies. An escalation is kept as long as its step has the same meaning.
 
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
@@ -8,7 +8,7 @@ use crate::state::climb::{Climb, ClimbKey, Phase};
 use std::sync::Arc;
 
 impl WorkingState {
-    /// Whether another policy answers this open finding now. A running restriction ends as planned all the same.
+    /// Whether another policy now handles this open flag. A running restriction still ends as planned.
     fn is_answered_by_another(&self, policy: &Policy, climb: &Climb) -> bool {
         let rung = policy.ladder.get(usize::from(climb.rung));
         let took = climb.phase == Phase::Running && rung.is_some_and(Rung::takes);
@@ -23,7 +23,7 @@ fn is_alike(old: &Rung, new: &Rung) -> bool {
     old.kind == new.kind || old.takes() && new.takes()
 }
 
-/// Before level 11: whether a position stays, at the same place of the new ladder.
+/// Before feature level 11: whether an escalation is kept, at the same step of the new policy.
 fn stays(climb: &Climb, old: &Policy, new: &Policy) -> bool {
     let is_same = |rung: u8| {
         let rung = usize::from(rung);
@@ -37,10 +37,10 @@ fn stays(climb: &Climb, old: &Policy, new: &Policy) -> bool {
     }
 }
 
-/// The position on the ladder that replaces its own. Who was told of a finding was not restricted, and a step that was not
-/// taken yet may need other approvals or another step before it now.
+/// The corresponding position in the new policy. A notification does not count as a restriction, and a step that has
+/// not run yet may now need different approvals or a preceding step.
 fn moved(climb: &Climb, old: &Policy, new: &Policy) -> Option<Climb> {
-    // The same place comes first.
+    // Prefer the same step index.
     let find = |at: u8, matches: fn(&Rung, &Rung) -> bool| {
         let step = old.ladder.get(usize::from(at))?;
         let mut places = std::iter::once(at).chain(0..new.ladder.len() as u8);
@@ -66,12 +66,12 @@ fn moved(climb: &Climb, old: &Policy, new: &Policy) -> Option<Climb> {
 }
 
 impl Step<'_> {
-    /// Puts policies in force: positions on removed ladders are dropped, and open findings without a reaction begin their
-    /// ladders.
+    /// Puts policies in force. Drops the escalations of removed policies, and starts escalations for open flags that
+    /// have none.
     pub(crate) fn replace_policies(&mut self, policies: Vec<Policy>) {
         let (policies, has_level) = (Arc::new(policies), self.state.has_level(features::RULE_REPLACEMENT));
         let before = self.state.index.reactions.policies.replace(policies.clone()).unwrap_or_default();
-        // The policy that had this name, and the one that takes its place. What a simulated one would have done was not done.
+        // The old policy with this name, and its replacement. The steps of a simulated policy were never executed.
         let change = |name: &str| {
             let old = before.iter().find(|old| old.name == name)?;
             let is_renamed = |new: &&Policy| {
@@ -106,7 +106,7 @@ impl Step<'_> {
                 self.state.set_climb((subject, name.clone()), Some(kept));
             }
         }
-        // What another policy would have done says nothing of this one.
+        // Simulated counts of a different policy do not apply to this one.
         for (name, counts) in std::mem::take(&mut self.state.reactions.simulated) {
             let is_same =
                 |(old, new): &(&Policy, &Policy)| **old == Policy { name: name.clone(), ..(*new).clone() };

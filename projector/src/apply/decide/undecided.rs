@@ -1,14 +1,15 @@
-//! A challenge cannot tell a copy from the original if the software of one answers no challenges. Then the activation code
-//! decides, and people are asked for the next step. If nobody decides, that step comes by itself.
+//! Handles inconclusive challenges. A challenge cannot tell a copy from the original if either runs software that does
+//! not support challenges. The activation code decides instead, and operators are asked to approve the next step. If
+//! nobody decides, that step runs automatically.
 //!
 //! ```text
-//!   asked ─┬─ the code, or people allow it ───────────────▶ the next step, for all but the owner
-//!          ├─ a day passed, and two terminals still speak ─▶ the same
-//!          ├─ people refuse it, or restrict by hand ───────▶ nothing more
-//!          └─ a week passed without two terminals ─────────▶ the finding is closed
+//!   asked ─┬─ the code is entered, or operators approve ─────▶ the next step, for all but the owner
+//!          ├─ a day passed, two terminals are still active ──▶ the same
+//!          ├─ operators reject it, or restrict manually ─────▶ no further steps
+//!          └─ a week passed without two active terminals ────▶ the flag is closed
 //! ```
 //!
-//! Meanwhile the position stays on the challenge, and its `asks` names the later step.
+//! Meanwhile the escalation stays on the challenge step, and its `asks` field names the later step.
 
 use super::asking::ASK_MILLIS;
 use super::ladder::is_only_told;
@@ -26,11 +27,12 @@ use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 
 /// The time that the customer and people have to decide, in milliseconds.
 const DECIDE_MILLIS: u64 = 24 * 3_600_000;
-/// Terminals that were heard within this time still speak, in milliseconds.
+/// A terminal counts as active if it sent a message within this time, in milliseconds.
 const SPEAKS_MILLIS: u64 = 3_600_000;
 
 impl WorkingState {
-    /// If a position waits for a decision in place of a challenge: the time from which its next step comes by itself.
+    /// If an escalation waits for a decision instead of a challenge, the time from which its next step runs
+    /// automatically.
     pub(crate) fn undecided_until(&self, key: &ClimbKey, climb: &Climb) -> Option<Timestamp> {
         let asks_later = climb.asks.is_some_and(|asked| asked != climb.rung);
         let waits = asks_later && self.rung_of(key)?.kind == OperationKind::Challenge;
@@ -44,9 +46,10 @@ impl WorkingState {
         self.climbs_of(subject).find_map(|(key, climb)| self.undecided_until(key, climb))
     }
 
-    /// The terminal that keeps its service if no code decides. Anybody can claim to run old software, and a legitimate terminal
-    /// can fall back to it, so the software says nothing. It is the one on the source where the license was activated. If none
-    /// is there, it is the one that proved itself; but not at the auth callout, where each one shows the device key.
+    /// The terminal that keeps its service if no code decides. The software version is no evidence: anybody can claim
+    /// to run old software, and a legitimate terminal can fall back to it. The likely owner is the terminal on the NATS
+    /// user where the license was activated. Failing that, it is the one that passed the challenge, except at the auth
+    /// callout, where every terminal proves the device key.
     pub(crate) fn likely_owner(&self, slot: Slot) -> Option<HolderPlace> {
         let all = self.claimants(slot);
         let license = self.records.get(slot)?.license.and_then(|at| self.licenses.get(at));
@@ -69,8 +72,8 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// The challenge of a position cannot decide its finding. For a clone people are asked for the next step that hits a
-    /// terminal.
+    /// Handles an escalation whose challenge cannot resolve its flag. For a clone, requests approval for the next step
+    /// that affects a terminal.
     pub(crate) fn ask_in_place_of_challenge(&mut self, key: &ClimbKey) {
         let state = &*self.state;
         let (Some(policy), Some(climb)) = (state.policy(&key.1), state.reactions.climbs.get(key)) else {
@@ -89,7 +92,8 @@ impl Step<'_> {
         self.state.set_climb(key.clone(), Some(climb));
     }
 
-    /// A terminal with a cloned identity spoke. Its challenge may be possible now, or the time to decide may be over.
+    /// Handles a message from a terminal with a cloned identity. A challenge may be possible now, or the decision
+    /// deadline may have passed.
     pub(crate) fn review_challenge(&mut self, slot: Slot, flag: u32) {
         let Some(subject) = self.state.subject_of(flag) else { return };
         let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
@@ -118,8 +122,8 @@ impl Step<'_> {
         }
     }
 
-    /// People allowed the step that was asked for in place of a challenge. Returns the position as if it had reached that
-    /// step, and the step's repetitions.
+    /// Handles approval of the step that was requested instead of a challenge. Returns the escalation as if it had
+    /// reached that step, and the step's repetitions.
     pub(crate) fn decide_by_approval(&mut self, key: &ClimbKey, climb: Climb) -> (Climb, u8) {
         let (Some(_), Some(slot)) =
             (self.state.undecided_until(key, &climb), self.state.slot_of_subject(&key.0))
@@ -134,7 +138,7 @@ impl Step<'_> {
         (Climb { reached: None, ..climb }, repeats)
     }
 
-    /// A person decided otherwise, so nobody is asked any more, and no step comes by itself.
+    /// Handles a different decision by an operator: ends the approval request, and no step runs automatically.
     pub(crate) fn end_undecided(&mut self, subject: &FlagSubject) {
         for (key, climb) in self.on_step(subject, OperationKind::Challenge) {
             let policy = self.state.policy(&key.1).cloned();
@@ -145,7 +149,7 @@ impl Step<'_> {
         }
     }
 
-    /// Nobody decided, and no second terminal spoke beside the first when the time for that was over.
+    /// Closes the flag because nobody decided, and no second terminal was active concurrently when the deadline passed.
     pub(crate) fn close_undecided(&mut self, key: ClimbKey) {
         if let Some(slot) = self.state.slot_of_subject(&key.0) {
             self.close_clone(slot, "for days no two terminals spoke side by side");

@@ -27,7 +27,7 @@ impl WorkingState {
         self.index.active_rollouts.iter().find(|(_, active)| active.covers(lot, sku)).map(|(at, _)| *at)
     }
 
-    /// Whether this device is among those that the rollout is for, now.
+    /// Whether the rollout currently targets this device.
     pub(crate) fn is_due(&self, slot: Slot, at: u32) -> bool {
         let (Some(record), Some(rollout)) = (self.records.get(slot), self.rollouts.get(at)) else {
             return false;
@@ -35,7 +35,7 @@ impl WorkingState {
         rollout.includes(record.factory.device.as_bytes()) && self.will_be_due(slot, at)
     }
 
-    /// Whether the rollout is for this device, now or in a later phase.
+    /// Whether the rollout targets this device, now or in a later phase.
     pub(crate) fn will_be_due(&self, slot: Slot, at: u32) -> bool {
         let (Some(row), Some(active)) = (self.rows.get(slot), self.index.active_rollouts.get(&at)) else {
             return false;
@@ -49,7 +49,7 @@ impl WorkingState {
             || row.legitimacy == Legitimacy::Revoked && self.has_level(features::ROLLOUT_EXCLUSIONS)
     }
 
-    /// Whether a phase waits for this device to speak. One whose license went to another device may never speak again.
+    /// Whether a phase waits for this device to report. A device whose license was transferred may never connect again.
     fn is_expected(&self, slot: Slot) -> bool {
         let is_replaced = |row: &Row| {
             self.has_level(features::ROLLOUT_EXCLUSIONS)
@@ -80,7 +80,7 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Time passed for every rollout that has not ended.
+    /// Advances all active rollouts to the current time.
     pub(crate) fn pass_rollouts(&mut self) {
         if self.state.index.active_rollouts.is_empty() {
             return;
@@ -210,8 +210,8 @@ impl Step<'_> {
         }
     }
 
-    /// A phase lasted its time and the next one does not begin. Notifies people once this cannot change by itself, or
-    /// did not change for the same time again.
+    /// Handles a phase whose duration has elapsed without the next phase starting. Notifies operators once that cannot
+    /// resolve by itself, or after the same duration has passed again.
     fn look_for_stall(&mut self, at: u32) {
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
         let (failed, lasts) = (rollout.failures(), u64::from(rollout.phase_lasts()) * 1000);
@@ -229,7 +229,7 @@ impl Step<'_> {
         self.changed(Change::UpdateStalled { rollout, phase, told, installed, failed, silent });
     }
 
-    /// A device's result came in.
+    /// Re-evaluates a rollout after a device reported its result.
     pub(crate) fn weigh_rollout(&mut self, at: u32) {
         let Some(rollout) = self.state.rollouts.get(at) else { return };
         if !rollout.is_active() {

@@ -1,4 +1,4 @@
-//! What a position on a ladder wants, for how long, and what holds it back.
+//! Computes the operation that an escalation requests, its duration, and the guards that block it.
 
 use super::may_step;
 use crate::apply::effects::WantOperation;
@@ -14,7 +14,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 
 impl WorkingState {
-    /// The operation that the leader must order for one position, unless a guard holds it back.
+    /// The operation that the leader must issue for one escalation, unless a guard blocks it.
     pub(crate) fn want_of(&self, key: &ClimbKey) -> Option<WantOperation> {
         let (climb, FlagSubject::Device(device)) = (self.reactions.climbs.get(key)?, &key.0) else {
             return None;
@@ -40,7 +40,7 @@ impl WorkingState {
         })
     }
 
-    /// What policies look at in a flag.
+    /// The properties of a flag that policies match on.
     pub(crate) fn finding(&self, flag: &Flag) -> Finding {
         let lot = match &flag.subject {
             FlagSubject::Lot(lot) => Some(*lot),
@@ -54,13 +54,13 @@ impl WorkingState {
         Finding { kind: flag.kind, lot, scenario, reports_only: flag.reports_only() }
     }
 
-    /// A terminal whose agent cannot answer challenges is not punished for that. The challenge waits until its software
-    /// is updated; `undecided` says what happens to a clone meanwhile.
+    /// A terminal is not penalized if its agent does not support challenges. The challenge waits until the software is
+    /// updated; `undecided` handles a clone meanwhile.
     pub(crate) fn waits_for_software(&self, slot: u32, kind: OperationKind) -> bool {
         kind == OperationKind::Challenge && !self.can_answer_challenge(slot)
     }
 
-    /// The step on which a climb stands.
+    /// The current step of an escalation.
     pub(crate) fn rung_of(&self, key: &ClimbKey) -> Option<&Rung> {
         let climb = self.reactions.climbs.get(key)?;
         self.policy(&key.1)?.ladder.get(usize::from(climb.rung))
@@ -104,14 +104,14 @@ impl WorkingState {
         by_others || allowed.contains_key(subject)
     }
 
-    /// When the wanted step of a position ends, if it begins now.
+    /// The end time of an escalation's requested step, if it starts now.
     pub(crate) fn step_ends(&self, key: &ClimbKey) -> Option<Timestamp> {
         let climb = self.reactions.climbs.get(key)?;
         let rung = self.policy(&key.1)?.ladder.get(usize::from(climb.rung))?;
         Some(self.end_of(rung, climb.repeats))
     }
 
-    /// The climb that wants this step because of this finding.
+    /// The escalation that requests this step for this flag.
     pub(crate) fn wanting(&self, device: &DeviceId, kind: OperationKind, flag: FlagId) -> Option<ClimbKey> {
         let subject = FlagSubject::Device(*device);
         let wants = |(key, climb): &(&ClimbKey, &Climb)| {
@@ -136,7 +136,7 @@ impl WorkingState {
             OperationKind::SuspendLicense => {
                 slot.is_some_and(|slot| self.license_of(slot, LicenseState::Active) && !self.is_spared(slot))
             }
-            // Behind the auth callout's own name stands every terminal of the region.
+            // The auth callout's own name stands for every terminal of the region.
             OperationKind::BanSource => {
                 matches!(subject, FlagSubject::Source(source) if !source.is_gate())
             }
@@ -144,7 +144,7 @@ impl WorkingState {
         }
     }
 
-    /// Whether one of these steps is passed over only because the license's owner proved itself.
+    /// Whether one of these steps is skipped only because the license's owner proved ownership.
     pub(crate) fn spares_license(&self, subject: &FlagSubject, steps: &[Rung]) -> bool {
         let FlagSubject::Device(device) = subject else { return false };
         steps.iter().any(|rung| rung.kind == OperationKind::SuspendLicense)
@@ -160,7 +160,7 @@ impl WorkingState {
         self.license_at(slot).is_some_and(|license| license.state == state)
     }
 
-    /// The only function that changes a position.
+    /// The only function that changes an escalation.
     pub(crate) fn set_climb(&mut self, key: ClimbKey, climb: Option<Climb>) {
         if let Some(before) = self.stored.reactions.climbs.get(&key) {
             self.index.reactions.remove(&key, before);
@@ -176,7 +176,7 @@ impl WorkingState {
         }
     }
 
-    /// The climbs of one subject, by policy.
+    /// The escalations of one subject, by policy.
     pub(crate) fn climbs_of<'a>(
         &'a self,
         subject: &'a FlagSubject,
@@ -185,7 +185,7 @@ impl WorkingState {
         all.take_while(move |((of, _), _)| of == subject)
     }
 
-    /// Whether a policy reacts to this finding. A simulated one only counts.
+    /// Whether a policy reacts to this flag. A simulated policy only keeps counts.
     pub(crate) fn is_on_ladder(&self, flag: u32) -> bool {
         let Some(found) = self.flags.get(flag) else { return false };
         let acts = |name: &str| self.policy(name).is_some_and(|policy| !policy.simulate);

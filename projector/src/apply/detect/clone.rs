@@ -1,7 +1,7 @@
-//! `clone`: two terminals hold one secret.
+//! Raises the `clone` flag: two terminals have the same secret.
 //!
-//! The proof is a fork whose other branch is used afterwards too, or one sequence with two contents. The callers find
-//! it (`apply::session`, `judgement`); this file raises the flag.
+//! The proof is a fork whose other branch is also used afterwards, or one sequence number with two different contents.
+//! The callers (`apply::session`, `judgement`) detect it.
 
 use crate::apply::decide;
 use crate::apply::effects::Effect;

@@ -1,5 +1,6 @@
-//! `code_bruteforce`: somebody guesses activation codes. Counted per source, and per device, since a refused code
-//! came in an activation that the device signed. A device that was found waits between its tries, and loses nothing else.
+//! Detects guessing of activation codes (`code_bruteforce`). Attempts are counted per NATS user, and also per device,
+//! because the device signed the activation that carried the code. A flagged device must wait between attempts, and is
+//! not otherwise restricted.
 
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
@@ -36,7 +37,8 @@ impl WorkingState {
         (at > self.stamp && !flag.reports_only() && !self.is_let_alone(&device)).then_some(at)
     }
 
-    /// The code of the device's own license never waits: otherwise a copy could guess to keep the owner from his proof.
+    /// The code of the device's own license is never delayed. Otherwise a copy could keep guessing to block the owner's
+    /// proof.
     pub(crate) fn code_must_wait(&self, slot: Slot, code: &CodeDigest) -> bool {
         let own = self.records.get(slot).and_then(|record| record.license).map(CodeStatus::Used);
         let is_own = own.is_some() && self.code(code).map(|code| code.status) == own;

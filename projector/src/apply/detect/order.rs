@@ -1,5 +1,5 @@
-//! The order of signals: `after` lets a signal count only if another one came before it, and `without` only if another
-//! one does not follow.
+//! Ordering conditions on signals: with `after`, a signal counts only if another one preceded it; with `without`, only
+//! if another one does not follow.
 
 use crate::apply::step::Step;
 use crate::rules::scenario::{OtherSignal, Scenario, ScenarioSet};
@@ -10,7 +10,7 @@ use crate::state::counts::Counted;
 const COMES_BACK_MILLIS: u64 = 30 * 60_000;
 
 impl Step<'_> {
-    /// Counts a signal now, later or never, as the scenario's order says.
+    /// Counts a signal now, later or never, according to the scenario's ordering conditions.
     pub(super) fn count_in_order(&mut self, scenario: &Scenario, signal: &Signal, mut counted: Counted) {
         if let Some(after) = &scenario.after {
             let awaited = self.state.detection.awaited.get(&scenario.name);
@@ -30,7 +30,7 @@ impl Step<'_> {
             .postpone(subject, until, counted);
     }
 
-    /// Takes a signal that `after` or `without` may name.
+    /// Records a signal that `after` or `without` may refer to.
     pub(super) fn note_other_signal(&mut self, scenario: &Scenario, signal: &Signal) {
         let named = |other: &Option<OtherSignal>| {
             let other = other.as_ref().filter(|other| scenario.is_other(other, signal))?;
@@ -48,10 +48,10 @@ impl Step<'_> {
         }
     }
 
-    /// Forgets earlier signals whose time is over, and counts those that nothing followed.
+    /// Drops expired earlier signals, and counts pending signals that nothing followed.
     pub(super) fn pass_awaited(&mut self, set: &ScenarioSet) {
         let (now, listens_since) = (self.now, self.state.round.listens_since);
-        // Notes have gaps, which are no outages.
+        // Gaps between back-test notes are not outages.
         let has_listened = self.state.trial.is_some() || now.millis_since(listens_since) >= COMES_BACK_MILLIS;
         let mut due = Vec::new();
         for (name, awaited) in &mut self.state.detection.awaited {

@@ -1,4 +1,5 @@
-//! Detects exchanged hardware components. Each activation and re-key says which ones differ from what was burned.
+//! Detects replaced hardware components. Each activation and re-key reports which components differ from the
+//! provisioned values.
 
 use crate::apply::step::Step;
 use crate::features;

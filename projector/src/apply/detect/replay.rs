@@ -1,5 +1,5 @@
-//! `replay`: a source repeats messages that were answered before. Charged to the source, never to the device named
-//! (protocol.md rule 3).
+//! Detects replays (`replay`): a NATS user repeats messages that were already answered. They are attributed to the NATS
+//! user, never to the device that they name (protocol.md rule 3).
 
 use crate::apply::step::Step;
 use crate::vocabulary::subject::FlagSubject;

@@ -12,7 +12,7 @@ use crate::vocabulary::subject::FlagSubject;
 use events::vocabulary::shared::FlagKind;
 
 impl Step<'_> {
-    /// Flags that are raised here are signals too; scenarios never build on themselves, so this ends.
+    /// Flags raised here are signals too. Scenarios never depend on themselves, so the loop terminates.
     pub(crate) fn judge_signals(&mut self) {
         let has_work = !self.signals.is_empty() || !self.state.detection.awaited.is_empty();
         let Some(set) = self.state.index.scenarios.clone().filter(|_| has_work) else { return };
@@ -49,7 +49,7 @@ impl Step<'_> {
         !allowed.is_empty() && signal.kind.fields().iter().any(names)
     }
 
-    /// What the scenario takes from a signal; none if its group, or the value that must differ, is unknown.
+    /// The parts of a signal that the scenario counts, or `None` if its group or its distinct value is unknown.
     fn counted(&mut self, scenario: &Scenario, signal: &Signal) -> Option<Counted> {
         let group = signal.subject(scenario.group_by)?;
         if let Some(trial) = &mut self.state.trial {
@@ -86,11 +86,11 @@ impl Step<'_> {
         let Some(overflow) = overflow else { return };
         let is_on_trial = scenario.status == Status::Experimental;
         let open = self.state.open_flag(scenario.raises, &group);
-        // A full flag, and one of another scenario, does not name those who came later, so only the last one is new.
+        // A full flag, or another scenario's flag, does not list later participants, so only the last one is new.
         let names_all = open.and_then(|open| open.found.as_deref()).is_some_and(|found| {
             found.scenario == scenario.name && found.members.len() < DISTINCT_MAX as usize
         });
-        // An open flag keeps what it says, unless it was on trial until now.
+        // An open flag keeps its details, unless it was experimental until now.
         let keeps = open.is_some_and(|open| is_on_trial || !open.reports_only());
         let is_last_enough = keeps && !names_all && scenario.distinct.is_some();
         let skipped = if is_last_enough { overflow.members.len().saturating_sub(1) } else { 0 };
@@ -134,7 +134,7 @@ impl Step<'_> {
         self.raise_found(scenario.raises, group, &evidence, count, Some(found));
     }
 
-    /// Who takes part later is named by the open flag too, as far as there is room.
+    /// Adds later participants to the open flag, up to its capacity.
     fn add_members(&mut self, kind: FlagKind, group: &FlagSubject, more: Vec<Participant>) {
         if more.is_empty() {
             return;

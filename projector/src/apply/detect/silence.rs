@@ -34,7 +34,7 @@ impl Step<'_> {
         let devices = self.state.rows.len() as u64;
         let elapsed = self.now.millis_since(self.state.round.at).min(ROUND_MILLIS);
         let due = devices * elapsed / ROUND_MILLIS;
-        // A back-test gets no heartbeats. Its notes say who fell silent.
+        // A back-test gets no heartbeats. Its notes list the devices that went silent.
         if due == 0 || self.state.trial.is_some() {
             return;
         }
@@ -65,8 +65,8 @@ impl Step<'_> {
             && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
     }
 
-    /// For how long a terminal may have waited for its turn to log in. The log does not have the spread that it was
-    /// told, so this is the longest that a node can tell.
+    /// How long a terminal may have waited for its turn to log in. The log does not record the spread that the terminal
+    /// was given, so this is the longest spread that a node can announce.
     fn longest_wait(&self, slot: Slot) -> u64 {
         let link = self.state.records.get(slot).and_then(|record| record.session.current.as_ref());
         let waits = self.state.has_level(features::LOGIN_SPREAD)

@@ -1,10 +1,10 @@
-//! Detects devices that move between regions. A move is a signal only if the former region is still heard, since all
-//! terminals of a failed region move.
+//! Detects devices that move between regions. A move is a signal only if the former region still has traffic, because
+//! all terminals of a failed region move.
 //!
 //! ```text
-//!   eu → us ─▶ pending ─┬─ back to eu: eu lives, and the device speaks from both ─▶ signal
-//!                       ├─ 5 minutes later, eu was heard meanwhile ────────────────▶ signal
-//!                       └─ eu was silent ──────────────────────────────────────────▶ nothing
+//!   eu → us ─▶ pending ─┬─ back to eu: eu is up, and the device connects from both ─▶ signal
+//!                       ├─ 5 minutes later, eu had traffic meanwhile ───────────────▶ signal
+//!                       └─ eu was silent ───────────────────────────────────────────▶ nothing
 //! ```
 
 use crate::apply::step::Step;
@@ -16,14 +16,14 @@ use crate::state::timers::Timer;
 use events::ids::{DeviceId, RegionName, Slot};
 use events::time::Timestamp;
 
-/// After this time, in milliseconds, it is checked whether the former region is still heard.
+/// The delay, in milliseconds, before checking whether the former region still has traffic.
 const SETTLES_MILLIS: u64 = 5 * 60_000;
 
 /// Messages from the former region within this time after the move may only have been delayed, in milliseconds.
 const DELAY_MILLIS_MAX: u64 = 60_000;
 
 impl Step<'_> {
-    /// A device speaks through another source than before; `heard` is when it last spoke through that one.
+    /// Handles a device that changed its NATS user. `heard` is the time of its last message as the previous one.
     pub(crate) fn note_source(&mut self, slot: Slot, before: u32, after: u32, heard: Timestamp) {
         if before == after || before == NO_SOURCE {
             return;
