@@ -22,7 +22,7 @@ use tokio::process::Command as AsyncCommand;
 
 const REPORTED_WITHIN: Duration = Duration::from_secs(60);
 
-/// What the terminals of the development cluster share.
+/// Settings shared by all agents of the development cluster.
 #[derive(Clone)]
 pub struct AgentPlan {
     /// The `muster-agent` program.
@@ -49,7 +49,7 @@ pub struct RunningAgent {
     events: PathBuf,
 }
 
-/// The events of an agent that the scene needs.
+/// The agent events that the scripted run needs.
 #[derive(Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum ReportedEvent {
@@ -74,7 +74,7 @@ pub enum ReportedEvent {
 }
 
 impl AgentHome {
-    /// Writes the agent's configuration for a burned terminal.
+    /// Writes the agent's configuration for a provisioned terminal.
     pub fn set_up(plan: &AgentPlan, terminal: &BurnedTerminal, user: &User) -> Result<Self> {
         let home = AgentHome {
             plan: plan.clone(),
@@ -102,7 +102,7 @@ impl AgentHome {
         write_secret(&self.config(), self.config_text(user)?.as_bytes())
     }
 
-    /// The terminal's files are beside the configuration, so that a copy of the folder is a copy of the terminal.
+    /// The terminal's files are next to the configuration, so that copying the directory clones the terminal.
     fn config_text(&self, user: &User) -> Result<String> {
         let plan = &self.plan;
         let absolute = |path: &Path| -> Result<String> {
@@ -137,8 +137,8 @@ impl AgentHome {
         self.dir.join("agent.toml")
     }
 
-    /// Lets the current user ask for the license token of the app `player` at `socket`, from the agent's next start on.
-    /// Others must not have write access to the socket's folder.
+    /// Lets the current user request the license token of the app `player` at `socket`, after the agent's next start.
+    /// Other users must not have write access to the socket's directory.
     pub fn enable_license_socket(&self, socket: &Path) -> Result<()> {
         let user = std::fs::metadata(self.config()).context("reading the agent's configuration")?.uid();
         let socket = toml::Value::from(socket.display().to_string());
@@ -147,7 +147,7 @@ impl AgentHome {
         write_secret(&self.config(), text.as_bytes())
     }
 
-    /// `muster-agent run`, its events in `events.jsonl` and its log in `agent.log`.
+    /// Starts `muster-agent run`, which writes its events to `events.jsonl` and its log to `agent.log`.
     pub fn run(&self) -> Result<RunningAgent> {
         let events = self.dir.join("events.jsonl");
         let mut command = Command::new(&self.plan.binary);
@@ -157,12 +157,12 @@ impl AgentHome {
         Ok(RunningAgent { child, events })
     }
 
-    /// The events of its agent so far.
+    /// The events that this terminal's agent has reported so far.
     pub fn events(&self) -> Result<Vec<ReportedEvent>> {
         Ok(read_events(&control::files::read_list(&self.dir.join("events.jsonl"))?))
     }
 
-    /// `muster-agent activate` with a code on standard input; if an agent is running, this passes the code to it.
+    /// Runs `muster-agent activate` with a code on standard input. If an agent is running, it receives the code.
     pub async fn activate(&self, code: &str) -> Result<()> {
         let code_file = self.dir.join("code.txt");
         write_secret(&code_file, code.as_bytes())?;
@@ -209,7 +209,7 @@ impl RunningAgent {
         .await
     }
 
-    /// Heartbeats with a verified verdict that they are in the log.
+    /// The heartbeats that a verified verdict confirmed as committed.
     pub fn acknowledged(&self, device: DeviceId) -> Result<BTreeSet<HeartbeatName>> {
         Ok(acknowledged(self.events()?, device))
     }
@@ -224,7 +224,7 @@ impl RunningAgent {
         self.child.log()
     }
 
-    /// Sends SIGTERM, and waits for the agent's end.
+    /// Sends SIGTERM, and waits for the agent to exit.
     pub async fn stop(&mut self) -> Result<()> {
         let status = self.child.stop(Duration::from_secs(10)).await?;
         if status.success() {
@@ -241,7 +241,7 @@ pub fn read_events(text: &str) -> Vec<ReportedEvent> {
     text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
-/// From the events of `device`'s agent, the heartbeats with a verified verdict that they are in the log.
+/// Extracts from the events of `device`'s agent the heartbeats that a verified verdict confirmed as committed.
 #[must_use]
 pub fn acknowledged(said: Vec<ReportedEvent>, device: DeviceId) -> BTreeSet<HeartbeatName> {
     let name = |said| match said {

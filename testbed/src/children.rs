@@ -1,7 +1,7 @@
-//! Child processes that always end with this process: killed when dropped, and by the kernel if this process ends
+//! Child processes that never outlive this process. They are killed on drop, or by the kernel if this process exits
 //! first.
 //!
-//! Each child has its own process group, so that Ctrl-C reaches only this process, which ends the children in the
+//! Each child has its own process group, so that Ctrl-C reaches only this process, which then stops the children in the
 //! right order.
 
 use crate::wait;
@@ -19,14 +19,14 @@ pub struct Child {
 }
 
 /// Starts a child whose output and log are appended to `log`. Call it only from the main thread, because the kernel
-/// sends the death signal when the thread that forked ends.
+/// sends the parent-death signal when the forking thread exits.
 pub fn spawn(name: &str, command: Command, log: &Path) -> Result<Child> {
     spawn_with_output(name, command, log, log)
 }
 
 /// As [`spawn`], with standard output in a file of its own.
 pub fn spawn_with_output(name: &str, mut command: Command, output: &Path, log: &Path) -> Result<Child> {
-    // Logs are files, so they get no colours.
+    // Logs go to files, so disable colors.
     command.env("NO_COLOR", "1").stdin(Stdio::null()).stdout(append_to(output)?).stderr(append_to(log)?);
     die_with_parent(&mut command);
     let process = command.spawn().with_context(|| format!("starting {name}: {:?}", command.get_program()))?;
@@ -73,7 +73,7 @@ impl Child {
         self.log.display().to_string()
     }
 
-    /// An error that quotes the end of the log if the child has ended by itself.
+    /// Returns an error with the tail of the log if the child has exited unexpectedly.
     pub fn still_running(&mut self) -> Result<()> {
         match self.process.try_wait().with_context(|| format!("waiting for {}", self.name))? {
             None => Ok(()),
@@ -88,7 +88,7 @@ impl Child {
         Ok(())
     }
 
-    /// Sends SIGTERM, and SIGKILL if the child does not end within `patience`. Returns the exit status.
+    /// Sends SIGTERM, then SIGKILL if the child does not exit within `patience`. Returns the exit status.
     pub async fn stop(&mut self, patience: Duration) -> Result<ExitStatus> {
         self.signal(libc::SIGTERM);
         let ended = wait::poll(patience, wait::POLL, async || Ok(self.process.try_wait()?)).await;
@@ -103,7 +103,8 @@ impl Child {
         Ok(status)
     }
 
-    /// Stops the child as a debugger does: its connections stay open, and it answers nothing until [`Child::go_on`].
+    /// Suspends the child as a debugger would. Its connections stay open, but it does not respond until
+    /// [`Child::go_on`].
     pub fn freeze(&self) {
         self.signal(libc::SIGSTOP);
     }

@@ -1,6 +1,6 @@
 //! The factory of the development cluster: one lot, one offline station, and its terminals.
 //!
-//! It uses only files. The station's manifest is imported later, as a person would do it.
+//! It works only on files. The station's manifest is imported later, as an operator would do.
 
 use anyhow::{Context as _, Result};
 use control::components::{SLOT_BYTES, read_fingerprint};
@@ -28,15 +28,15 @@ use std::time::Duration;
 const REQUIRED: [ComponentKind; 1] = [ComponentKind::SocSerial];
 const OPTIONAL: [ComponentKind; 2] = [ComponentKind::EmmcCid, ComponentKind::MacAddress];
 const THRESHOLD: u8 = 1;
-/// How often burning says how far it is.
+/// How often provisioning progress is reported.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
-/// The result of the factory.
+/// A provisioned lot.
 pub struct BurnedLot {
     pub lot: LotId,
     /// The lot's firmware file, which is in every terminal.
     pub firmware: PathBuf,
-    /// What that file holds.
+    /// The contents of that file.
     pub lot_firmware: LotFirmware,
     /// The factory's public key, which the cluster's operator trusts.
     pub factory_key: PublicKey,
@@ -46,7 +46,7 @@ pub struct BurnedLot {
     pub manifests: Vec<Manifest>,
 }
 
-/// A burned terminal and the folder of its hardware.
+/// A provisioned terminal and the directory that simulates its hardware.
 #[derive(Clone, Debug)]
 pub struct BurnedTerminal {
     pub unit: u32,
@@ -62,7 +62,7 @@ impl BurnedTerminal {
         self.dir.join("otp.bin")
     }
 
-    /// Every component and the file that holds it.
+    /// Every component and the file that contains its value.
     #[must_use]
     pub fn components(&self) -> Vec<(ComponentKind, PathBuf)> {
         hardware_files(&self.dir)
@@ -76,7 +76,7 @@ impl BurnedTerminal {
         Ok(board)
     }
 
-    /// Opens the record with the hardware in the folder, as the terminal does at boot.
+    /// Decrypts the OTP record using the hardware in the directory, as the terminal does at boot.
     pub fn open(&self, firmware: &LotFirmware) -> Result<(OpenedRecord, Fingerprint)> {
         let slot = std::fs::read(self.otp()).with_context(|| format!("reading {}", self.otp().display()))?;
         let record = OtpRecord::parse(&slot).context("reading an OTP record")?;
@@ -86,7 +86,7 @@ impl BurnedTerminal {
     }
 }
 
-/// As [`burn_lot`], in a thread of its own, because burning waits for the disk most of the time.
+/// Runs [`burn_lot`] on a separate thread, because provisioning mostly waits for the disk.
 pub async fn burn(dir: &Path, public: &ClusterPublic, count: u32, say: &dyn Fn(&str)) -> Result<BurnedLot> {
     let (dir, public, burned) = (dir.to_owned(), public.clone(), Arc::new(AtomicU32::new(0)));
     let counter = burned.clone();
@@ -102,7 +102,7 @@ pub async fn burn(dir: &Path, public: &ClusterPublic, count: u32, say: &dyn Fn(&
     }
 }
 
-/// Burns `count` terminals of a new lot into `dir`, offline, and calls `progress` after each.
+/// Provisions `count` terminals of a new lot in `dir`, offline, and calls `progress` after each.
 pub fn burn_lot(
     dir: &Path,
     cluster: &ClusterPublic,

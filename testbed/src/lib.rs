@@ -1,17 +1,17 @@
-//! What plays terminals, attackers and history, for demonstrations, tests and measurements. Each module imports only
-//! those above it.
+//! Simulated terminals, attackers and logs, for demos, tests and benchmarks. Each module imports only those listed
+//! above it.
 //!
 //! ```text
-//!   wait, children, ports, programs    time limits and processes
-//!   factory.rs    an offline station burns a lot
-//!   cluster/      a nats-server and nodes on this machine, and what their logs hold
+//!   wait, children, ports, programs    timeouts and processes
+//!   factory.rs    provisions a lot at an offline station
+//!   cluster/      a local nats-server and nodes, and checks on their logs
 //!   agents.rs     `muster-agent` processes
 //!   fleet/        many terminals in one process, with the agent's own code      muster fleet
 //!   service/      an authorizer process, a demo service behind it, and players
-//!   attacker/     the steps of which all attacks are made
-//!   generated/    a log without a cluster                                       muster log make
-//!   redteam/      the suite of attacks, which tests the detection               muster redteam
-//!   dev/          all of muster on this machine, and its scene                  muster dev
+//!   attacker/     building blocks for attacks
+//!   generated/    synthetic logs, written without a cluster                     muster log make
+//!   redteam/      the attack suite, which tests detection                       muster redteam
+//!   dev/          all of muster on this machine, live or as a scripted run      muster dev
 //! ```
 
 #![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]

@@ -5,11 +5,11 @@ use nodes::entropy::{Entropy, OsEntropy};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 
-/// Below the ports of outgoing connections, because one of those could take a port before the child listens on it.
+/// Below the ephemeral port range, because an outgoing connection could take a port before the child listens on it.
 const PORTS: Range<u16> = 20_000..32_000;
 
-/// `count` distinct ports of 127.0.0.1 that are free now. Another program may take one meanwhile; the child then ends
-/// with an error.
+/// Returns `count` distinct ports on 127.0.0.1 that are currently free. If another program takes one first, the child
+/// exits with an error.
 pub fn free(count: usize) -> Result<Vec<SocketAddr>> {
     let all = PORTS.len() as u64;
     // Starts at a random port, so that processes that search at the same time find different ones.

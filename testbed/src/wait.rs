@@ -1,16 +1,16 @@
-//! Waits for a condition, with a time limit.
+//! Polls for a condition, with a timeout.
 
 use anyhow::{Context as _, Result};
 use std::num::NonZero;
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-/// The usual pause between two questions.
+/// The default polling interval.
 pub const POLL: Duration = Duration::from_millis(25);
-/// Programs per core that want to run; above this a cluster with its terminals hardly goes on.
+/// The load average per core above which a cluster and its terminals make hardly any progress.
 const BUSY: f64 = 2.0;
 
-/// Asks until there is an answer; none at the time limit.
+/// Polls until there is a result. Returns `None` on timeout.
 pub async fn poll<T>(
     patience: Duration,
     pause: Duration,
@@ -26,7 +26,7 @@ pub async fn poll<T>(
     }
 }
 
-/// As [`poll`], with an error at the time limit. `what` is a sentence that is true once there is an answer.
+/// Like [`poll`], but returns an error on timeout. `what` describes the awaited condition, for the error message.
 pub async fn answer<T>(
     what: &str,
     patience: Duration,
@@ -41,7 +41,7 @@ pub async fn until(what: &str, patience: Duration, mut holds: impl FnMut() -> Re
     answer(what, patience, async || Ok(holds()?.then_some(()))).await
 }
 
-/// A line for the error of a wait that took too long, if the machine may be the cause; otherwise nothing.
+/// A line to append to a timeout error if machine load may be the cause, or else an empty string.
 #[must_use]
 pub fn load_note() -> String {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! An attacker's connection: as a source with a password, or as a terminal at the auth callout.
+//! An attacker's NATS connection, either as a user with a password or as a terminal via auth callout.
 
 use crate::cluster::nats::{User, connect};
 use crate::cluster::tap::CapturedHeartbeat;
@@ -15,10 +15,10 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// The token in the inboxes of a terminal at the auth callout. No other user may subscribe to them.
+/// The inbox token of a terminal that logs in via auth callout. No other user may subscribe to its inboxes.
 const TOKEN_AT_GATE: &str = "held";
 
-/// Sends as one source, in the name of any device that the server allows.
+/// Publishes as one NATS user, on behalf of any device that the server allows.
 pub struct Connection {
     nats: Client,
     region: RegionName,
@@ -28,13 +28,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects as a source that may subscribe to `_INBOX_<any device>.<token>.…`.
+    /// Connects as a NATS user that may subscribe to `_INBOX_<any device>.<token>.…`.
     pub async fn of_source(url: &str, user: &User, token: &str, region: &RegionName) -> Result<Self> {
         let nats = connect(url, user).await?;
         Ok(Connection::on(nats, user.name.clone(), token, region))
     }
 
-    /// Connects as a terminal that logs in with the key that the factory burned, from this local address.
+    /// Connects from the local address `from` via auth callout, with the terminal's provisioned key.
     pub async fn at_gate(url: &str, login: &GateLogin, from: IpAddr) -> Result<Self> {
         let options = login.options().local_address(SocketAddr::new(from, 0));
         let nats = options.connect(url).await.context("logging in via auth callout")?;
@@ -45,12 +45,12 @@ impl Connection {
         Connection { nats, region: region.clone(), source, token: token.to_owned(), asked: AtomicU64::new(0) }
     }
 
-    /// The name of this source in the log.
+    /// The ID of this NATS user in the log.
     pub fn source(&self) -> Result<SourceId> {
         Ok(SourceId::new(&self.region, &self.source.parse()?))
     }
 
-    /// Publishes in the name of `sender`, a device or a lot, and waits only until the messages have left.
+    /// Publishes on behalf of `sender`, a device or a lot. Waits for the messages to be flushed, but not for replies.
     pub async fn send(
         &self,
         sender: impl ToString,
@@ -59,20 +59,20 @@ impl Connection {
     ) -> Result<()> {
         let sender = sender.to_string();
         for payload in payloads {
-            // A message without an inbox would be refused for that reason.
+            // The nodes would reject a message that has no reply inbox.
             self.publish(&sender, kind, self.next_inbox(&sender), payload.into()).await?;
         }
         self.nats.flush().await.context("writing to NATS")
     }
 
-    /// Sends captured heartbeats of one device again, in turn, until `count` were sent.
+    /// Replays captured heartbeats of one device in rotation, until `count` have been sent.
     pub async fn replay(&self, captured: &[CapturedHeartbeat], count: usize) -> Result<()> {
         let Some(first) = captured.first() else { return Ok(()) };
         let payloads = captured.iter().cycle().take(count).map(|heartbeat| heartbeat.payload.clone());
         self.send(first.name.0, UpKind::Heartbeat, payloads).await
     }
 
-    /// Publishes in the name of `device`, and waits for the first answer; none if there is none in time.
+    /// Publishes on behalf of `device`, and waits for the first reply. Returns `None` on timeout.
     pub async fn ask(
         &self,
         device: DeviceId,

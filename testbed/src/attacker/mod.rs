@@ -1,5 +1,4 @@
-//! The steps of which all attacks are made, with the means that real attackers would have. `redteam` and the scene of
-//! `dev` put them together.
+//! Building blocks for attacks, limited to what a real attacker could do. `redteam` and `dev` combine them.
 
 mod connection;
 mod terminal;

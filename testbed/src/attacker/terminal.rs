@@ -1,7 +1,8 @@
-//! A terminal whose holder read its memory and runs his own protocol code. He may report any firmware, ignore
-//! directives, and copy the terminal. The cryptography is real, because the nodes would reject anything else.
+//! A terminal controlled by an attacker who has read its memory and runs custom protocol code. The attacker can report
+//! any firmware version, ignore directives, and clone the terminal. The cryptography is real, because the nodes would
+//! reject anything else.
 //!
-//! The `seal_` and `open_` functions send nothing, so that a benchmark can call them before and after it measures.
+//! The `seal_` and `open_` functions send nothing, so that a benchmark can call them outside the measured interval.
 
 use super::connection::Connection;
 use crate::factory::BurnedTerminal;
@@ -28,7 +29,7 @@ use events::vocabulary::rejection::RejectionReason;
 use nodes::bus::subject::UpKind;
 use nodes::entropy::{Entropy, EntropyRng, OsEntropy};
 
-/// The data that the holder has. A clone of this value is a complete copy.
+/// The data that the attacker has extracted. Cloning this value makes a complete copy of the terminal.
 #[derive(Clone)]
 pub struct ScriptedTerminal {
     pub device: DeviceId,
@@ -61,20 +62,20 @@ struct Session {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionAnswer {
     Granted,
-    /// A sealed answer refused it.
+    /// The cluster refused it with an encrypted reply.
     Refused(RejectionReason),
-    /// No sealed answer.
+    /// No encrypted reply arrived.
     Missing,
 }
 
-/// A sealed activation or resume that has no answer yet.
+/// An encrypted activation or resume request that is awaiting its reply.
 pub struct SessionRequest {
     pub kind: UpKind,
     pub message: Vec<u8>,
     basis: Basis,
 }
 
-/// What opens the answer to a [`SessionRequest`].
+/// The key material needed to decrypt the reply to a [`SessionRequest`].
 enum Basis {
     Activation(ExporterSecret),
     Resume(ResumptionSecret, ResumeHead),
@@ -112,7 +113,7 @@ impl ScriptedTerminal {
         self.session.is_some()
     }
 
-    /// Puts another part in the place of the last component, which lots let differ.
+    /// Replaces the last hardware component, which the lot allows to differ.
     pub fn exchange_part(&mut self) {
         if let Some(part) = self.components.last_mut() {
             part.digest = random();
@@ -126,7 +127,7 @@ impl ScriptedTerminal {
         Ok(())
     }
 
-    /// Activates with its own code. It is an error if that is refused.
+    /// Activates with its own code. Returns an error if the code is refused.
     pub async fn redeem(&mut self, line: &Connection) -> Result<()> {
         let answer = self.activate(line, self.code.clone()).await?;
         ensure!(answer == SessionAnswer::Granted, "a sold code was not accepted: {answer:?}");
@@ -157,7 +158,7 @@ impl ScriptedTerminal {
         self.request_session(line, &request).await
     }
 
-    /// Sends a heartbeat that reports no obeyed directive, and returns the verdict; none without a sealed answer.
+    /// Sends a heartbeat that confirms no directive. Returns the verdict, or `None` if no encrypted reply arrives.
     pub async fn beat(&mut self, line: &Connection) -> Result<Option<VerdictBody>> {
         let message = self.next_beat()?;
         let answer = line.ask(self.device, UpKind::Heartbeat, message.clone()).await?;
@@ -169,7 +170,8 @@ impl ScriptedTerminal {
         Ok(verdict)
     }
 
-    /// As [`ScriptedTerminal::beat`]. If another terminal has taken the session, it resumes and sends one more.
+    /// Like [`ScriptedTerminal::beat`], but if another terminal has taken over the session, resumes and sends another
+    /// heartbeat.
     pub async fn speak(&mut self, line: &Connection) -> Result<Option<VerdictBody>> {
         let verdict = self.beat(line).await?;
         let is_superseded =
@@ -180,7 +182,7 @@ impl ScriptedTerminal {
         Ok(verdict)
     }
 
-    /// The next heartbeat, sealed and not sent.
+    /// Encrypts the next heartbeat without sending it.
     pub fn next_beat(&mut self) -> Result<Vec<u8>> {
         let message =
             self.seal_heartbeat(1, Sequence::MAX).context("a terminal without a session has no heartbeat")?;
@@ -188,8 +190,8 @@ impl ScriptedTerminal {
         Ok(message)
     }
 
-    /// The heartbeat that is `ahead` after the last one sent. It says that all but the last `unanswered_max` were
-    /// answered. None without a session.
+    /// Encrypts the heartbeat whose sequence number is `ahead` past the last one sent. It reports all but the last
+    /// `unanswered_max` heartbeats as acknowledged. Returns `None` without a session.
     #[must_use]
     pub fn seal_heartbeat(&self, ahead: Sequence, unanswered_max: Sequence) -> Option<Vec<u8>> {
         let &Session { epoch, sequence, acked, seen, ref keys, .. } = self.session.as_ref()?;
@@ -200,14 +202,14 @@ impl ScriptedTerminal {
         Some(keys.seal_heartbeat(&head, &body))
     }
 
-    /// Records that this many of the sealed heartbeats were sent.
+    /// Records that this many of the encrypted heartbeats were sent.
     pub fn count_sent(&mut self, heartbeats: Sequence) {
         if let Some(session) = &mut self.session {
             session.sequence += heartbeats;
         }
     }
 
-    /// None if `answer` is no sealed verdict on `heartbeat`.
+    /// Returns `None` if `answer` is not an encrypted verdict for `heartbeat`.
     #[must_use]
     pub fn open_verdict(&self, heartbeat: &[u8], answer: &[u8]) -> Option<VerdictBody> {
         self.session.as_ref()?.keys.open_verdict(&RequestDigest::of(heartbeat), answer).ok()
@@ -254,7 +256,7 @@ impl ScriptedTerminal {
         Ok(SessionRequest { kind: UpKind::Resume, message, basis: Basis::Resume(from.secret, head) })
     }
 
-    /// Opens the answer to a request, and begins the session that it grants.
+    /// Decrypts the reply to a request, and starts the session that it grants.
     pub fn open_answer(&mut self, request: &SessionRequest, answer: &[u8]) -> SessionAnswer {
         let opened = match &request.basis {
             Basis::Activation(exporter) => open_activation_answer(exporter, &request.message, answer).ok(),
@@ -287,8 +289,8 @@ impl ScriptedTerminal {
         Ok(answer.map_or(SessionAnswer::Missing, |answer| self.open_answer(request, &answer)))
     }
 
-    /// If a region has no working node, the NATS server answers that nobody listens, and a busy node may refuse.
-    /// Neither answer is a ticket.
+    /// If a region has no working node, the NATS server replies with "no responders", and a busy node may refuse the
+    /// request. Neither reply is a ticket.
     async fn ticket(&self, line: &Connection) -> Result<Option<Ticket>> {
         let answer = line.ask(self.device, UpKind::Hello, encode_hello(self.device)).await?;
         Ok(answer.and_then(|answer| Ticket::parse_answer(&answer).ok()))

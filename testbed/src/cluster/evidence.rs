@@ -1,4 +1,4 @@
-//! Reads the nodes' states and logs after the terminals stopped. Only these decide whether the scene succeeded.
+//! Reads the nodes' states and logs after the terminals have stopped. They alone determine whether a run succeeded.
 
 use crate::cluster::members::DevCluster;
 use crate::cluster::tap::HeartbeatName;
@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// If a node has an `archive_directory` of this name beside its data, that is read too.
+/// If a node has an `archive_directory` with this name next to its data directory, the archive is read too.
 pub const ARCHIVE: &str = "archive";
 
-/// One node's log, folded again from its files.
+/// The result of replaying one node's log from its files.
 pub struct LogEvidence {
     pub node: NodeId,
     /// The first entry of each term.
@@ -25,9 +25,9 @@ pub struct LogEvidence {
     pub heartbeats: BTreeSet<HeartbeatName>,
     /// How often the projector accepted a heartbeat twice.
     pub committed_twice: usize,
-    /// The entries in which operations were ordered.
+    /// The entries that issued commands.
     pub orders: BTreeSet<LogIndex>,
-    /// The digest at the fixed index that all nodes reported, if there was one.
+    /// The digest at the index in `Evidence::fixed`, if there is one.
     pub digest_at_fixed: Option<StateDigest>,
     /// The digest at the index up to which every log was read.
     pub digest_at_end: StateDigest,
@@ -37,14 +37,14 @@ pub struct LogEvidence {
 pub struct Evidence {
     /// The status of every node, at or after `end`.
     pub statuses: Vec<Status>,
-    /// The latest fixed index of which every node reported the digest.
+    /// The latest fixed index for which every node reported a digest, and those digests.
     pub fixed: Option<(LogIndex, Vec<StateDigest>)>,
     /// The index up to which all logs were read.
     pub end: LogIndex,
     pub logs: Vec<LogEvidence>,
 }
 
-/// Waits until the nodes are equal, then reads every node's status and log.
+/// Waits until all nodes have caught up, then reads every node's status and log.
 pub async fn gather(cluster: &DevCluster) -> Result<Evidence> {
     let statuses = cluster.settle().await?;
     let data = cluster.ids().map(|node| Ok((node, cluster.data_directory(node)?)));
@@ -70,8 +70,8 @@ pub async fn read(statuses: Vec<Status>, data: Vec<(NodeId, PathBuf)>, keyring: 
 }
 
 impl Evidence {
-    /// Whether the digests are equal: at the fixed index those of all nodes and replays, at the end those of all
-    /// replays.
+    /// Whether the digests match: those of all nodes and replays at the fixed index, and those of all replays at the
+    /// end.
     #[must_use]
     pub fn digests_equal(&self) -> bool {
         let all_same = |digests: &[StateDigest]| digests.windows(2).all(|pair| pair[0] == pair[1]);
@@ -89,18 +89,18 @@ impl Evidence {
         self.logs.iter().filter_map(later).min()
     }
 
-    /// Those of these heartbeats that are in every log.
+    /// Counts how many of these heartbeats are in every log.
     #[must_use]
     pub fn found_in_every_log<'a>(&'a self, names: &'a BTreeSet<HeartbeatName>) -> usize {
         names.iter().filter(|name| self.logs.iter().all(|log| log.heartbeats.contains(name))).count()
     }
 }
 
-/// A node that is idle writes once a second.
+/// An idle node writes once per second.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(20);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// The latest fixed index up to `end` at which every status knows a digest, and those digests.
+/// The latest fixed index up to `end` for which every status has a digest, and those digests.
 fn fixed_in_common(statuses: &[Status], end: LogIndex) -> Option<(LogIndex, Vec<StateDigest>)> {
     let at = |status: &Status, index| status.digests.iter().find(|at| at.index == index).map(|at| at.digest);
     let candidates = statuses.first()?.digests.iter().rev().map(|at| at.index).filter(|&index| index <= end);
@@ -110,8 +110,8 @@ fn fixed_in_common(statuses: &[Status], end: LogIndex) -> Option<(LogIndex, Vec<
     })
 }
 
-/// A node applies an entry before its log file says that it is committed; that follows with the next write. So this
-/// reads the file again for a while.
+/// A node applies an entry before its log file marks it as committed, which happens with the next write. This function
+/// therefore retries the read for a while.
 fn once_it_is_written(read: impl Fn() -> Result<LogEvidence>) -> Result<LogEvidence> {
     let give_up = Instant::now() + WRITTEN_WITHIN;
     loop {
@@ -124,7 +124,7 @@ fn once_it_is_written(read: impl Fn() -> Result<LogEvidence>) -> Result<LogEvide
     }
 }
 
-/// The log ends before what its node has applied.
+/// The log file ends before the node's applied index.
 #[derive(Debug, thiserror::Error)]
 #[error("the log of node {node} ends at {applied} although the node has applied {end}")]
 struct LogBehindNode {
@@ -192,7 +192,7 @@ struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Counts a heartbeat only if the projector accepted it, which is the meaning of an acknowledgement.
+    /// Counts a heartbeat only if the projector accepted it, because that is what an acknowledgment promises.
     fn note(&mut self, name: HeartbeatName, status: HeartbeatStatus) {
         match status {
             HeartbeatStatus::Committed => self.committed_twice += usize::from(!self.names.insert(name)),

@@ -1,4 +1,4 @@
-//! The API logins of an authorizer and a shop at a local cluster.
+//! API credentials for an authorizer and a shop in a local cluster.
 
 use anyhow::Result;
 use control::context::Context;
@@ -12,14 +12,14 @@ use std::process::Command;
 const NEXT_SECTION: &str = "\n[nats]\n";
 
 pub(super) struct ProgramLogins {
-    /// The authorizer's.
+    /// The authorizer's context file.
     pub context: PathBuf,
     /// The tokens' entries in `node.toml`.
     entries: String,
 }
 
 impl ProgramLogins {
-    /// Writes the tokens, and a context for the authorizer, beside the operator's context.
+    /// Writes the tokens and the authorizer's context file next to the operator's context file.
     pub fn create(operator: &Path) -> Result<Self> {
         let mut entries = String::new();
         for role in ["authorizer", "shop"] {

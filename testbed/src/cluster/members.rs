@@ -21,7 +21,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
-/// How long nodes may come no further. On a busy machine a start alone takes a minute.
+/// How long to wait while the nodes make no progress. On a busy machine, startup alone takes a minute.
 const READY_WITHIN: Duration = Duration::from_secs(120);
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 
@@ -38,9 +38,9 @@ pub struct DevCluster {
 struct DevNode {
     config: PathBuf,
     log: PathBuf,
-    /// False while its configuration is for a program without the role `authorizer`.
+    /// False while the node is configured for a binary that lacks the role `authorizer`.
     accepts_authorizers: bool,
-    /// None if it does not run.
+    /// `None` while the node is not running.
     process: Option<Child>,
 }
 
@@ -106,7 +106,7 @@ impl DevCluster {
         self.authorizer.context.clone()
     }
 
-    /// Starts every node that does not run, and waits until all of them follow one leader, which it returns.
+    /// Starts every node that is not running, waits until all follow the same leader, and returns that leader.
     pub async fn launch(&mut self) -> Result<NodeId> {
         let ids: Vec<NodeId> = self.ids().collect();
         for id in ids {
@@ -133,12 +133,12 @@ impl DevCluster {
         statuses(&self.api).await
     }
 
-    /// The node that leads and that a majority follows.
+    /// The leader that a majority follows.
     pub async fn leader(&self) -> Option<NodeId> {
         Some(leader(&self.statuses().await, self.nodes.len())?.node)
     }
 
-    /// Waits until every node answers, follows the same leader and has applied what founded the cluster.
+    /// Waits until every node responds, follows the same leader, and has applied the cluster's initial entries.
     pub async fn wait_until_ready(&mut self) -> Result<NodeId> {
         let (mut furthest, mut deadline) = ((0, 0), Instant::now() + READY_WITHIN);
         loop {
@@ -176,13 +176,13 @@ impl DevCluster {
         self.node(node)?.process.as_ref().with_context(|| format!("node {node} is not running"))
     }
 
-    /// Sends SIGTERM to a node, and waits for its end.
+    /// Sends SIGTERM to a node, and waits for it to exit.
     pub async fn stop(&mut self, node: NodeId) -> Result<()> {
         let status = self.take_process(node)?.stop(STOP_WITHIN).await?;
         if status.success() { Ok(()) } else { bail!("node {node} exited with {status} after SIGTERM") }
     }
 
-    /// Starts a node, for the first time or again, with the configuration and data that it has.
+    /// Starts or restarts a node with its existing configuration and data.
     pub fn start(&mut self, node: NodeId) -> Result<()> {
         let muster = self.muster.clone();
         let accepts_authorizers = logins::is_supported_by(&muster);
@@ -219,7 +219,7 @@ impl DevCluster {
         self.nodes.remove(&node);
     }
 
-    /// Returns an error with the end of its log if a node has ended by itself.
+    /// Returns an error with the tail of its log if a node has exited unexpectedly.
     pub fn still_running(&mut self) -> Result<()> {
         self.nodes.values_mut().filter_map(|node| node.process.as_mut()).try_for_each(Child::still_running)
     }
@@ -248,7 +248,7 @@ pub async fn statuses(api: &Api) -> Vec<Status> {
     answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
 }
 
-/// The node that leads and that a majority of `nodes` follows.
+/// The leader that a majority of `nodes` follows.
 #[must_use]
 pub fn leader(statuses: &[Status], nodes: usize) -> Option<&Status> {
     let leader = statuses.iter().find(|status| status.role == Role::Leader)?;
@@ -256,7 +256,7 @@ pub fn leader(statuses: &[Status], nodes: usize) -> Option<&Status> {
     (2 * followers > nodes).then_some(leader)
 }
 
-/// The leader, if all `nodes` follow it and have applied what founded the cluster.
+/// The leader, if all `nodes` follow it and have applied the cluster's initial entries.
 #[must_use]
 pub fn common_leader(statuses: &[Status], nodes: usize) -> Option<NodeId> {
     let leader = statuses.first()?.leader;

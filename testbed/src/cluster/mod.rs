@@ -51,17 +51,18 @@ pub struct LocalPlan<'a> {
     pub nodes: u64,
     /// Users in the configuration of the nats-server.
     pub users: &'a [User],
-    /// The server asks the nodes about everybody else.
+    /// Enables NATS auth callout for all other users.
     pub gate: bool,
-    /// With it the server takes only encrypted connections, and so many in a second.
+    /// If set, the server accepts only TLS connections, and at most this many per second.
     pub tls_logins_per_second: Option<u32>,
     /// The cluster adopts the shipped scenarios and policies.
     pub rules: bool,
     /// The interval of the terminals' heartbeats.
     pub heartbeat_millis: u32,
-    /// The endpoint for the nodes' traces by OTLP over gRPC.
+    /// The OTLP/gRPC endpoint for the nodes' traces.
     pub otlp: Option<&'a str>,
-    /// With a clock, all nodes run in this process and use it. Otherwise each is a process, which can be killed.
+    /// If set, all nodes run in this process and use this clock. Otherwise each node is a separate process that can be
+    /// killed.
     pub clock: Option<Arc<dyn Clock>>,
     /// The nodes start with the log of this fleet, whose heartbeat interval replaces `heartbeat_millis`.
     pub fleet: Option<&'a ActiveFleet>,
@@ -70,7 +71,7 @@ pub struct LocalPlan<'a> {
 }
 
 impl<'a> LocalPlan<'a> {
-    /// Processes behind the auth callout, with the shipped rules and a heartbeat a second.
+    /// The default plan: separate processes, auth callout, the shipped rules, and one heartbeat per second.
     #[must_use]
     pub fn new(muster: &'a Path, nats_server: &'a Path, dir: &'a Path, nodes: u64) -> Self {
         LocalPlan {
@@ -91,7 +92,7 @@ impl<'a> LocalPlan<'a> {
     }
 }
 
-/// A running cluster, which ends when it is dropped.
+/// A running cluster, which stops when dropped.
 pub struct LocalCluster {
     pub nodes: DevCluster,
     pub in_process: Vec<Node>,
@@ -133,7 +134,7 @@ impl LocalCluster {
         Ok(LocalCluster { nodes, in_process, nats, public: keyring.public(), keyring, tap })
     }
 
-    /// A user for this source. The nodes accept its password without a list.
+    /// Creates a NATS user. The nodes verify its password via auth callout, so it need not be listed anywhere.
     pub fn source(&self, region: &RegionName, name: &str, speaks_for: &SpeaksFor) -> Result<User> {
         let passwords = SourcePasswords::new(self.keyring.gate_secret(GateSecret::Passwords));
         Ok(sources::by_gate(&passwords, region, &name.parse()?, speaks_for))

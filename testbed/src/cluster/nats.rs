@@ -19,7 +19,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// A running server; killed when dropped.
 pub struct NatsServer {
     pub address: SocketAddr,
-    /// The file of its certificate's authority; none without TLS.
+    /// The CA certificate file, or `None` without TLS.
     pub authority: Option<PathBuf>,
     _child: Child,
 }
@@ -31,13 +31,13 @@ impl NatsServer {
     }
 }
 
-/// A server's certificate, and the file of its authority.
+/// A server certificate and its CA certificate file.
 pub struct Certified {
     pub authority: PathBuf,
     pub server: ServerTls,
 }
 
-/// Writes a certificate of a new authority to `dir`, as `muster cluster init` makes it.
+/// Creates a new CA and writes a server certificate to `dir`, as `muster cluster init` does.
 pub fn certify(dir: &Path, address: SocketAddr, logins_per_second: u32) -> Result<Certified> {
     let authority =
         Authority::generate_for_nats(ClusterId::from_bytes([0; 16]), control::times::this_year())?;
@@ -53,8 +53,8 @@ pub fn certify(dir: &Path, address: SocketAddr, logins_per_second: u32) -> Resul
     })
 }
 
-/// Starts a server with these users and waits until it accepts the first. With `gate` it asks the nodes about everybody
-/// else.
+/// Starts a server with these users, and waits until the first one can log in. `gate` enables auth callout for all
+/// other users.
 pub async fn start(
     binary: &Path,
     dir: &Path,
@@ -65,7 +65,7 @@ pub async fn start(
     start_with_tls(binary, dir, address, users, None, gate).await
 }
 
-/// As [`start`]; with a certificate it takes only encrypted connections.
+/// Like [`start`]. With a certificate, the server accepts only TLS connections.
 pub async fn start_with_tls(
     binary: &Path,
     dir: &Path,

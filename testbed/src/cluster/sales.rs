@@ -1,4 +1,4 @@
-//! Imports a burned lot into a cluster and issues its codes, as people would.
+//! Imports a provisioned lot into a cluster and issues its activation codes, as an operator would.
 
 use crate::factory::BurnedLot;
 use crate::wait;
@@ -13,10 +13,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The pause before a request is repeated.
+/// The delay before a retry.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Asks again while no node can decide, as during an election. What was committed is not done twice.
+/// Retries while no node can commit the request, such as during an election. A committed request is not applied twice.
 pub(crate) async fn until_decided<T, F: Future<Output = Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -6,27 +6,27 @@ use events::ids::{DeviceId, GATE, RegionName, SourceName};
 use nodes::entropy::OsEntropy;
 use nodes::gate::{SourcePasswords, SpeaksFor};
 
-/// The token in the inboxes of a source for many devices, which may only subscribe to `_INBOX_<any
+/// The inbox token of a NATS user shared by many devices. That user may subscribe only to `_INBOX_<any
 /// device>.<token>.…`.
 pub const FLEET_TOKEN: &str = "fleet";
 pub const GUESSER_TOKEN: &str = "booth";
 
-/// The fleet's source.
+/// The fleet's NATS user.
 pub const FLEET: &str = "fleet";
-/// The attackers' sources.
+/// The attackers' NATS users.
 pub const COPIER: &str = "market";
 pub const REPLAYER: &str = "relay";
 pub const GUESSER: &str = "booth";
 /// The nodes' user.
 pub const NODES: &str = "nodes";
 
-/// The source of a shop with one terminal.
+/// The NATS user of a shop with one terminal.
 #[must_use]
 pub fn shop(number: usize) -> String {
     format!("shop-{number}")
 }
 
-/// A terminal that logs in with the key that the factory burned, and is not in the server's configuration.
+/// A terminal that logs in with its provisioned key, and is not in the server's configuration.
 #[must_use]
 pub fn terminal_at_gate() -> User {
     let inbox = "_INBOX_<device>.>".to_owned();
@@ -37,7 +37,7 @@ pub fn terminal_at_gate() -> User {
     }
 }
 
-/// As [`by_gate`], for a source with many devices.
+/// Like [`by_gate`], for a NATS user shared by many devices.
 #[must_use]
 pub fn crowd_by_gate(
     passwords: &SourcePasswords,
@@ -48,7 +48,7 @@ pub fn crowd_by_gate(
     by_gate(passwords, region, source, &SpeaksFor::Token(token.to_owned()))
 }
 
-/// A source whose password the nodes accept without a list.
+/// A NATS user whose password the nodes verify via auth callout, so that it need not be listed anywhere.
 #[must_use]
 pub fn by_gate(
     passwords: &SourcePasswords,
@@ -67,13 +67,13 @@ pub fn user(name: &str, may: Permissions) -> User {
     User { name: name.to_owned(), password: random_text(&OsEntropy, 16).to_string(), may }
 }
 
-/// A source with one terminal, which receives only the messages to this device.
+/// A NATS user for one terminal, which receives only the messages for this device.
 #[must_use]
 pub fn terminal_user(source: &str, device: DeviceId) -> User {
     user(source, Permissions::Source { source: source.to_owned(), inbox: format!("_INBOX_{device}.>") })
 }
 
-/// A source for many devices.
+/// A NATS user shared by many devices.
 #[must_use]
 pub fn crowd_user(source: &str, token: &str) -> User {
     user(source, Permissions::Source { source: source.to_owned(), inbox: format!("*.{token}.>") })

@@ -1,6 +1,6 @@
-//! Records everything that terminals publish. It cannot decrypt any of it.
+//! Records everything that terminals publish, without being able to decrypt it.
 //!
-//! It counts what honest sources really sent, and captures sealed heartbeats for replay attacks.
+//! It counts what legitimate NATS users actually sent, and captures encrypted heartbeats for replay attacks.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -11,15 +11,15 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// How many sealed heartbeats are stored per device.
+/// How many encrypted heartbeats are stored per device.
 const CAPTURED_MAX: usize = 32;
-/// The newest heartbeats of a device may not be answered yet.
+/// A device's most recent heartbeats may not have been acknowledged yet.
 const NEWEST_LEFT_OUT: usize = 3;
 
-/// The identity of a heartbeat. No key seals two heartbeats with the same one.
+/// Identifies a heartbeat. A key never encrypts two heartbeats with the same identifier.
 pub type HeartbeatName = (DeviceId, Epoch, Sequence);
 
-/// Whether a verdict of this status says that the heartbeat is on the disks of a majority.
+/// Whether a verdict with this status confirms that the heartbeat is durable on a majority of nodes.
 #[must_use]
 pub fn is_in_log(status: HeartbeatStatus) -> bool {
     match status {
@@ -28,7 +28,7 @@ pub fn is_in_log(status: HeartbeatStatus) -> bool {
     }
 }
 
-/// A captured sealed heartbeat.
+/// A captured encrypted heartbeat.
 #[derive(Clone)]
 pub struct CapturedHeartbeat {
     pub name: HeartbeatName,
@@ -37,7 +37,7 @@ pub struct CapturedHeartbeat {
 
 #[derive(Default)]
 struct Recording {
-    /// The heartbeats of each source, without retries.
+    /// The heartbeats of each NATS user, excluding retries.
     sent: BTreeMap<String, BTreeSet<HeartbeatName>>,
     captured: BTreeMap<DeviceId, VecDeque<CapturedHeartbeat>>,
 }
@@ -57,7 +57,7 @@ impl Tap {
         let heard = Arc::new(Mutex::new(Recording::default()));
         let noted = Arc::downgrade(&heard);
         tokio::spawn(async move {
-            // The connection ends with its last handle, so the task needs one.
+            // The connection closes when its last handle is dropped, so the task keeps one.
             let _nats = nats;
             while let Some(message) = messages.next().await
                 && let Some(noted) = noted.upgrade()
@@ -75,7 +75,7 @@ impl Tap {
         sources.iter().filter_map(|source| heard.sent.get(*source)).flatten().copied().collect()
     }
 
-    /// The last sealed heartbeats of a device that were answered, the oldest first.
+    /// A device's most recent acknowledged heartbeats, still encrypted, oldest first.
     #[must_use]
     pub fn answered_of(&self, device: DeviceId) -> Vec<CapturedHeartbeat> {
         let mut captured: Vec<_> =

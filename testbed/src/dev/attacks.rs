@@ -1,5 +1,6 @@
-//! The attacks of the scene. They have the steps of `attacker`, as those of `redteam` have; here they run at the same
-//! time, against real agents and nodes that are processes, and each goes on until the operators' API shows its flag.
+//! The attacks that `muster dev` runs against the cluster. Like those of `redteam`, they are built from `attacker`.
+//! Here they run concurrently, against real agent and node processes, and each continues until the operator API shows
+//! its flag.
 
 use super::report::Check;
 use super::stage::Stage;
@@ -18,14 +19,14 @@ use nodes::api::shapes::{DeviceDetail, FlagPage};
 use projector::view::{FlagSubject, FlagView};
 use std::time::Duration;
 
-/// How long a finding may take, besides the time in which terminals send heartbeats.
+/// How long detection may take, in addition to the heartbeat phase.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The pause between two steps of an attack.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How many heartbeats are sent again in each step.
+/// How many heartbeats are replayed in each step.
 const REPLAYED_AT_ONCE: usize = 2;
 
-/// What the attackers have.
+/// The resources available to the attackers.
 struct Attackers<'a> {
     api: Api,
     tap: Tap,
@@ -41,8 +42,8 @@ pub struct Attacks {
     pub checks: Vec<Check>,
 }
 
-/// Prepares all attacks. The future plays them within `beat_for` and does not borrow the stage, so that its nodes can be
-/// killed meanwhile.
+/// Prepares all attacks. The returned future runs them within `beat_for`. It does not borrow the stage, so that nodes
+/// can be killed in the meantime.
 pub async fn prepare<'a>(
     stage: &Stage,
     beat_for: Duration,
@@ -150,7 +151,7 @@ impl Attackers<'_> {
         Ok(vec![Check::new(found.is_some(), "`replay` is raised on the replaying NATS user")])
     }
 
-    /// Repeats a step until this flag is open; none at the time limit.
+    /// Repeats a step until this flag is open. Returns `None` on timeout.
     async fn until_flagged(
         &self,
         kind: FlagKind,

@@ -58,7 +58,7 @@ pub(super) fn text(
     ))
 }
 
-/// How a program is called here: by its name if that finds it.
+/// How to invoke a program: by name if `PATH` resolves to it, otherwise by path.
 fn called(name: &str, program: &Path) -> String {
     let found = on_path(name).into_iter().find(|path| path.is_file());
     if found.and_then(|path| path.canonicalize().ok()) == program.canonicalize().ok() {
@@ -68,7 +68,7 @@ fn called(name: &str, program: &Path) -> String {
     if path.contains('/') { path } else { format!("./{path}") }
 }
 
-/// The path as one word for a shell.
+/// Quotes the path as one shell word.
 fn argument(path: &Path) -> String {
     let text = shown(path);
     let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-+".contains(letter));

@@ -15,10 +15,10 @@ use std::io::IsTerminal as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A pipe gets one line for ten readings.
+/// The refresh interval. When output goes to a pipe, only every tenth reading is printed.
 const REDRAW: Duration = Duration::from_secs(1);
 const LINES_SKIPPED_IN_A_PIPE: u64 = 10;
-/// Limits that a shell loop or a load test does not reach, and a token that outlasts a look around.
+/// Rate limits that a shell loop or load test will not reach, and a token lifetime long enough for exploring the demo.
 const AUTHORIZER_SETTINGS: &str = "token_lifetime = \"1h\"
 limits.requests = { per_second = 1_000_000, burst = 1_000_000 }
 limits.sessions = { per_app = 64, idle_after = \"1s\" }
@@ -59,8 +59,8 @@ pub async fn run(plan: &DevPlan, demo: bool, say: &dyn Fn(&str)) -> Result<()> {
     stop(stage, &dir, say).await
 }
 
-/// In a terminal this runs until Ctrl-C, which is then a key press and not a signal; otherwise, and in a terminal that
-/// cannot be drawn in, until a node or the authorizer ends.
+/// On a TTY, this runs until Ctrl-C, which then arrives as a key press instead of a signal. Without a TTY, or on one
+/// that does not support drawing, it runs until a node or the authorizer exits.
 async fn show(stage: &mut Stage, site: &mut ProtectedSite) -> Result<()> {
     if std::io::stdout().is_terminal() && std::io::stdin().is_terminal() {
         match InlineScreen::open() {
@@ -123,7 +123,7 @@ fn view(statuses: &[Status], rate: Option<f64>) -> String {
     )
 }
 
-/// Stops the terminals first, then the nodes. NATS ends with the stage.
+/// Stops the terminals first, then the nodes. NATS stops when the stage is dropped.
 async fn stop(mut stage: Stage, dir: &Path, say: &dyn Fn(&str)) -> Result<()> {
     for (_, agent) in &mut stage.agents {
         agent.stop().await?;

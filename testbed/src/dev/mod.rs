@@ -5,8 +5,9 @@
 //!   site.rs    an authorizer and the demo service
 //!   live.rs    runs until Ctrl-C, and prints the commands of hints.rs
 //!   sample_data.rs  labels, orders and attacks for `--demo`
-//!   scene.rs   runs attacks.rs with the terminals of roles.rs and kills the leader, then writes report.rs
-//!   protection/  the part of the scene that attacks the demo service
+//!   scene.rs   the scripted run (`--once`): runs attacks.rs with the terminals that roles.rs chose,
+//!              kills the leader, and builds the report in report.rs
+//!   protection/  the part of the scripted run that attacks the demo service
 //! ```
 
 pub mod attacks;
@@ -26,14 +27,14 @@ use anyhow::{Context as _, Result};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The plan of `muster dev`.
+/// The options of `muster dev`.
 pub struct DevPlan {
     pub devices: u32,
     pub nodes: u64,
-    /// How long terminals send heartbeats in a scene.
+    /// How long terminals send heartbeats in a scripted run.
     pub beat_for: Duration,
     pub seed: u64,
-    /// The endpoint for the nodes' traces by OTLP over gRPC. Agents then write theirs to files.
+    /// The OTLP/gRPC endpoint for the nodes' traces. If it is set, agents write their traces to files.
     pub otlp: Option<String>,
     /// None for a new directory below `.dev`.
     pub dir: Option<PathBuf>,
@@ -49,7 +50,7 @@ impl DevPlan {
         Ok((Programs::for_run(nats_server, &dir)?, dir))
     }
 
-    /// The directory of this run, new and closed to others.
+    /// Creates a new directory for this run, accessible only to its owner.
     fn prepare_dir(&self) -> Result<PathBuf> {
         let dir = self.dir.clone().unwrap_or_else(|| {
             // Colons are impractical in paths, so the time has none.

@@ -1,5 +1,5 @@
-//! Waits until every terminal of a stage is legitimate, for as long as something goes on. If nothing does, the error names
-//! what holds the others up.
+//! Waits until every terminal of a stage is legitimate, for as long as there is progress. If progress stalls, the error
+//! lists the likely causes.
 
 use super::stage::Stage;
 use crate::agents::ReportedEvent;
@@ -11,18 +11,18 @@ use events::vocabulary::shared::Legitimacy;
 use nodes::api::shapes::Status;
 use std::time::{Duration, Instant};
 
-/// How long `muster dev` waits while nothing goes on.
+/// How long `muster dev` waits without progress.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
 impl Stage {
-    /// Waits until every device is legitimate. Gives up when nothing went on for `patience`.
+    /// Waits until every device is legitimate. Gives up after `patience` without progress.
     pub async fn wait_until_all_legitimate(&mut self, patience: Duration) -> Result<()> {
         self.wait_and_tell(patience, &|_| {}).await
     }
 
-    /// As [`Stage::wait_until_all_legitimate`], and tells every ten seconds how many there are.
+    /// Like [`Stage::wait_until_all_legitimate`], and reports the count every ten seconds.
     pub async fn wait_and_tell(&mut self, patience: Duration, say: &dyn Fn(&str)) -> Result<()> {
         let wanted = u32::try_from(self.burned.terminals.len()).context("too many terminals")?;
         let (mut furthest, mut went_on, mut told) = (0, Instant::now(), Instant::now());
@@ -56,7 +56,7 @@ impl Stage {
         }
     }
 
-    /// An error if a node, an agent or the fleet has ended by itself.
+    /// Returns an error if a node, an agent or the fleet has stopped unexpectedly.
     async fn still_running(&mut self) -> Result<()> {
         self.cluster.still_running()?;
         self.agents.iter_mut().try_for_each(|(_, agent)| agent.still_running())?;

@@ -1,4 +1,4 @@
-//! The report of the scene, from the nodes' states and logs.
+//! The report of `muster dev --once`, built from the nodes' states and logs.
 
 use super::protection::ServiceReport;
 use serde::Serialize;
@@ -16,17 +16,17 @@ pub struct Report {
     pub licenses: LicenseCounts,
     pub heartbeats: HeartbeatCounts,
     pub flags: FlagCounts,
-    /// Legitimate devices that have a flag or are not legitimate.
+    /// False positives: devices that no attacker controls, but that are flagged or not in the legitimate state.
     pub wrongly_flagged: u32,
-    /// All nodes report the same digest at the same index, and a replay of each node's log has it, too.
+    /// All nodes report the same digest at the same index, and replaying each node's log produces it too.
     pub state_digests_equal: bool,
     pub service: ServiceReport,
     pub seconds: f64,
     pub seed: u64,
-    /// The failed checks, in words.
+    /// Descriptions of the failed checks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_held: Vec<String>,
-    /// The checks of the scene's parts.
+    /// The checks contributed by the individual phases of the run.
     #[serde(skip)]
     pub checks: Vec<Check>,
 }
@@ -46,7 +46,7 @@ pub struct LicenseCounts {
 
 #[derive(Serialize, Debug, Clone, Default, PartialEq, Eq)]
 pub struct HeartbeatCounts {
-    /// Sealed by a terminal and sent, without retries.
+    /// Encrypted and sent by a terminal, excluding retries.
     pub sent: u64,
     /// Acknowledged by a verdict that the terminal verified.
     pub acknowledged: u64,
@@ -64,7 +64,7 @@ pub struct FlagCounts {
     pub tamper: u32,
 }
 
-/// One check of the scene, and whether it passed.
+/// One check of the run, and whether it passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
     pub passed: bool,

@@ -1,4 +1,4 @@
-//! Chooses the roles in a scene, and the time of the leader's failure, from a seed.
+//! Derives from a seed which terminals are used in each attack, and when the leader is killed.
 
 use super::stage::AGENTS;
 use simulation::Chance;
@@ -6,17 +6,16 @@ use simulation::Chance;
 /// How many terminals the guesser owns.
 const OWNED_BY_GUESSER: usize = 6;
 
-/// The choices for one scene. Terminals are numbered in the order in which they were burned, and the first ones are
-/// real agents.
+/// The choices for one run. Terminals are numbered in provisioning order, and the first ones are real agents.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Roles {
     /// The agent that is copied completely.
     pub copied: usize,
-    /// The copy uses the original's NATS user; otherwise its own.
+    /// Whether the copy uses the original's NATS user instead of its own.
     pub copy_shares_connection: bool,
     /// The terminal whose OTP record is copied onto another board.
     pub record_of: usize,
-    /// The terminal whose heartbeats are captured and sent again.
+    /// The terminal whose heartbeats are captured and replayed.
     pub replayed: usize,
     /// Terminals whose owner uses them to guess codes.
     pub guessers: Vec<usize>,

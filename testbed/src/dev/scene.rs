@@ -25,14 +25,14 @@ use std::time::{Duration, Instant};
 /// How long the killed leader stays down.
 const LEADER_AWAY: Duration = Duration::from_secs(5);
 
-/// How the leader was killed.
+/// A record of the leader being killed.
 struct LeaderKill {
     at: Instant,
     /// The term that ended with it.
     term: u64,
 }
 
-/// Runs the scene and returns the report. An error means that the scene could not run.
+/// Performs the scripted run and returns its report. An error means that the run could not be completed.
 pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     let started = Instant::now();
     let (programs, dir) = plan.prepare()?;
@@ -184,7 +184,7 @@ fn count_wrongly_flagged(devices: &[DeviceSummary], dishonest: &BTreeSet<DeviceI
     u32::try_from(wrong.count()).unwrap_or(u32::MAX)
 }
 
-/// No source of legitimate terminals may have a flag, except the one that a copy uses, too.
+/// No NATS user of legitimate terminals may be flagged, except one that a copy also uses.
 fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
     let shared = stage.roles.copy_shares_connection.then_some(stage.roles.copied);
     let honest = stage.agents.iter().enumerate().filter(|(number, _)| Some(*number) != shared);

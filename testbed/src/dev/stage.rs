@@ -1,7 +1,7 @@
-//! Starts what the scene and the live development cluster need: files, factory, NATS, nodes, terminals.
+//! Sets up everything that both modes of `muster dev` need: files, factory, NATS, nodes and terminals.
 //!
 //! ```text
-//!   a cluster on this machine ─▶ burn the lot (offline) ─▶ import, codes ─▶ agents and fleet
+//!   a local cluster ─▶ provision the lot (offline) ─▶ import, codes ─▶ agents and fleet
 //! ```
 
 use super::DevPlan;
@@ -116,13 +116,14 @@ pub(super) async fn set_up_with_sockets(
 }
 
 impl Stage {
-    /// Every device of the lot, in the order of their burning; the first [`AGENTS`] are real agents.
+    /// Every device of the lot, in provisioning order. The first [`AGENTS`] are real agents.
     pub fn devices(&self) -> impl Iterator<Item = DeviceId> + '_ {
         self.burned.terminals.iter().map(|terminal| terminal.device)
     }
 }
 
-/// The license socket of a terminal that runs as a real agent. It is beside the terminal's folder, which gets copied.
+/// The license socket of a terminal that runs as a real agent. It is outside the terminal's directory, which gets
+/// copied.
 pub(super) fn license_socket(terminal: &BurnedTerminal) -> PathBuf {
     terminal.dir.with_extension("sock")
 }
@@ -166,8 +167,8 @@ async fn start_agents(
     Ok(agents)
 }
 
-/// Whether the default context names a cluster that answers: that of another `muster dev` in this folder, whose
-/// commands must go on to work.
+/// Whether the default context points to a running cluster. That cluster belongs to another `muster dev` in this
+/// directory, whose commands must keep working.
 async fn another_runs() -> bool {
     let Ok(api) = Context::load(None).and_then(|context| Api::of(&context)) else { return false };
     !statuses(&api).await.is_empty()

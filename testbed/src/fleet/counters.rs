@@ -11,11 +11,11 @@ pub struct Counters {
     /// Boot checks that passed.
     pub booted: u64,
     pub restricted: u64,
-    /// Heartbeats that were sealed and sent, without retries.
+    /// Heartbeats that were encrypted and sent, excluding retries.
     pub heartbeats_sent: u64,
-    /// Verified verdicts that say that the heartbeat is on the disks of a majority.
+    /// Verified verdicts confirming that a heartbeat is durable on a majority of nodes.
     pub heartbeats_acknowledged: u64,
-    /// Requests of any kind that were sent again.
+    /// Retried requests of any kind.
     pub retries: u64,
     pub activations: u64,
     pub rekeys: u64,
@@ -24,7 +24,7 @@ pub struct Counters {
     pub codes_needed: u64,
     pub tamper_reports: u64,
     pub directives_obeyed: u64,
-    /// Unsealed refusals by reason.
+    /// Unencrypted refusals, by reason.
     pub refusals: BTreeMap<String, u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Connections of terminals that log in separately, with the key that the factory burned, as in the field.
+//! Per-terminal NATS connections. Each terminal logs in via auth callout with its provisioned key, as in the field.
 
 use async_nats::{Client, Message};
 use edge_agent::machine::BootCheck;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use tokio::sync::mpsc;
 
-/// Answers that wait for the fleet's loop.
+/// The capacity of the queue of replies for the fleet's loop.
 const ANSWERS_MAX: usize = 1_024;
 
 pub(super) struct GateConnections {
@@ -16,7 +16,7 @@ pub(super) struct GateConnections {
     token: String,
     /// The local address from which terminals connect.
     from: Option<IpAddr>,
-    /// Connections by the terminal's number, made for its first message.
+    /// Connections by terminal number, each opened for the terminal's first message.
     lines: BTreeMap<usize, Client>,
     hear: mpsc::Sender<Message>,
     heard: mpsc::Receiver<Message>,
@@ -28,7 +28,7 @@ impl GateConnections {
         GateConnections { url, token, from, lines: BTreeMap::new(), hear, heard }
     }
 
-    /// The terminal's connection; none while its login is refused.
+    /// The terminal's connection, or `None` while its login is refused.
     pub async fn of(&mut self, terminal: usize, who: &str, check: &BootCheck) -> Option<&Client> {
         if !self.lines.contains_key(&terminal) {
             let client = self.connect(who, check).await?;
@@ -46,7 +46,7 @@ impl GateConnections {
         let mut answers = client.subscribe(format!("_INBOX_{who}.{}.>", self.token)).await.ok()?;
         client.flush().await.ok()?;
         let hear = self.hear.clone();
-        // The task ends with the connection's last handle, which is in `lines`.
+        // The task ends when the connection's last handle, which is in `lines`, is dropped.
         tokio::spawn(async move {
             while let Some(answer) = answers.next().await {
                 if hear.send(answer).await.is_err() {
@@ -57,7 +57,7 @@ impl GateConnections {
         Some(client)
     }
 
-    /// Safe to cancel.
+    /// This method is cancel safe.
     pub async fn next_answer(&mut self) -> Option<Message> {
         self.heard.recv().await
     }

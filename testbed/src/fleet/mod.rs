@@ -1,5 +1,5 @@
-//! Simulates many terminals in one process. Each uses the same protocol machine as `muster-agent`, over a shared NATS
-//! connection or its own.
+//! Simulates many terminals in one process. Each runs the same protocol state machine as `muster-agent`, over a shared
+//! NATS connection or its own.
 //!
 //! ```text
 //!   TerminalSpec ──boot check──▶ FleetTerminal (Machine, snapshot) ──transmit──▶ Wire ──▶ NATS
@@ -8,8 +8,8 @@
 //!                                     └── answer: _INBOX_<device>.<token>.<terminal>.<request> ◀┘
 //! ```
 //!
-//! The subject of an answer has the terminal's number.
-//! Finding a terminal costs at most O(log n), so only memory limits their number.
+//! The subject of a reply contains the terminal's number. Looking up a terminal costs at most O(log n), so the fleet
+//! size is limited only by memory.
 
 mod counters;
 mod gate_connections;
@@ -53,22 +53,22 @@ pub struct FleetOptions {
     pub settings: Settings,
     /// The time over which the boots are spread.
     pub ramp: Duration,
-    /// For new terminals that all have a code: a boot waits while so many are not activated. Otherwise a slow machine
-    /// spends its time on retries, and activates none.
+    /// The maximum number of concurrent activations; further boots wait. Use it for new terminals that all have a code.
+    /// Without it, a slow machine spends all its time on retries and activates none.
     pub activating_max: Option<u64>,
-    /// The folder with one state file per device; without it states are only in memory.
+    /// The directory with one state file per device. If unset, state is kept only in memory.
     pub state_dir: Option<PathBuf>,
-    /// How long the fleet waits for open verdicts after the stop.
+    /// How long the fleet waits for outstanding verdicts after it is stopped.
     pub drain: Duration,
     /// How often `progress` is called.
     pub progress_every: Duration,
 }
 
-/// Runs `terminals` until `stop` completes and open requests are answered or timed out.
+/// Runs `terminals` until `stop` completes and all in-flight requests are answered or time out.
 ///
 /// # Errors
-/// The NATS server refuses the connection, or a state directory cannot be written. A terminal that the cluster
-/// refuses is not an error; the report has it.
+/// Fails if the NATS server refuses the connection, or a state directory cannot be written. A terminal that the cluster
+/// refuses is listed in the report, and is not an error.
 pub async fn run(
     options: FleetOptions,
     terminals: Vec<TerminalSpec>,
@@ -78,7 +78,7 @@ pub async fn run(
     run_boxed(options, terminals, mpsc::unbounded_channel().1, Box::pin(stop), &mut progress).await
 }
 
-/// Neither generic nor `async`, so that the fleet is compiled in this crate, with its optimisation.
+/// Neither generic nor `async`, so that the fleet is compiled in this crate, at this crate's optimization level.
 fn run_boxed<'a>(
     options: FleetOptions,
     terminals: Vec<TerminalSpec>,
@@ -92,11 +92,11 @@ fn run_boxed<'a>(
     })
 }
 
-/// As [`run`], but each terminal logs in at the auth callout with the key that the factory burned, over its own connection
-/// from this local address. User, password and source of `connection` are ignored.
+/// Like [`run`], but each terminal opens its own connection from this local address, and logs in via auth callout with
+/// its provisioned key. The user, password and source in `connection` are ignored.
 ///
 /// # Errors
-/// A state directory cannot be written. A refused login is not an error; the terminal tries again.
+/// Fails if a state directory cannot be written. A refused login is not an error; the terminal retries.
 async fn run_at_gate(
     from: Option<IpAddr>,
     options: FleetOptions,
@@ -144,7 +144,7 @@ struct Fleet<'a> {
     options: &'a FleetOptions,
     /// Not booted yet.
     asleep: Vec<Option<TerminalSpec>>,
-    /// Their boot is due, and waits for `activating_max`.
+    /// Terminals that are due to boot, but are delayed by `activating_max`.
     waiting: VecDeque<usize>,
     terminals: Vec<Option<FleetTerminal>>,
     schedule: Schedule,
@@ -154,7 +154,7 @@ struct Fleet<'a> {
     acknowledged: Vec<Acknowledgement>,
 }
 
-/// The most due terminals that are handled before answers.
+/// The maximum number of due terminals to handle before processing replies.
 const DUE_BATCH: usize = 256;
 
 impl<'a> Fleet<'a> {
@@ -179,8 +179,8 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// The terminal with this number, which boots when it is first due. The boot check takes milliseconds of P-384,
-    /// so the boots are spread.
+    /// Wakes the terminal with this number, and boots it on the first call. Boots are spread out, because the boot
+    /// check takes milliseconds of P-384 arithmetic.
     fn wake(&mut self, number: usize) -> Result<(), FleetError> {
         if let Some(spec) = self.asleep[number].take() {
             self.terminals[number] = Some(FleetTerminal::boot(spec, self.options, self.clock.now())?);
@@ -231,7 +231,7 @@ impl<'a> Fleet<'a> {
         self.options.activating_max.is_none_or(|most| activating < most)
     }
 
-    /// Carries out the machine's requests: first makes the state durable, then sends, then reports events.
+    /// Carries out the state machine's requests: persists the state, then sends messages, then reports events.
     async fn settle(&mut self, number: usize) -> Result<(), FleetError> {
         let Some(terminal) = &mut self.terminals[number] else { return Ok(()) };
         loop {
@@ -247,7 +247,7 @@ impl<'a> Fleet<'a> {
                 &event,
                 terminal.heartbeat_left(),
             ));
-            // The owner's reaction may need to be made durable or sent, so the loop runs again.
+            // The owner's reaction may produce more to persist or send, so the loop runs again.
             terminal.handle_event(&event, self.clock.now());
         }
         let due = terminal.due();
@@ -255,7 +255,7 @@ impl<'a> Fleet<'a> {
         Ok(())
     }
 
-    /// Waits for open answers, and starts nothing new.
+    /// Waits for outstanding replies without starting new requests.
     async fn drain(&mut self, patience: Duration) -> Result<(), FleetError> {
         let deadline = Instant::now() + patience;
         loop {

@@ -1,4 +1,4 @@
-//! The report at a fleet's end. With it a checker can look for every acknowledged heartbeat in the log.
+//! A fleet's final report, which lets a checker verify that every acknowledged heartbeat is in the log.
 
 use super::counters::Counters;
 use crate::cluster::tap::{HeartbeatName, is_in_log};
@@ -13,7 +13,7 @@ pub struct Acknowledgement {
     pub name: HeartbeatName,
     /// The log index in the verdict.
     pub index: LogIndex,
-    /// When the verdict verified.
+    /// When the verdict was verified.
     pub at: Instant,
     /// The time since the heartbeat was first sent.
     pub after: Duration,
@@ -29,21 +29,21 @@ impl Acknowledgement {
     }
 }
 
-/// One terminal at the fleet's end.
+/// The final state of one terminal.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct TerminalReport {
-    /// None if its OTP record does not open.
+    /// `None` if its OTP record cannot be decrypted.
     pub device: Option<DeviceId>,
     pub record: RecordDigest,
     pub standing: Standing,
-    /// The legitimacy in the last sealed answer.
+    /// The legitimacy in the last encrypted reply.
     pub legitimacy: Option<Legitimacy>,
-    /// All changes of it, with their times.
+    /// All legitimacy changes, with their times.
     #[serde(skip)]
     pub legitimacies: Vec<(Instant, Legitimacy)>,
     /// Epochs granted, in order.
     pub epochs: Vec<Epoch>,
-    /// The machine's state, by name.
+    /// The name of the state machine's state.
     pub phase: &'static str,
     pub heartbeats_acknowledged: u64,
 }
@@ -54,6 +54,6 @@ pub struct FleetReport {
     /// In the order in which the verdicts arrived.
     #[serde(skip)]
     pub acknowledged: Vec<Acknowledgement>,
-    /// Those that booted before the end, in the order of their specifications.
+    /// The terminals that booted, in the order of their specifications.
     pub terminals: Vec<TerminalReport>,
 }

@@ -11,7 +11,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Sets the time of terminal `number`; none for no timeout.
+    /// Sets when terminal `number` is next due. `None` removes its timeout.
     pub fn set(&mut self, number: usize, due: Option<u64>) {
         if let Some(before) = self.due_by_terminal.remove(&number) {
             self.queue.remove(&(before, number));

@@ -1,4 +1,5 @@
-//! A fleet of a local cluster in its own task, with one shared source or with logins at the auth callout.
+//! Runs a simulated fleet against a local cluster in its own task, with one shared NATS user or with auth callout
+//! logins.
 
 use super::license_socket::LicenseRequest;
 use super::{
@@ -20,11 +21,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use zeroize::Zeroizing;
 
-/// How long the fleet waits for open verdicts after the stop.
+/// How long the fleet waits for outstanding verdicts after it is stopped.
 const DRAIN: Duration = Duration::from_secs(5);
 /// The time between two boots.
 const RAMP_MILLIS_PER_TERMINAL: u64 = 10;
-/// Few enough that a busy machine answers each before it is sent again.
+/// Low enough that a busy machine answers each activation before it is retried.
 const ACTIVATING_MAX: u64 = 8;
 
 pub struct FleetPlan<'a> {
@@ -33,18 +34,18 @@ pub struct FleetPlan<'a> {
     pub cluster: &'a ClusterPublic,
     pub firmware: &'a LotFirmware,
     pub terminals: &'a [BurnedTerminal],
-    /// Those of the first terminals, in the same order.
+    /// The activation codes of the first terminals, in the same order.
     pub codes: &'a [String],
-    /// The folder of their flash; without it the flash is only in memory.
+    /// The directory that simulates their flash. If unset, flash is kept only in memory.
     pub flash: Option<PathBuf>,
 }
 
 /// How terminals log in.
 #[derive(Clone, Copy)]
 pub enum Login<'a> {
-    /// All through one source, whose inboxes contain this token.
+    /// All terminals share one NATS user, whose inboxes contain this token.
     Source(&'a User, &'a str),
-    /// Each at the auth callout with the key that the factory burned, from this local address.
+    /// Each terminal logs in via auth callout with its provisioned key, from this local address.
     Gate(Option<IpAddr>),
 }
 
@@ -57,17 +58,17 @@ pub struct SimulatedFleet {
 }
 
 impl SimulatedFleet {
-    /// Boots every terminal with its present flash. Each enters its code when it is asked for one.
+    /// Boots every terminal from its current flash contents. Each enters its code when prompted.
     pub fn start(plan: FleetPlan<'_>) -> Result<Self> {
         SimulatedFleet::start_with_authority(plan, None)
     }
 
-    /// The same for new terminals that all have a code. They boot no faster than the cluster activates them.
+    /// Like `start`, for new terminals that all have a code. They boot no faster than the cluster activates them.
     pub fn start_new(plan: FleetPlan<'_>) -> Result<Self> {
         SimulatedFleet::launch(plan, None, Some(ACTIVATING_MAX))
     }
 
-    /// As [`SimulatedFleet::start`], over TLS, if the server's certificate has an authority.
+    /// Like [`SimulatedFleet::start`], but over TLS if a CA certificate is given.
     pub fn start_with_authority(plan: FleetPlan<'_>, authority: Option<PathBuf>) -> Result<Self> {
         SimulatedFleet::launch(plan, authority, None)
     }
@@ -91,7 +92,7 @@ impl SimulatedFleet {
             },
             cluster: Arc::new(plan.cluster.clone()),
             firmware: Arc::new(plan.firmware.clone()),
-            // They retry quickly, because scenes and tests are short.
+            // Retry quickly, because scripted runs and tests are short.
             settings: Settings {
                 reply_timeout: 1_000,
                 backoff_first: 200,
@@ -124,13 +125,13 @@ impl SimulatedFleet {
         SimulatedSocket { terminal, fleet: self.apps.clone() }
     }
 
-    /// What the fleet counted, as of half a second ago.
+    /// The fleet's counters, up to half a second old.
     #[must_use]
     pub fn counters(&self) -> Counters {
         self.counters.borrow().clone()
     }
 
-    /// An error if the fleet has ended by itself.
+    /// Returns an error if the fleet has stopped unexpectedly.
     pub async fn still_running(&mut self) -> Result<()> {
         if self.running.as_ref().is_some_and(JoinHandle::is_finished) {
             self.end().await?;
@@ -139,7 +140,7 @@ impl SimulatedFleet {
         Ok(())
     }
 
-    /// Waits for open answers and ends. Returns the acknowledgements in the order of their arrival.
+    /// Waits for outstanding replies and stops. Returns the acknowledgments in order of arrival.
     pub async fn stop(&mut self) -> Result<Vec<Acknowledgement>> {
         Ok(self.end().await?.acknowledged)
     }
@@ -161,7 +162,7 @@ impl SimulatedFleet {
     }
 }
 
-/// New terminals. `codes` are those of the first ones.
+/// Builds the specifications of new terminals. `codes` are assigned to the first ones.
 pub fn specs(terminals: &[BurnedTerminal], codes: &[String]) -> Result<Vec<TerminalSpec>> {
     let spec = |(number, terminal): (usize, &BurnedTerminal)| {
         let code =

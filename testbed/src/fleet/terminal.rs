@@ -1,4 +1,4 @@
-//! One simulated terminal: its protocol machine, its settings and its flash.
+//! One simulated terminal: its protocol state machine, its settings and its flash.
 
 use super::FleetOptions;
 use super::report::TerminalReport;
@@ -26,7 +26,7 @@ pub struct TerminalSpec {
     /// The bytes of its OTP memory.
     pub record: Vec<u8>,
     pub components: Vec<Component>,
-    /// The code on its owner's card, who enters it when the terminal asks for it.
+    /// The activation code on the owner's card. The owner enters it when prompted.
     pub code: Option<ActivationCode>,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct FleetTerminal {
     /// None if the state is only in memory.
     flash: Option<StateFile<FolderFlash>>,
     code: Option<ActivationCode>,
-    /// The owner entered it for the first activation.
+    /// Whether the owner has entered the code for the first activation.
     is_entered: bool,
     last_request: RequestId,
     legitimacies: Vec<(Instant, Legitimacy)>,
@@ -117,7 +117,7 @@ impl FleetTerminal {
         }
     }
 
-    /// People buy one code; who is refused does not try it again and again.
+    /// A customer buys one code, and does not keep retrying it after a refusal.
     fn enter_code_once(&mut self, now: Now) {
         if !std::mem::replace(&mut self.is_entered, true) {
             self.enter_code(now);

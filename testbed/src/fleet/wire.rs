@@ -1,4 +1,4 @@
-//! The connections of a fleet: one for all terminals, or one for each at the auth callout.
+//! A fleet's NATS connections: either one shared by all terminals, or one per terminal via auth callout.
 //!
 //! ```text
 //! up       muster.v1.<region>.up.<source>.<device>.<kind>
@@ -40,7 +40,7 @@ pub struct FleetConnection {
     pub url: String,
     pub user: String,
     pub password: Zeroizing<String>,
-    /// The authority of the server's certificate (PEM); the connection is then always encrypted.
+    /// The CA certificate of the server (PEM). If set, the connection always uses TLS.
     pub authority: Option<PathBuf>,
     pub region: RegionName,
     pub source: SourceName,
@@ -85,8 +85,8 @@ impl Wire {
         Wire::by(Transport::Shared { client, answers }, connection, connection.source.as_str())
     }
 
-    /// Each terminal logs in with the key that the factory burned, from this local address. User, password and source
-    /// of `connection` are ignored.
+    /// Each terminal logs in with its provisioned key, from this local address. The user, password and source in
+    /// `connection` are ignored.
     pub fn at_gate(connection: &FleetConnection, from: Option<IpAddr>) -> Result<Self, FleetError> {
         let transport = GateConnections::new(connection.url.clone(), connection.token.clone(), from);
         Wire::by(Transport::AtGate(transport), connection, GATE)
@@ -106,7 +106,7 @@ impl Wire {
         check: &BootCheck,
         transmit: &Transmit,
     ) -> Result<(), FleetError> {
-        // At the auth callout a terminal with a key may use only its own subjects, also for tamper reports.
+        // With auth callout, a terminal that has a key may use only its own subjects, even for tamper reports.
         let as_lot =
             transmit.kind == TransmitKind::Tamper && matches!(self.transport, Transport::Shared { .. });
         let who = match address.device {
@@ -120,7 +120,7 @@ impl Wire {
             Transport::Shared { client, .. } => client,
             Transport::AtGate(lines) => match lines.of(terminal, &who, check).await {
                 Some(client) => client,
-                // Its login was refused. It tries again.
+                // The login was refused. The terminal will retry.
                 None => return Ok(()),
             },
         };
@@ -136,7 +136,7 @@ impl Wire {
         published.map_err(|_| FleetError::Closed)
     }
 
-    /// The next answer to any terminal. Safe to cancel.
+    /// Receives the next reply to any terminal. This method is cancel safe.
     pub async fn next_answer(&mut self) -> Result<Answer, FleetError> {
         loop {
             let message: Option<Message> = match &mut self.transport {
@@ -158,7 +158,7 @@ fn open_spans(file: &Path) -> Result<Spans<(usize, RequestId)>, FleetError> {
     Spans::open(file, "muster-fleet").map_err(|source| FleetError::Spans { file: file.to_owned(), source })
 }
 
-/// Terminal and request of `_INBOX_<device>.<token>.<terminal>.<request>`.
+/// Parses the terminal and request from `_INBOX_<device>.<token>.<terminal>.<request>`.
 fn addressee(subject: &str) -> Option<(usize, RequestId)> {
     let mut last = subject.rsplit('.');
     let request = last.next()?.parse().ok()?;

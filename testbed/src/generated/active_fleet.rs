@@ -25,15 +25,15 @@ const SETUP_MICROS_PER_DEVICE: u64 = 2_250;
 
 pub struct ActiveFleet {
     plan: LogPlan,
-    /// Devices use these in turn.
+    /// The NATS users, assigned to devices round-robin.
     sources: Vec<SourceId>,
     devices: Vec<DeviceId>,
 }
 
-/// What the activation events of an [`ActiveFleet`] contain instead of random bytes.
+/// The values that the activation events of an [`ActiveFleet`] contain instead of random bytes.
 pub(super) struct UsableSessions<'a> {
     pub sources: &'a [SourceId],
-    /// By device.
+    /// Indexed by device.
     pub secrets: Vec<Wrapped>,
 }
 

@@ -1,4 +1,4 @@
-//! The events of the factory and of sales. The seed and the unit's number determine them.
+//! Generates factory and sales events, deterministically from the seed and the unit number.
 
 use super::LogPlan;
 use super::writer::LogWriter;
@@ -15,11 +15,11 @@ use events::vocabulary::{
 use sha2::{Digest, Sha384};
 use simulation::Chance;
 
-/// Units of one lot, which one station burns.
+/// Units per lot. One station provisions each lot.
 pub(crate) const LOT_UNITS: u32 = 50_000;
-/// The entries of a manifest in one batch.
+/// Manifest entries per batch.
 const IMPORTED_AT_ONCE: u32 = 512;
-/// Terminals behind one source.
+/// Terminals per NATS user.
 const SOURCE_UNITS: u32 = 1000;
 
 const COMPONENTS: [ComponentKind; 4] =
@@ -82,7 +82,7 @@ pub(super) fn import(
     Ok(())
 }
 
-/// The device's id, as its public key gives it.
+/// The device ID, derived from its public key.
 pub(super) fn device(plan: &LogPlan, unit: u32) -> DeviceId {
     device_of(&public_key(&mut of_unit(plan, unit)))
 }
@@ -94,7 +94,7 @@ pub(crate) fn code(plan: &LogPlan, unit: u32) -> CodeDigest {
 /// More terminals are in the first region than in the others.
 const REGIONS: [&str; 6] = ["eu", "us", "eu", "ap", "eu", "us"];
 
-/// The terminal's normal source; with `away`, another one.
+/// The terminal's usual NATS user, or a different one if `away` is set.
 pub(super) fn source(plan: &LogPlan, unit: u32, away: bool) -> Result<SourceId> {
     let sources = plan.devices.div_ceil(SOURCE_UNITS);
     let number = (unit / SOURCE_UNITS + u32::from(away)) % sources.max(2);

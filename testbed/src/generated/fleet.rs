@@ -1,5 +1,5 @@
-//! The messages of terminals: an activation, then a heartbeat per interval, with occasional reboots, changes of the
-//! source and outages.
+//! Generates the terminals' messages: an activation, then one heartbeat per interval, with occasional reboots, changes
+//! of NATS user, and outages.
 
 use super::LogPlan;
 use super::active_fleet::UsableSessions;
@@ -18,23 +18,23 @@ use events::vocabulary::{
 };
 use simulation::Chance;
 
-/// Terminals whose activations come in one batch.
+/// Activations per batch.
 const ACTIVATED_AT_ONCE: u32 = 256;
-/// How many batches after the next one a late heartbeat comes.
+/// How many batches after the next one a late heartbeat arrives.
 const LATE_BATCHES: u64 = 3;
-/// How often refusals of unknown devices are summarised, in milliseconds of log time.
+/// How often rejections of unknown devices are summarized, in milliseconds of log time.
 const REFUSALS_EVERY_MILLIS: u64 = 60_000;
-/// Leaders of the whole log.
+/// The number of leader terms in the whole log.
 const LEADERS: u64 = 4;
-/// An activation without its code: header, encapsulated key, ciphertext, tag.
+/// The size of an activation without its code: header, encapsulated key, ciphertext and tag.
 const TRANSCRIPT_BYTES: usize = 411;
 
-/// The state of a terminal that its next message needs.
+/// The terminal state needed to generate its next message.
 #[derive(Clone, Copy, Default)]
 struct Terminal {
     epoch: u32,
     sequence: u32,
-    /// The number of its last heartbeat in its boot.
+    /// The number of its last heartbeat since boot.
     number: u32,
     boot_count: u32,
     /// Low half of the index of the last verdict that it verified.
@@ -56,7 +56,7 @@ enum Incident {
     Repeated,
     /// The terminal's clock went back.
     ClockRollback,
-    /// Another network: another source.
+    /// The terminal moves to another network, and so to another NATS user.
     Roaming,
     Reboot,
     /// No network for a while. Its spooled heartbeats come later.
@@ -68,7 +68,7 @@ pub(super) struct Fleet<'a> {
     chance: Chance,
     sessions: Option<&'a UsableSessions<'a>>,
     terminals: Vec<Terminal>,
-    /// Rows that arrive late: when their batch is due, counted in batches, and the row.
+    /// Late rows, each with the number of the batch in which it arrives.
     late: Vec<(u64, HeartbeatRow)>,
     /// Terminals with an event in the open batch. The projector applies a batch's rows before its events.
     outspoken: Vec<u32>,
@@ -163,7 +163,8 @@ impl<'a> Fleet<'a> {
         go_on(self.written)
     }
 
-    /// A heartbeat of each of the first terminals comes twice with different contents: a copy has the same keys.
+    /// Simulates clones of the first terminals. A clone has the same keys, so one heartbeat arrives twice with
+    /// different contents.
     pub(super) fn copy(
         &mut self,
         writer: &mut LogWriter,
@@ -186,7 +187,7 @@ impl<'a> Fleet<'a> {
         self.plan.heartbeats.saturating_sub(self.written + batch.heartbeats.len() as u64)
     }
 
-    /// Devices in the order in which their times lie within the interval.
+    /// The devices, sorted by their offset within the heartbeat interval.
     fn order(&mut self) -> Vec<u32> {
         let mut order: Vec<u32> = (0..self.plan.devices).collect();
         for last in (1..order.len()).rev() {
@@ -230,7 +231,7 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// One terminal's turn.
+    /// Generates one terminal's messages for this round.
     fn say(&mut self, writer: &LogWriter, unit: u32, batch: &mut Batch) -> Result<()> {
         let terminal = &mut self.terminals[unit as usize];
         if terminal.silent > 0 {

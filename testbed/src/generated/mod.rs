@@ -1,4 +1,4 @@
-//! Generates a log for measurements, as the nodes of a cluster would have written it, with the nodes' own writer.
+//! Generates a synthetic log for benchmarks, as a cluster would have written it, using the nodes' own log writer.
 //!
 //! ```text
 //!   seed ─▶ factory.rs ── lots, stations, devices, codes ─┐
@@ -6,9 +6,10 @@
 //!                                                      pending_folder.rs: the folder appears only when it is complete
 //! ```
 //!
-//! The seed determines everything that the projector reads, so the same plan has the same state digest everywhere. Keys
-//! and salts are new each time. Nothing is signed or sealed for devices: public keys and wrapped secrets are random
-//! bytes, which the projector stores without reading them. Only an [`ActiveFleet`] has session secrets that terminals can use.
+//! The seed determines everything that the projector reads, so the same plan always produces the same state digest.
+//! Keys and salts are new each time. Nothing is signed or encrypted for devices: public keys and wrapped secrets are
+//! random bytes, which the projector stores without reading. Only an [`ActiveFleet`] has session secrets that terminals
+//! can use.
 
 mod active_fleet;
 pub(crate) mod factory;
@@ -42,19 +43,19 @@ const DEVICES_MAX: u32 = 10_000_000;
 /// About 2 TB of log.
 const HEARTBEATS_MAX: u64 = 100_000_000_000;
 
-/// What to make.
+/// The parameters of the log to generate.
 #[derive(Clone, Copy, Debug)]
 pub struct LogPlan {
     pub devices: u32,
-    /// Routine heartbeats, without other events.
+    /// The number of routine heartbeats, not counting other events.
     pub heartbeats: u64,
-    /// Routine heartbeats of one entry.
+    /// Routine heartbeats per entry.
     pub batch: u32,
     /// The interval at which each device sends a heartbeat.
     pub interval_seconds: u32,
     /// One heartbeat in this many is an incident: lost, late, repeated, after a reboot or an outage.
     pub incidents: u32,
-    /// Devices that a copy speaks for at the end, which raises a flag for each.
+    /// The number of devices that are cloned at the end of the log. Each raises a flag.
     pub copied: u32,
     /// Log time of its first entry.
     pub begin: Timestamp,
@@ -63,7 +64,7 @@ pub struct LogPlan {
     pub segment_bytes: u64,
 }
 
-/// What was made.
+/// A summary of the generated log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GeneratedLog {
     /// The data folder, for `--data`.
@@ -77,7 +78,7 @@ pub struct GeneratedLog {
     /// The entry with the first routine heartbeats.
     pub beats_from: LogIndex,
     pub last: LogIndex,
-    /// Of log time.
+    /// The log time at the end.
     pub until: Timestamp,
     pub bytes: u64,
     pub seconds: f64,
@@ -91,7 +92,7 @@ pub struct LogProgress {
 }
 
 impl LogPlan {
-    /// Says why a plan is refused.
+    /// Validates the plan.
     fn check(&self) -> Result<()> {
         let &LogPlan { devices, heartbeats, batch, incidents, interval_seconds: interval, .. } = self;
         ensure!(devices > 0, "a log needs at least one device; use --devices 1 or more");
@@ -119,8 +120,8 @@ impl LogPlan {
     }
 }
 
-/// Writes the log into the new folder `data` and its keyring into the new file `keyring`. `go_on` gets the progress
-/// and may stop it with an error. After any error neither of them exists.
+/// Writes the log to the new directory `data`, and its keyring to the new file `keyring`. `go_on` receives the
+/// progress, and can abort by returning an error. After any error, neither path exists.
 pub fn make(
     plan: &LogPlan,
     data: &Path,

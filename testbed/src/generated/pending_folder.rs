@@ -1,4 +1,4 @@
-//! A data folder that appears under its name only when it is complete. After an error nothing is left.
+//! Creates a data directory atomically: it gets its final name only when complete, and an error leaves nothing behind.
 
 use anyhow::{Context as _, Result};
 use control::exit::{USAGE, coded};
@@ -49,7 +49,7 @@ impl PendingFolder {
         self.folder.path().join("data")
     }
 
-    /// Readable by its owner only, as every keyring.
+    /// Like every keyring, the file is readable only by its owner.
     pub(super) fn write_keyring(&self, keyring: &Keyring) -> Result<()> {
         control::files::write_secret(&self.folder.path().join("keyring.json"), keyring.to_json().as_bytes())
     }

@@ -1,4 +1,4 @@
-//! Writes entries like the node of a leader: with the real log, synced, and a commit mark after each.
+//! Writes entries as a leader does: through the real log implementation, synced, with a commit mark after each.
 
 use super::LogPlan;
 use anyhow::{Context as _, Result, bail};
@@ -30,11 +30,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 const LEADER: NodeId = 1;
 /// Nodes that receive messages. Each numbers its own batches.
 const NODES: u64 = 3;
-/// The most bytes in the writer's queue, which has no limit of its own.
+/// The maximum number of bytes to queue for the writer, whose queue is unbounded.
 const UNDER_WAY_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// A node makes a snapshot after about this many entries, and raft then deletes the entries in it,
+/// A node takes a snapshot after about this many entries, and Raft then discards the entries that it covers.
 const ENTRIES_PER_SNAPSHOT: u64 = 50_000;
-/// except for this many, for nodes that are behind.
+/// The number of entries that Raft keeps after a snapshot, for lagging nodes.
 const ENTRIES_KEPT: u64 = 10_000;
 
 pub(super) struct LogWriter {
@@ -89,7 +89,7 @@ impl LogOwner {
 }
 
 impl LogWriter {
-    /// Begins the log of a new node in `data`, which has its bootstrap file, with a first leader.
+    /// Starts a new node's log in `data`, which already contains its bootstrap file, and elects the first leader.
     pub(super) fn begin(data: &Path, keyring: &Keyring, plan: &LogPlan, owner: &LogOwner) -> Result<Self> {
         let (cluster, now) = (keyring.cluster, plan.begin.as_millis());
         let keys = keyring.segment_keys().context("getting the segment keys from the keyring")?;
@@ -120,7 +120,7 @@ impl LogWriter {
         Ok(writer)
     }
 
-    /// A leader of the next term begins.
+    /// Starts the next leader term.
     pub(super) fn lead(&mut self) -> Result<()> {
         self.term += 1;
         let vote = VoteRecord { term: self.term, node: LEADER, committed: true };
@@ -138,7 +138,7 @@ impl LogWriter {
         Timestamp::from_millis(self.now)
     }
 
-    /// Log time never goes back.
+    /// Advances log time, which never goes backward.
     pub(super) fn be_at(&mut self, millis: u64) {
         self.now = self.now.max(millis);
     }
@@ -147,7 +147,7 @@ impl LogWriter {
         self.now += millis;
     }
 
-    /// A batch of the node whose turn it is.
+    /// Starts a batch for the next node in rotation.
     pub(super) fn batch(&mut self) -> Batch {
         let (node, counter) = (1 + self.batches % NODES, 1 + self.batches / NODES);
         self.batches += 1;
@@ -169,7 +169,7 @@ impl LogWriter {
     fn append(&mut self, body: EntryBody<Bytes>) -> Result<()> {
         let at = LogPosition { term: self.term, index: self.next };
         let (bytes, done) = (body.bytes().len(), self.done.clone());
-        // The receiver is gone if the author was closed.
+        // The receiver is gone if the log writer was closed.
         let tell = Box::new(move |result| drop(done.send((bytes, result))));
         self.log.append(vec![LogEntry { at, body }], tell)?;
         self.log.save_committed(at)?;
@@ -192,7 +192,7 @@ impl LogWriter {
     /// Everything is durable when this returns.
     pub(super) fn close(self) -> Result<LogSummary> {
         self.log.close()?;
-        // As a node does in the background.
+        // A real node does this in the background.
         let mut history = NodeHistory::new(Arc::new(OsDisk), vec![self.dir.clone()], self.index.keys.clone());
         IndexWriter::empty(self.index.clone(), Arc::new(OsEntropy)).extend(
             &mut history,

@@ -1,5 +1,6 @@
-//! Measures how fast a copy is answered: from the commit of the finding to a verdict that carries the order. Terminals
-//! are copied one after the other, and each copy speaks without pause, so that the interval of heartbeats does not count.
+//! Measures the reaction latency for clones: the time from the commit of the flag to a verdict that carries the
+//! challenge. Terminals are cloned one at a time, and each clone sends heartbeats continuously, so that the heartbeat
+//! interval does not affect the result.
 
 use super::attacks::boot_twice;
 use super::environment::{Environment, Lot};
@@ -22,20 +23,20 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 
-/// The most that 99 of 100 orders may take.
+/// The p99 latency target.
 const GOAL_MS: f64 = 50.0;
-/// The time limit for an order.
+/// How long to wait for the challenge.
 const ORDERED_WITHIN: Duration = Duration::from_secs(10);
 
 /// The delays of all copies.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct DelayReport {
     pub copies: usize,
-    /// From the commit of the finding to a verdict that carries the order.
+    /// From the commit of the flag to a verdict that carries the challenge.
     pub from_commit: Delays,
-    /// The same from when the message was sent that proved the copy.
+    /// From sending the message that proved the clone to the same verdict.
     pub from_message: Delays,
-    /// The most that the p99 from the commit may be.
+    /// The target for the p99 of `from_commit`.
     pub goal_ms: f64,
     pub met: bool,
 }
@@ -68,7 +69,7 @@ pub async fn measure(copies: u32, plan: &ClusterPlan, say: &dyn Fn(&str)) -> Res
     DelayReport::of(from_commit, from_message).context("no terminal was copied")
 }
 
-/// Returns when the proving message was sent, and when a verdict asked the copy for proof.
+/// Returns the times at which the message proving the clone was sent, and at which a verdict challenged the clone.
 async fn copy_one(
     lot: &Lot,
     number: usize,
@@ -79,12 +80,13 @@ async fn copy_one(
     let mut first = lot.scripted(number)?;
     first.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
     let mut copy = boot_twice(&mut first, at_home).await?;
-    // A node that is a little behind gives a ticket from before the terminal's last boot, which is refused.
+    // A slightly lagging node issues a ticket from before the terminal's last boot, which is then refused.
     while copy.resume(elsewhere).await? != SessionAnswer::Granted {
         ensure!(begun.elapsed() < ORDERED_WITHIN, "the copy of {} was not granted a session", copy.device);
     }
     copy.beat(elsewhere).await?;
-    // This verdict tells the terminal of an entry after the copy's. With its next heartbeat it proves that it knows it.
+    // This verdict carries a log index later than the clone's entry. The terminal's next heartbeat proves that it saw
+    // that index.
     first.beat(at_home).await?;
     let sent = Instant::now();
     first.beat(at_home).await?;
@@ -92,7 +94,7 @@ async fn copy_one(
     Ok((sent, ordered, first.device))
 }
 
-/// When the first verdict came that asks for proof.
+/// Returns the arrival time of the first verdict that carries a challenge.
 async fn asked(copy: &mut ScriptedTerminal, line: &Connection) -> Result<Instant> {
     let deadline = Instant::now() + ORDERED_WITHIN;
     let asks = |verdict: &VerdictBody| !verdict.asks.is_empty();
@@ -104,7 +106,7 @@ async fn asked(copy: &mut ScriptedTerminal, line: &Connection) -> Result<Instant
     bail!("no command was issued for {} within {ORDERED_WITHIN:?}", copy.device)
 }
 
-/// Tells when the first node applied each finding.
+/// Records when the first node applied each flag.
 struct Findings {
     found: mpsc::UnboundedReceiver<(DeviceId, Instant)>,
     known: BTreeMap<DeviceId, Instant>,
@@ -165,7 +167,7 @@ impl DelayReport {
 }
 
 impl Delays {
-    /// By nearest rank; none without a value.
+    /// Computes nearest-rank percentiles. Returns `None` if there are no samples.
     fn of(mut all: Vec<Duration>) -> Option<Self> {
         all.sort_unstable();
         let at = |permille: usize| all.get((all.len() * permille).div_ceil(1_000).saturating_sub(1));

@@ -30,15 +30,15 @@ use std::time::{Duration, Instant};
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 /// The time limit for a message of a legitimate terminal.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
-/// The clock moves in steps of this size, each after an entry of the log: after a longer gap the cluster would seem to have been
-/// down.
+/// The clock advances in steps of this size, with a log entry between steps. A longer gap would look like a cluster
+/// outage.
 const STEP: Duration = Duration::from_secs(120);
 /// After this much time every legitimate terminal sends a heartbeat, so that none seems silent.
 const ALL_SPEAK_WITHIN: Duration = Duration::from_secs(15 * 60);
-/// The shared source of the legitimate terminals, and the token in its inboxes.
+/// The NATS user shared by the legitimate terminals, and its inbox token.
 const TOWN: &str = "town";
-/// Sources that the nats-server accepts by itself. It uses the system's clock, so that no other login works after the nodes' clock
-/// was moved.
+/// The number of static NATS users. The nats-server uses the system clock, so auth callout logins fail once the nodes'
+/// clock has been advanced.
 const LATER_SOURCES: u32 = 18;
 const INBOX_TOKEN: &str = "heard";
 
@@ -64,17 +64,17 @@ pub struct Lot {
     dir: PathBuf,
 }
 
-/// The first terminal of a lot. It is honest, and its flash is on disk, so that it can be copied.
+/// The first terminal of a lot. It is legitimate, and its flash is on disk, so that it can be copied.
 pub struct Victim {
     pub device: DeviceId,
     pub fleet: SimulatedFleet,
     pub lot: Lot,
-    /// The source that it uses; none if it logs in at the auth callout.
+    /// Its NATS user, or `None` if it logs in via auth callout.
     user: Option<User>,
 }
 
 impl Environment {
-    /// `honest` terminals are targets of no attack. `dir` is a new folder.
+    /// `honest` is the number of legitimate terminals that no attack targets. `dir` must be a new directory.
     pub async fn set_up(nats_server: &Path, dir: PathBuf, nodes: u64, honest: u32) -> Result<Self> {
         let clock = Arc::new(AdvancingClock::default());
         let later: Vec<_> =
@@ -108,7 +108,7 @@ impl Environment {
         Ok(node.core().projector().read(ask))
     }
 
-    /// Reads until there is a result; none at the time limit.
+    /// Polls the state until there is a result. Returns `None` on timeout.
     pub async fn ask_until<T>(
         &self,
         patience: Duration,
@@ -127,7 +127,7 @@ impl Environment {
         wait::until(&format!("{what}; see {}", self.dir.display()), patience, || self.read(&holds)).await
     }
 
-    /// Lets time pass, while the legitimate terminals go on sending heartbeats.
+    /// Advances the clock while the legitimate terminals keep sending heartbeats.
     pub async fn pass(&self, time: Duration) -> Result<()> {
         let (mut left, mut since_heard) = (time, Duration::ZERO);
         while !left.is_zero() {
@@ -144,7 +144,7 @@ impl Environment {
         Ok(())
     }
 
-    /// The cluster is down for so long. Afterwards the legitimate terminals go on.
+    /// Simulates a cluster outage of this length, after which the legitimate terminals continue.
     pub async fn be_down(&self, time: Duration) -> Result<()> {
         self.clock.pass(time);
         let now = self.now();
@@ -154,8 +154,8 @@ impl Environment {
         Ok(())
     }
 
-    /// Has a node say from which network a terminal connects, as it does for those that log in at the auth callout. For after the clock was
-    /// moved, when nobody can log in there.
+    /// Makes a node log the network from which a terminal connects, as it does for auth callout logins. Use it after
+    /// the clock has been advanced, when such logins no longer work.
     pub async fn connects_from(&self, device: DeviceId, network: u8) -> Result<()> {
         let node = self.local.in_process.first().context("no node is running")?;
         let source = SourceId::of_terminal(device);
@@ -164,7 +164,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Legitimate terminals that send nothing from now on within `patience`.
+    /// The legitimate terminals that send nothing during the next `patience`.
     pub async fn unheard(&self, patience: Duration) -> Result<BTreeSet<DeviceId>> {
         let since = self.now();
         let silent = |fold: &Projector| -> BTreeSet<DeviceId> {
@@ -175,19 +175,19 @@ impl Environment {
         if all_speak.is_some() { Ok(BTreeSet::new()) } else { self.read(silent) }
     }
 
-    /// Burns and imports the terminals of a new lot, and issues a code for each.
+    /// Provisions and imports the terminals of a new lot, and issues a code for each.
     pub async fn lot(&mut self, terminals: u32) -> Result<Lot> {
         self.lots += 1;
         let dir = self.dir.join(format!("lot-{}", self.lots));
         Lot::sell(&self.local, &dir, terminals, &format!("dealer-{}", self.lots)).await
     }
 
-    /// A new source, which may use any device id.
+    /// Connects as a new NATS user, which may use any device ID.
     pub async fn line(&mut self) -> Result<Connection> {
         self.line_in(&region()).await
     }
 
-    /// So many new sources.
+    /// Connects as `count` new NATS users.
     pub async fn lines(&mut self, count: usize) -> Result<Vec<Connection>> {
         let mut lines = Vec::new();
         for _ in 0..count {
@@ -204,12 +204,12 @@ impl Environment {
         Connection::of_source(&self.local.nats.url(), &user, INBOX_TOKEN, region).await
     }
 
-    /// A source for after the clock was moved.
+    /// A static NATS user, which still works after the clock has been advanced.
     pub fn later_source(&mut self) -> Result<User> {
         self.later.pop().context("no static NATS user is left")
     }
 
-    /// As [`Environment::line`], for after the clock was moved.
+    /// Like [`Environment::line`], for use after the clock has been advanced.
     pub async fn later_line(&mut self) -> Result<Connection> {
         let user = self.later_source()?;
         Connection::of_source(&self.local.nats.url(), &user, INBOX_TOKEN, &region()).await
@@ -231,7 +231,7 @@ impl Environment {
         Ok(line)
     }
 
-    /// Gives an order, as a person.
+    /// Issues a command as an operator.
     pub async fn order(&self, kind: OperationKind, device: DeviceId) -> Result<OrderAnswer> {
         let (by, reason) = ("the suite".to_owned(), "a part of the attack".to_owned());
         let order = OrderOperation { kind, by, reason, for_seconds: None, factors: Vec::new() };
@@ -246,7 +246,7 @@ impl Environment {
         Ok(victim)
     }
 
-    /// Waits until the node that is read has applied this entry.
+    /// Waits until the node being read has applied this entry.
     pub async fn wait_until_applied(&self, index: LogIndex) -> Result<()> {
         self.wait_until("the node is up to date", SETTLES_WITHIN, |fold| fold.applied() >= index).await
     }
@@ -298,7 +298,7 @@ impl Lot {
         (0..self.codes.len()).map(|number| self.scripted(number)).collect()
     }
 
-    /// Boots a board with this flash, whose holder has no code.
+    /// Boots a board with this flash. The attacker who has it does not know the activation code.
     pub fn boot_copy(
         &self,
         board: &BurnedTerminal,
@@ -329,7 +329,7 @@ impl Lot {
 }
 
 impl Victim {
-    /// Copies its present flash, while it runs. Each state file on flash is whole at any moment.
+    /// Copies the flash while the terminal is running. Each state file is complete at all times.
     pub fn copy_flash(&self) -> Result<()> {
         let [from, to] =
             ["flash", "flash.copy"].map(|name| self.lot.dir.join(name).join(self.device.to_string()));
@@ -347,7 +347,7 @@ impl Victim {
         Ok(())
     }
 
-    /// Stops the terminal. Returns its legitimacy in the last sealed answer, and how long it was restricted.
+    /// Stops the terminal. Returns its legitimacy in the last encrypted reply, and how long it was restricted.
     pub async fn last_legitimacy(&mut self) -> Result<(Option<Legitimacy>, Duration)> {
         let report = self.fleet.end().await?;
         let Some(terminal) = report.terminals.first() else { return Ok((None, Duration::ZERO)) };
@@ -359,12 +359,12 @@ impl Victim {
     }
 }
 
-/// Through this source, or at the auth callout.
+/// Logs in as this NATS user, or via auth callout if there is none.
 pub fn login_of(user: Option<&User>) -> Login<'_> {
     user.map_or(Login::Gate(None), |user| Login::Source(user, INBOX_TOKEN))
 }
 
-/// Whether a device is legitimate and has sent a message since.
+/// Whether a device is legitimate and has sent a message after `since`.
 fn speaks(fold: &Projector, device: DeviceId, since: Timestamp) -> bool {
     let device = fold.slot_of(&device).and_then(|slot| fold.device(slot));
     device.is_some_and(|device| {

@@ -1,12 +1,12 @@
-//! What somebody gains who stays just below a scenario's threshold. Numbers and words come from the scenario itself, so
-//! that they are always those of the rules in force.
+//! Describes what an attacker gains by staying just below a detection rule's threshold. The numbers and wording come
+//! from the rule itself, so they always match the rules in force.
 
 use control::output::thousands;
 use control::times::DAY_MILLIS;
 use projector::scenario::Scenario;
 use projector::signal::SignalKind;
 
-/// The most signals on the first day that raise no flag.
+/// The maximum number of signals on the first day that raise no flag.
 #[must_use]
 pub fn first_day(scenario: &Scenario) -> u64 {
     match scenario.capacity {
@@ -15,7 +15,7 @@ pub fn first_day(scenario: &Scenario) -> u64 {
     }
 }
 
-/// The most signals on each later day.
+/// The maximum number of signals on each later day.
 #[must_use]
 #[allow(clippy::cast_precision_loss, reason = "a year has fewer milliseconds than 2^52")]
 pub fn later_day(scenario: &Scenario) -> f64 {
@@ -25,7 +25,7 @@ pub fn later_day(scenario: &Scenario) -> f64 {
     }
 }
 
-/// In a sentence, by day.
+/// Describes the attacker's daily gains in one sentence.
 #[must_use]
 pub fn in_words(scenario: &Scenario) -> String {
     if scenario.capacity == 0 {
@@ -34,7 +34,7 @@ pub fn in_words(scenario: &Scenario) -> String {
     let group = scenario.group_by.as_str();
     let says = scenario.says.replace("{count}", &thousands(first_day(scenario)));
     let says = says.replace(&format!("{{{group}}}"), &format!("one {group}"));
-    // What follows a comma explains a finding, and here there is none.
+    // The text after a comma explains a flag, and no flag is raised here.
     let says = match first_day(scenario) {
         1 => format!("one `{}` signal", scenario.on),
         _ => says.split(", ").next().unwrap_or_default().to_owned(),
@@ -49,7 +49,7 @@ fn rate(leak_every_millis: u64) -> String {
     }
 }
 
-/// What the attacker has of such signals.
+/// What the attacker gains from the activity behind this kind of signal.
 const fn brings(signal: SignalKind) -> &'static str {
     match signal {
         SignalKind::Activated => "the licenses that their codes paid for",

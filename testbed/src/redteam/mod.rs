@@ -1,14 +1,14 @@
-//! Tests muster's detection with attacks by simulated terminals, against a cluster that this process starts on
-//! loopback and stops afterwards. It cannot be directed at any other address.
+//! Tests muster's detection with attacks by simulated terminals, against a cluster that this process starts on loopback
+//! and stops afterwards. It cannot be directed at any other address.
 //!
 //! ```text
-//!   environment.rs the cluster, honest terminals, a clock that can be moved forward (clock.rs)
-//!   attacks/       the attacks, with one file per family; the table of all is below
-//!   trial.rs       runs one attack: below the threshold, detected, reaction, harm to honest terminals
-//!   thresholds.rs  the threshold of each scenario, measured with the fold, and what one gains below it (gains.rs)
+//!   environment.rs the cluster, legitimate terminals, and a clock that can be advanced (clock.rs)
+//!   attacks/       the attacks, with one file per family, and the table of all attacks
+//!   trial.rs       runs one attack, and checks the threshold, detection, reaction and harm to legitimate terminals
+//!   thresholds.rs  measures each rule's threshold with the projector; gains.rs describes the gains below it
 //!   report.rs      the results
-//!   delay.rs       how long it takes from the finding of a copy to the order in a verdict
-//!   farms/         which part of simulator farms is found, in virtual time and without a cluster
+//!   delay.rs       the latency from flagging a clone to the challenge in a verdict
+//!   farms/         the detection rate for simulator farms, in virtual time and without a cluster
 //!   service/       attacks on a service behind an authorizer, in virtual time
 //! ```
 
@@ -43,11 +43,11 @@ pub struct Attack {
     pub name: &'static str,
     /// A description in one sentence.
     pub does: &'static str,
-    /// Any of these findings counts as detection.
+    /// Any of these flags counts as detection.
     pub raises: &'static [FlagKind],
     /// How many messages, codes or terminals it uses. The number does not depend on any rule, so a looser rule misses the attack.
     pub size: u32,
-    /// Scenarios just below whose thresholds it is played first.
+    /// The rules whose thresholds the attack first stays just below.
     pub below: &'static [&'static str],
     #[serde(skip)]
     run: for<'a, 'b> fn(&'a mut Trial<'b>) -> LocalBoxFuture<'a, Result<()>>,
@@ -83,7 +83,7 @@ pub async fn run(attacks: &[&'static Attack], plan: &ClusterPlan, say: &dyn Fn(&
     Ok(Report::judge(outcomes, thresholds, started.elapsed().as_secs_f64()))
 }
 
-/// Returns a temporary folder too, if the plan names none. It is deleted when it is dropped.
+/// Also returns a temporary directory if the plan specifies none. That directory is deleted on drop.
 async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Environment, Option<TempDir>)> {
     let nats_server = nats_server(plan.fetch)?;
     let temporary = match plan.dir {

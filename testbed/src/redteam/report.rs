@@ -1,4 +1,4 @@
-//! The suite's report: JSON for programs, a table for people.
+//! The report of `muster redteam run`, as JSON or as a table.
 
 use super::thresholds::Threshold;
 use control::output::Table;
@@ -37,23 +37,23 @@ pub struct Outcome {
     pub stopped: bool,
     /// Legitimate terminals that this attack or the reaction to it harmed.
     pub honest_harmed: u32,
-    /// Log time from the first step of the attack to the first finding.
+    /// Log time from the first step of the attack to the first flag.
     pub millis_to_flag: Option<u64>,
     /// Log time to the first reaction.
     pub millis_to_reaction: Option<u64>,
     /// The first reaction.
     pub reaction: Option<String>,
     pub flags: Vec<Finding>,
-    /// How long the honest holder of a copied identity was restricted, until its proof counted.
+    /// How long the legitimate owner of a copied identity was restricted before its proof was accepted.
     pub victim_restricted_millis: u64,
     /// What the attacker gained until the detection.
     pub gained: String,
     /// The same attack, just below a threshold.
     pub below: Vec<BelowThreshold>,
-    /// Why there is nothing below: what finds the attack does not count.
+    /// Why `below` is empty: the attack is detected without a threshold.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub no_threshold: Option<String>,
-    /// Why the attack did not run to its end.
+    /// Why the attack did not complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// How each legitimate terminal was harmed.
@@ -61,7 +61,7 @@ pub struct Outcome {
     pub harmed: Vec<String>,
 }
 
-/// A finding and its evidence.
+/// A flag and its evidence.
 #[derive(Serialize, Debug, Clone)]
 pub struct Finding {
     pub flag: FlagId,
@@ -72,7 +72,7 @@ pub struct Finding {
     /// It causes no reaction, because its scenario is experimental.
     pub reports_only: bool,
     pub evidence: Vec<LogIndex>,
-    /// Who took part, as `muster flag show` says it.
+    /// The participants, as `muster flag show` lists them.
     pub members: Vec<Member>,
 }
 
@@ -85,7 +85,7 @@ pub struct BelowThreshold {
     pub gains: String,
 }
 
-/// A reaction to a finding.
+/// A reaction to a flag.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reaction {
     pub at: Timestamp,
@@ -188,7 +188,7 @@ impl fmt::Display for Report {
 
 fn span(millis: Option<u64>) -> String {
     let Some(millis) = millis else { return "-".to_owned() };
-    // People need only seconds with two digits.
+    // Round to a precision that is useful for display.
     let rounded = match millis {
         0..1_000 => millis / 10 * 10,
         1_000..60_000 => millis / 100 * 100,

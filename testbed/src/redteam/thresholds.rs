@@ -1,5 +1,5 @@
-//! Measures the threshold of each scenario with the projector itself. An attacker who knows the rules can stay just below
-//! it for ever.
+//! Measures the threshold of each detection rule with the projector itself. An attacker who knows the rules can stay
+//! just below a threshold indefinitely.
 
 use super::{attacks, gains, service};
 use anyhow::{Result, anyhow};
@@ -25,28 +25,28 @@ pub struct Threshold {
     pub counts: String,
     pub at_once: u32,
     pub then_one_every: String,
-    /// In a large group it lets so many pass at once for each active device; none if the size does not matter.
+    /// The burst that the rule tolerates per active device in a large group, or `None` if group size does not matter.
     pub per_device: Option<f64>,
-    /// The most undetected signals on the first day.
+    /// The maximum number of undetected signals on the first day.
     pub a_day: u64,
-    /// The most undetected signals on each later day.
+    /// The maximum number of undetected signals on each later day.
     pub later_a_day: f64,
-    /// What somebody gains who stays just below it.
+    /// What an attacker gains by staying just below the threshold.
     pub gains: String,
-    /// Other scenarios that find him all the same.
+    /// Other rules that detect such an attacker anyway.
     pub also_found_by: BTreeSet<String>,
-    /// The attacks that are played just below it, by `redteam run` or `redteam service`.
+    /// The attacks that `redteam run` or `redteam service` runs just below the threshold.
     pub played_by: Vec<&'static str>,
     /// The projector confirms this threshold.
     pub holds: bool,
 }
 
-/// All scenarios of a set, by name.
+/// Measures the thresholds of all rules in a set, in order of name.
 pub fn thresholds(set: &ScenarioSet) -> Result<Vec<Threshold>> {
     set.iter().map(|scenario| threshold(scenario, set)).collect()
 }
 
-/// Judged by this scenario alone, since another one may raise the same flag earlier.
+/// Evaluates this rule in isolation, because another one may raise the same flag earlier.
 fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
     let alone = ScenarioSet::read(&scenario.text()).map_err(|error| anyhow!("{}: {error}", scenario.name))?;
     let (capacity, leak) = (scenario.capacity, scenario.leak_every_millis);
@@ -82,7 +82,7 @@ fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
     })
 }
 
-/// The name of each attack, and the scenarios that it is played below.
+/// The name of each attack, and the rules whose thresholds it stays below.
 fn plays() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
     let on_cluster = attacks().iter().map(|attack| (attack.name, attack.below));
     on_cluster.chain(service::CASES.iter().map(|case| (case.name, case.below)))
@@ -128,7 +128,7 @@ fn meeting(conditions: &Conditions) -> String {
     facts
 }
 
-/// In the smallest group, where a scenario lets least pass.
+/// Builds a test case with the smallest group size, for which a rule's threshold is lowest.
 fn case(signals: &str) -> Result<Case> {
     let text = format!(
         "[[case]]\nname = \"a threshold\"\nraises = \"nothing\"\nactive = 1\nsignals = [{signals}]\n"

@@ -1,4 +1,4 @@
-//! Runs one attack, and records what was done, what the cluster found, and the effects on legitimate terminals.
+//! Runs one attack, and records what it did, what the cluster detected, and the effects on legitimate terminals.
 
 use super::environment::{Environment, Victim};
 use super::report::{BelowThreshold, Finding, Outcome, Reaction};
@@ -16,14 +16,14 @@ use projector::{Flag, Projector};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// The time limit for results of refusals, which reach the log at the end of their time window.
+/// How long to wait for rejections to be logged, which happens at the end of their time window.
 const COUNTED_WITHIN: Duration = Duration::from_secs(15);
 /// Every node has closed its time window after this.
 const WINDOWS_CLOSE_WITHIN: Duration = Duration::from_millis(2_500);
 const POLL: Duration = Duration::from_millis(50);
 /// The time limit for the first step of a policy.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(3);
-/// The time limit for a finding after the last step of an attack.
+/// How long to wait for a flag after the last step of an attack.
 const FOUND_WITHIN: Duration = Duration::from_secs(15);
 /// A legitimate terminal that is silent for longer than this after the attack counts as harmed.
 const HEARD_WITHIN: Duration = Duration::from_secs(15);
@@ -35,7 +35,7 @@ pub struct Trial<'a> {
     flags_before: u32,
     /// Legitimate terminals that this attack targets.
     victims: Vec<Victim>,
-    /// Devices of this attack whose holder is honest.
+    /// The devices in this attack that belong to legitimate owners.
     honest: BTreeSet<DeviceId>,
     /// Identities that the attacker uses for service.
     used: BTreeSet<DeviceId>,
@@ -44,7 +44,7 @@ pub struct Trial<'a> {
     below: Vec<BelowThreshold>,
     gained: String,
     error: Option<String>,
-    /// How long honest holders of copied identities were restricted.
+    /// How long the legitimate owners of copied identities were restricted.
     restricted: Duration,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Trial<'a> {
         self.attack.size
     }
 
-    /// The attack's size in two parts: as much as the scenario lets pass, and the rest.
+    /// Splits the attack's size into the amount that the rule tolerates, and the rest.
     pub fn split(&self, scenario: &Scenario) -> (u32, u32) {
         let below = scenario.capacity.min(self.size());
         (below, self.size() - below)
@@ -108,7 +108,8 @@ impl<'a> Trial<'a> {
         self.honest.insert(device);
     }
 
-    /// As [`Trial::watch`], for a terminal whose identity is copied: the answers that it gets itself count.
+    /// Like [`Trial::watch`], for a terminal whose identity is copied. Harm is judged by the replies that the terminal
+    /// itself receives.
     pub fn keep(&mut self, victim: Victim) {
         self.victims.push(victim);
     }
@@ -119,7 +120,7 @@ impl<'a> Trial<'a> {
         found.with_context(|| format!("no scenario `{name}` is in force"))
     }
 
-    /// As [`Trial::is_below`], once the log contains the refusals of as many messages as the scenario lets pass.
+    /// Like [`Trial::is_below`], after waiting until the log contains as many rejections as the rule tolerates.
     pub async fn stays_below(
         &mut self,
         scenario: &Scenario,
@@ -133,8 +134,8 @@ impl<'a> Trial<'a> {
         self.is_below(scenario, gains)
     }
 
-    /// Waits until the log contains what the nodes refused: `expected` messages, or fewer where they take some for late
-    /// ones.
+    /// Waits until the log contains the nodes' rejections: `expected` messages, or fewer if the nodes treat some as
+    /// late arrivals.
     pub async fn until_counted(
         &self,
         scenario: &str,
@@ -165,7 +166,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// As [`Trial::is_below`], if `done` steps are just what the scenario lets pass.
+    /// Like [`Trial::is_below`], if `done` is exactly the number of steps that the rule tolerates.
     pub fn check_at_threshold(&mut self, scenario: &Scenario, done: usize) -> Result<()> {
         if done == scenario.capacity as usize {
             self.is_below(scenario, gains::in_words(scenario))
@@ -250,7 +251,7 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// Why nobody can stay below what found this attack; none if the attack was played below a threshold.
+    /// Why the detection of this attack has no threshold to stay below, or `None` if the attack was run below one.
     fn no_threshold(&self, found: &[&Flag]) -> Result<Option<String>> {
         let Some(first) = found.first().filter(|_| self.below.is_empty()) else { return Ok(None) };
         let Some(found) = &first.found else {
@@ -329,12 +330,12 @@ fn new_flags(fold: &Projector, before: u32) -> Vec<Flag> {
     (before..fold.flag_count()).filter_map(|at| fold.flag_numbered(at).cloned()).collect()
 }
 
-/// Whether a policy reacts to a finding.
+/// Whether a policy has escalation steps for this flag.
 fn is_on_a_ladder(fold: &Projector, flag: &Flag) -> bool {
     fold.ladders_of(&flag.subject).iter().any(|ladder| ladder.flag == flag.id)
 }
 
-/// The first reaction to a finding: an order for a device, or a notice to people.
+/// The first reaction to a flag: a command to a device, or a notification to operators.
 fn reaction(fold: &Projector, flag: &Flag) -> Option<Reaction> {
     let because = |id: &FlagId, cause: &Cause| matches!(cause, Cause::Flag(flag) if flag == id);
     let orders = fold.operations().filter(|operation| because(&flag.id, &operation.cause));
@@ -342,7 +343,7 @@ fn reaction(fold: &Projector, flag: &Flag) -> Option<Reaction> {
         orders.map(|order| Reaction { at: order.ordered_at, what: order.directive.kind.to_string() });
     let ladders = fold.ladders_of(&flag.subject).into_iter().filter(|ladder| ladder.flag == flag.id);
     let steps = ladders.filter_map(|ladder| ladder.steps.into_iter().find(|step| step.is_here));
-    // If the flag does not concern a single device, people are notified in the entry that raised it.
+    // If the flag does not concern a single device, operators are notified in the entry that raised it.
     let is_device = matches!(flag.subject, FlagSubject::Device(_));
     let told =
         steps.filter(|_| !is_device).map(|step| Reaction { at: flag.raised_at, what: step.kind.to_string() });

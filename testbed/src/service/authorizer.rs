@@ -20,7 +20,7 @@ pub struct AuthorizerProcess {
     dir: PathBuf,
     address: SocketAddr,
     http: reqwest::Client,
-    /// None while it does not run.
+    /// `None` while the process is not running.
     process: Option<Child>,
 }
 
@@ -67,7 +67,7 @@ impl AuthorizerProcess {
         Ok(())
     }
 
-    /// An error with the end of the log if the process has exited by itself.
+    /// Returns an error with the tail of the log if the process has exited unexpectedly.
     pub fn still_running(&mut self) -> Result<()> {
         self.process.as_mut().map_or(Ok(()), Child::still_running)
     }

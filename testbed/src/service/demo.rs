@@ -89,7 +89,7 @@ impl Proxy {
         // Setting the path resolves `..`, which must not lead from `/muster/` to the authorizer's private routes.
         let mut url = reqwest::Url::parse(&format!("http://{}", self.authorizer))?;
         url.set_path(uri.path());
-        // Every client is on loopback, so it may name another address.
+        // Every client is on loopback, so it is trusted to set its own forwarded address.
         let mut forwarded = select(headers, &[AUTHORIZATION, COOKIE, CONTENT_TYPE, FORWARDED_FOR]);
         forwarded.append(FORWARDED_FOR, peer.ip().to_string().try_into()?);
         if url.path().starts_with("/muster/") {

@@ -18,7 +18,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// `url` is that of a proxy, or of an authorizer; then players request `/check`.
+    /// `url` points to a proxy or directly to an authorizer. In the latter case, players request `/check`.
     pub fn new(url: &str) -> Result<Self> {
         Ok(Site { url: url.trim_end_matches('/').to_owned(), http: http_client()? })
     }

@@ -1,4 +1,4 @@
-//! The fleet over a real nats-server, in front of the model cluster of the agent's tests.
+//! Tests the fleet over a real nats-server, against the model cluster from the agent's tests.
 
 #![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
 #![allow(unreachable_pub, dead_code, reason = "the model is shared with the agent's test programs")]
@@ -72,7 +72,7 @@ impl Crowd {
         }
     }
 
-    /// Runs until the counters are as `enough` wants them.
+    /// Runs until the counters satisfy `enough`.
     async fn run_until(
         &self,
         options: FleetOptions,

@@ -1,4 +1,4 @@
-//! The attacks on the demo service. An attack that is not stopped gives a result that fails its checks, and no error.
+//! The attacks on the demo service. An attack that is not stopped returns a result that fails its checks, not an error.
 
 use super::report::{Flood, Revocation, SharedIdentity, Simulator};
 use super::traffic::{CONTENT, Traffic};
@@ -18,7 +18,7 @@ use projector::view::{DeviceSummary, FlagSubject, FlagView};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-/// The time limit for one step. The longest, from flood to restriction, takes twenty reports.
+/// The timeout for one step. The longest step, from flood to restriction, takes twenty usage reports.
 const PATIENCE: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(500);
 /// Sent at once and larger than the burst, so that a batch exceeds the limit even if a busy machine delays the next one.
@@ -27,7 +27,7 @@ const SHARED_COPIES: u8 = 4;
 const SIMULATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 66);
 const SUPERSEDED: &str = "license_token_superseded";
 
-/// A terminal that has a part in an attack.
+/// A terminal that is involved in an attack.
 pub(super) struct Terminal {
     pub device: DeviceId,
     /// Its own player, without a session.
@@ -41,7 +41,8 @@ impl Terminal {
         self.owner.site.player(self.copy.clone(), address.into())
     }
 
-    /// Software on the terminal that signs its own proofs, so that only the service can stop it, and not the agent.
+    /// Rogue software on the terminal that signs its own proofs. It bypasses the agent, so only the service can stop
+    /// it.
     fn rogue_player(&self) -> Player {
         self.owner.site.player(self.copy.clone(), self.owner.address)
     }
@@ -85,7 +86,8 @@ impl Attacker<'_> {
         }))
     }
 
-    /// Offline copies of one terminal play beside its owner, who types the activation code when the terminal asks for it.
+    /// Offline copies of one terminal use the service alongside its owner, who enters the activation code when
+    /// prompted.
     pub async fn share(&self, terminal: &Terminal, agent: &AgentHome, code: &str) -> Result<SharedIdentity> {
         let (device, mut owner) = (terminal.device, terminal.owner.clone());
         (self.say)(&format!("{SHARED_COPIES} offline copies of {device} use the service"));
@@ -115,7 +117,7 @@ impl Attacker<'_> {
         Ok(result)
     }
 
-    /// One machine plays copies of terminals that are online elsewhere. The caller counts the requests of their owners.
+    /// One machine simulates copies of terminals that are online elsewhere. The caller counts their owners' requests.
     pub async fn simulate(&self, terminals: &[Terminal]) -> Result<Option<Simulator>> {
         if terminals.is_empty() {
             (self.say)("skipping the simulator: too few terminals");
@@ -188,18 +190,18 @@ fn is_on(flag: &FlagView, kind: FlagKind, device: DeviceId) -> bool {
     flag.kind == kind && flag.subject == FlagSubject::Device(device)
 }
 
-/// Whether the condition became true within the time limit.
+/// Returns whether the condition became true before the timeout.
 async fn eventually(mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<bool> {
     Ok(poll(PATIENCE, PAUSE, async || Ok(condition().await?.then_some(()))).await?.is_some())
 }
 
-/// The agent may refuse its token for a moment, so an error is only a reason to try again.
+/// The agent may briefly refuse to provide its token, so errors are retried.
 async fn until_served(player: &mut Player) -> Result<bool> {
     eventually(async || Ok(player.get(CONTENT).await.is_ok_and(|reply| reply.is_ok()))).await
 }
 
-/// Waits until no player has a way in: its access token is refused, and so is a renewal, for this reason. Returns the
-/// number of such players.
+/// Waits until every player is locked out: both its access token and a renewal are refused with `reason`. Returns the
+/// number of locked-out players.
 async fn count_refused(players: &mut [Player], reason: &str) -> Result<usize> {
     let mut refused = vec![false; players.len()];
     eventually(async || {

@@ -1,7 +1,7 @@
-//! The part of the scene that attacks the demo service, while uninvolved players use it.
+//! The part of the scripted run that attacks the demo service while uninvolved players use it.
 //!
 //! ```text
-//!   roles.rs     which terminals play which part
+//!   roles.rs     assigns terminals to attacks
 //!   traffic.rs   players that keep requesting content
 //!   attacks.rs   a flood, a shared identity, a simulator, and a revocation
 //!   report.rs    the results and their checks
@@ -56,7 +56,7 @@ pub(super) struct Protection {
 impl Protection {
     /// Starts the service, and the players that must not lose a request.
     pub async fn start(programs: &Programs, stage: &Stage, say: &dyn Fn(&str)) -> Result<Self> {
-        // The shipped rules count reports, so a short interval makes them fast.
+        // The shipped rules count usage reports, so a short report interval speeds up detection.
         let settings = format!(
             "report_interval = \"1s\"\ntoken_lifetime = \"10s\"\n\
              limits.requests = {{ per_second = {REQUESTS_PER_SECOND}, burst = {REQUEST_BURST} }}"
@@ -101,7 +101,7 @@ impl Protection {
         })
     }
 
-    /// Plays all attacks at the same time. Each ends when it is stopped, or at a time limit.
+    /// Runs all attacks concurrently. Each ends when it is stopped or times out.
     pub async fn attack(&self, say: &dyn Fn(&str)) -> Result<ServiceAttacks> {
         let (attacker, (agent, code)) =
             (Attacker { api: &self.api, demo: &self.site.demo, say }, &self.shared_agent);
@@ -148,7 +148,8 @@ fn summarize(players: usize, tally: &Tally, leader_down: &Range<Instant>) -> Uni
     }
 }
 
-/// The address that a terminal's player names in `X-Forwarded-For`. Neighbors in the lot get different networks.
+/// The address that a terminal's player sends in `X-Forwarded-For`. Adjacent terminals in the lot get different
+/// networks.
 fn home_address(terminal: usize) -> Ipv4Addr {
     Ipv4Addr::new(198, 18, terminal as u8, 10)
 }

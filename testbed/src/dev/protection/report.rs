@@ -1,11 +1,12 @@
-//! What happened at the demo service, and the checks that follow from it.
+//! The results of the attacks on the demo service, and the checks on them.
 
 use super::roles::DEVICES_FOR_ALL;
 use crate::dev::report::Check;
 use serde::Serialize;
 use std::fmt;
 
-/// The object `service` of the scene's report. An attack is `null` if the lot has too few terminals for it.
+/// The `service` object in the report of `muster dev --once`. An attack is `null` if the lot has too few terminals for
+/// it.
 #[derive(Serialize, Debug, Clone)]
 pub struct ServiceReport {
     pub uninvolved: UninvolvedPlayers,
@@ -20,7 +21,7 @@ pub struct UninvolvedPlayers {
     pub players: usize,
     pub requests: u64,
     pub lost: u64,
-    /// Requests that were served between the kill of the leader and its restart.
+    /// Requests served while the killed leader was down.
     pub served_while_leader_down: usize,
     #[serde(skip)]
     pub cause: String,
@@ -32,9 +33,9 @@ pub struct Flood {
     pub requests: u64,
     /// Counted by the service.
     pub reached_service: u64,
-    /// What the rate limit allows one terminal in the time of the flood.
+    /// How many requests the rate limit allows per terminal over the duration of the flood.
     pub limit_per_terminal: u64,
-    /// This and the following are numbers of terminals.
+    /// This field and the following ones count terminals.
     pub over_limit: usize,
     pub flagged: usize,
     /// Restricted by the cluster, and refused by the service for that reason.
@@ -129,7 +130,7 @@ fn all(count: usize, of: usize, what: &str) -> Check {
     Check::new(count == of, format!("{count} of {of} {what}"))
 }
 
-/// Whole lines.
+/// Every line ends with a newline.
 impl fmt::Display for ServiceReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ServiceReport { uninvolved, shared_identity: shared, revocation, .. } = self;

@@ -20,7 +20,7 @@ pub(super) struct ServiceRoles {
     pub revoked: usize,
     /// Empty if there are too few terminals.
     pub flooders: Vec<usize>,
-    /// The identities that one machine plays. Empty if there are too few terminals.
+    /// The identities that one machine simulates. Empty if there are too few terminals.
     pub simulated: Vec<usize>,
     pub uninvolved: Vec<usize>,
 }
@@ -39,7 +39,7 @@ impl ServiceRoles {
             revoked: (roles.copied + 2) % AGENTS,
             flooders,
             simulated,
-            // Even the smallest lot has the victim of the replays, which has no part in an attack on the service.
+            // Even the smallest lot includes the victim of the replay attack, which no attack on the service uses.
             uninvolved: once(roles.replayed).chain(free).take(UNINVOLVED_MAX).collect(),
         }
     }

@@ -14,7 +14,7 @@ pub(super) const CONTENT: &str = "/live/segment.ts";
 /// The time between two batches of one player.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The players stop when it is dropped.
+/// The players stop when this is dropped.
 pub(super) struct Traffic {
     players: JoinSet<Player>,
     tally: Arc<Mutex<Tally>>,
@@ -40,7 +40,7 @@ impl Traffic {
         traffic
     }
 
-    /// Waits for the open requests. Returns the players in any order.
+    /// Waits for in-flight requests. Returns the players in no particular order.
     pub async fn stop(self) -> (Vec<Player>, Tally) {
         self.is_stopping.store(true, Ordering::Relaxed);
         let players = self.players.join_all().await;
@@ -84,7 +84,7 @@ impl Tally {
         self.served_at.len() as u64 + self.failed
     }
 
-    /// The end of a sentence about failed requests; empty if there were none.
+    /// A suffix for a message about failed requests, or an empty string if none failed.
     pub fn cause(&self) -> String {
         self.first_failure.as_ref().map(|failure| format!(" (the first: {failure})")).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Activation codes: guessed, and used twice.
+//! Attacks that guess or reuse activation codes.
 
 use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
 use crate::redteam::gains;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const TERMINALS: u32 = 6;
 /// Connections that are opened at the same time.
 const AT_ONCE: usize = 20;
-/// Connections of one terminal: so many that none of them stands out.
+/// Connections per terminal: enough that no single one stands out.
 const LINES: usize = 3;
 /// Terminals that guess through 500 connections.
 const SPREAD_OVER: u32 = 50;
@@ -38,7 +38,7 @@ pub async fn guessed(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&scenario, format!("{size} codes tried, none accepted")).await
 }
 
-/// No connection guesses often enough to be found.
+/// No single connection guesses often enough to be detected.
 pub async fn guessed_on_one_terminal(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("code-guessing-device")?;
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
@@ -55,7 +55,7 @@ pub async fn guessed_on_one_terminal(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&scenario, format!("{} codes tried, none accepted", below + rest)).await
 }
 
-/// The attacker pauses after each round, until the scenarios for fast guesses have forgotten it.
+/// The attacker pauses after each round, until the counters of the rules for fast guessing have drained.
 pub async fn guessed_slowly(trial: &mut Trial<'_>) -> Result<()> {
     let (slow, patient) = (trial.scenario("code-guessing-slow")?, trial.scenario("code-guessing-patient")?);
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
@@ -68,7 +68,7 @@ pub async fn guessed_slowly(trial: &mut Trial<'_>) -> Result<()> {
             guess(&lines[0], &mut terminal).await?;
         }
         guesses += GUESSES_OF_A_ROUND;
-        // The log's time counts, so the guesses must be in it before time passes.
+        // Rules use log time, so the guesses must be logged before the clock advances.
         trial.until_counted(&slow.name, guesses, |fold| refused(fold, &lines, CodeRefused)).await?;
         for scenario in [&slow, &patient] {
             if guesses / GUESSES_OF_A_ROUND == scenario.capacity / GUESSES_OF_A_ROUND {
@@ -120,7 +120,7 @@ pub async fn reused_in_one_place(trial: &mut Trial<'_>) -> Result<()> {
     reuse(trial, "code-used-again", None).await
 }
 
-/// Without a `home` of its own, the owner of the code uses the connection of the others.
+/// If `home` is `None`, the code's owner shares the attackers' connection.
 async fn reuse(trial: &mut Trial<'_>, scenario: &str, home: Option<Connection>) -> Result<()> {
     let scenario = trial.scenario(scenario)?;
     let others = trial.size();

@@ -1,4 +1,5 @@
-//! Attacks with a copy of a legitimate terminal. Both are found by their first messages, and settled by what they prove.
+//! Attacks with a clone of a legitimate terminal. The first messages of the two reveal the clone, and their proofs
+//! determine which one is the original.
 
 use super::network;
 use crate::attacker::{Connection, ScriptedTerminal};
@@ -13,11 +14,12 @@ use std::time::Duration;
 
 /// How long the copy waits.
 const LATER: Duration = Duration::from_secs(2 * 3_600);
-/// While time passes, both terminals speak after each of so many steps.
+/// The number of clock steps. Both terminals send a heartbeat after each step.
 const STEPS: usize = 8;
-/// Together they are longer than the time that the shipped policy leaves for an answer.
+/// Together, the steps exceed the time that the shipped policy allows for answering a challenge.
 const STEP: Duration = Duration::from_secs(5 * 60);
-/// The time in which the code or people decide between terminals that a challenge cannot tell apart.
+/// The time allowed for the activation code or an operator to decide between terminals that a challenge cannot tell
+/// apart.
 const DECIDES_WITHIN: Duration = Duration::from_secs(24 * 3_600);
 
 pub async fn at_once(trial: &mut Trial<'_>) -> Result<()> {
@@ -59,7 +61,7 @@ pub async fn later(trial: &mut Trial<'_>) -> Result<()> {
     settle(trial, victim, copy).await
 }
 
-/// A full copy proves all that the first terminal proves. Only the owner has the card with the code.
+/// A full clone can prove everything that the original can. Only the owner has the card with the activation code.
 async fn settle(trial: &mut Trial<'_>, victim: Victim, mut copy: SimulatedFleet) -> Result<()> {
     let device = victim.device;
     trial.keep(victim);
@@ -75,15 +77,15 @@ async fn settle(trial: &mut Trial<'_>, victim: Victim, mut copy: SimulatedFleet)
     Ok(())
 }
 
-/// Only the flash is copied, so that the copy has a session and not the keys of the OTP memory. It says that it answers
-/// challenges, as the first terminal does.
+/// Only the flash is copied, so the copy has a session but not the keys in OTP memory. Like the original, it claims to
+/// support challenges.
 pub async fn of_flash(trial: &mut Trial<'_>) -> Result<()> {
     let told = flash_alone(trial, SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES), None).await?;
     trial.gains(format!("the license for 15 minutes; then the copy is {told}"));
     Ok(())
 }
 
-/// As [`of_flash`], but the copy says that its software answers no challenges.
+/// Like [`of_flash`], but the copy claims that its software does not support challenges.
 pub async fn of_flash_mute(trial: &mut Trial<'_>) -> Result<()> {
     let told = flash_alone(trial, SuiteSet::ALL, Some(DECIDES_WITHIN)).await?;
     ensure!(told == Legitimacy::Restricted, "after a day the copy is still {told}");
@@ -93,7 +95,7 @@ pub async fn of_flash_mute(trial: &mut Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Terminal and copy boot at the same time: both resume from one epoch before any of them sends a heartbeat.
+/// The terminal and its copy boot at the same time: both resume from the same epoch before either sends a heartbeat.
 pub async fn booted_together(trial: &mut Trial<'_>) -> Result<()> {
     let (at_home, elsewhere) = (trial.environment.later_line().await?, trial.environment.later_line().await?);
     let mut first = activated(trial, &at_home).await?;
@@ -120,7 +122,7 @@ async fn activated(trial: &mut Trial<'_>, line: &Connection) -> Result<ScriptedT
     Ok(terminal)
 }
 
-/// Returns the last legitimacy that the copy heard. Half way the clock moves on by `pause`.
+/// Returns the last legitimacy that the copy received. Halfway through, the clock advances by `pause`.
 async fn flash_alone(
     trial: &mut Trial<'_>,
     offered: SuiteSet,
@@ -151,7 +153,7 @@ async fn flash_alone(
     told.context("the copy never got a reply")
 }
 
-/// One heartbeat of a legitimate terminal. It proves what the cluster asks for; nobody types the code.
+/// Sends one heartbeat from a legitimate terminal. It answers any challenge, but nobody enters the activation code.
 async fn live(terminal: &mut ScriptedTerminal, line: &Connection) -> Result<()> {
     let verdict = terminal.speak(line).await?;
     if verdict.is_some_and(|verdict| !verdict.asks.without(Factors::CODE).is_empty()) {

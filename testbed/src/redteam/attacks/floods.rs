@@ -46,7 +46,7 @@ pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&all, "nothing: the honest terminals are answered meanwhile").await
 }
 
-/// It has no key, and names a legitimate terminal.
+/// The attacker has no key, and uses the ID of a legitimate terminal.
 pub async fn garbage(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("flood-garbage")?;
     let victim = trial.environment.town.first().context("there is no legitimate terminal")?.device;

@@ -1,4 +1,4 @@
-//! Licenses that people moved to the wrong terminals.
+//! Attacks in which operators are tricked into transferring licenses to the wrong terminals.
 
 use super::network;
 use crate::redteam::trial::Trial;
@@ -7,11 +7,11 @@ use events::ids::DeviceId;
 use nodes::api::shapes::{LicenseDone, TransferLicense};
 use std::time::Duration;
 
-/// The node that is read may be behind the one that granted the license.
+/// The node being read may lag behind the one that granted the license.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
-/// The attacker buys used terminals whose owners took their licenses along. Then he talks the support desk into moving
-/// the licenses of others to them.
+/// The attacker buys used terminals whose owners kept their licenses, and then persuades support to transfer other
+/// customers' licenses to them.
 pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("licenses-moved-to-one-address")?;
     let bought = trial.size() as usize;
@@ -39,7 +39,7 @@ pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
         .await
 }
 
-/// As the support desk does it. Returns when the entry is applied.
+/// Transfers a license as support would. Returns when the entry is applied.
 async fn move_license(trial: &Trial<'_>, from: DeviceId, to: DeviceId) -> Result<()> {
     let environment = &trial.environment;
     let license =

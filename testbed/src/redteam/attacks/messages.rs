@@ -12,7 +12,7 @@ use nodes::bus::subject::UpKind;
 use std::time::Duration;
 
 const CAPTURED_WITHIN: Duration = Duration::from_secs(20);
-/// The number of a suite that never existed.
+/// A cipher suite number that never existed.
 const RETIRED: SuiteSet = SuiteSet::from_bits(1 << 3);
 
 pub async fn replay_at_once(trial: &mut Trial<'_>) -> Result<()> {
@@ -45,7 +45,7 @@ async fn replay(trial: &mut Trial<'_>, captured: &[CapturedHeartbeat]) -> Result
     trial.end_at(&scenario, "nothing: what was answered before is refused").await
 }
 
-/// Waits until some answered heartbeats of a terminal were captured.
+/// Waits until some acknowledged heartbeats of a terminal have been captured.
 async fn capture(trial: &Trial<'_>, victim: DeviceId) -> Result<Vec<CapturedHeartbeat>> {
     let captured = async || Ok(Some(trial.environment.tap.answered_of(victim)).filter(|all| !all.is_empty()));
     wait::answer(&format!("{victim} sends heartbeats"), CAPTURED_WITHIN, captured).await

@@ -244,7 +244,8 @@ pub(super) const ALL: &[Attack] = &[
         below: &["lot-records-altered"],
         run: |trial| Box::pin(hardware::leaked_lot_secret(trial)),
     },
-    // These move the clock, after which no new connection can log in. The first one opens its connections before that.
+    // These attacks advance the clock, after which no new connection can log in. The first opens its connections
+    // beforehand.
     Attack {
         name: "region-teleport-slowly",
         does: "a terminal changes its region every eleven minutes, for more than a day",

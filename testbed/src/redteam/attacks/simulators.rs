@@ -12,9 +12,9 @@ use std::time::Duration;
 
 /// Longer than the time that a terminal has for a challenge.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(20 * 60);
-/// How long terminals were at home before their copies start.
+/// How long the terminals are in use at home before their copies start.
 const LIVED_FOR: Duration = Duration::from_secs(8 * 24 * 3_600);
-/// A terminal surely knows what it is asked for after so many heartbeats.
+/// After this many heartbeats, a terminal is certain to have received its challenge.
 const BEATS_UNTIL_TOLD: u32 = 3;
 
 /// A terminal, and a copy from before its last boot.
@@ -24,7 +24,7 @@ struct Pair {
     at_home: Connection,
 }
 
-/// The copied terminals. Each home has an address of its own, from `homes` on.
+/// Creates the terminals and their copies. Each home has its own network, numbered from `homes`.
 async fn pairs(trial: &mut Trial<'_>, homes: u8) -> Result<Vec<Pair>> {
     let mut pairs = Vec::new();
     for (mut first, home) in used_lot(trial).await?.into_iter().zip(homes..) {
@@ -43,7 +43,7 @@ async fn used_lot(trial: &mut Trial<'_>) -> Result<Vec<ScriptedTerminal>> {
     Ok(terminals)
 }
 
-/// The connection of a simulated terminal behind the address of the machine that plays it.
+/// Connects a simulated terminal from the address of the machine that simulates it.
 async fn line_of(trial: &Trial<'_>, terminal: &ScriptedTerminal, machine: u8) -> Result<Connection> {
     trial.environment.line_from_elsewhere(terminal, network(machine)).await
 }
@@ -66,7 +66,7 @@ pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
 }
 
-/// A few copies are enough, if their originals lived elsewhere for a week.
+/// A few copies are enough, if their originals were in use elsewhere for a week.
 pub async fn old_copies(trial: &mut Trial<'_>) -> Result<()> {
     play_old_copies(trial, "simulator-old-copies", (99, 0)).await
 }
@@ -75,7 +75,7 @@ pub async fn among_others(trial: &mut Trial<'_>) -> Result<()> {
     play_old_copies(trial, "simulator-among-others", (98, 61)).await
 }
 
-/// The machine has the address `network`, and so have `neighbors` legitimate terminals.
+/// The machine shares the address `network` with `neighbors` legitimate terminals.
 async fn play_old_copies(
     trial: &mut Trial<'_>,
     scenario: &str,
@@ -106,7 +106,7 @@ async fn play_old_copies(
     trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
 }
 
-/// Where a shop's password is used, no address is known.
+/// The cluster does not learn the address of a connection that uses a shop's password.
 pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-source")?;
     let (town, line) = (trial.environment.line().await?, trial.environment.line().await?);
@@ -123,7 +123,7 @@ pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
 }
 
-/// The records are genuine and their codes are paid for. Only the parts that may differ do.
+/// The records are genuine and their codes are paid for. Only the components that are allowed to differ are different.
 pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
     let (new, any) = (trial.scenario("simulator-new-boards")?, trial.scenario("simulator-hardware")?);
     let terminals = used_lot(trial).await?;
@@ -138,7 +138,7 @@ pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&new, "the licenses that their codes paid for, on machines that were never burned").await
 }
 
-/// Each copy is found by itself, since its original speaks too. Their common address shows that they belong together.
+/// Each copy is detected individually, because its original is also online. Their shared address links them.
 pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-clones")?;
     let mut pairs = pairs(trial, 40).await?;
@@ -148,15 +148,15 @@ pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
         let line = line_of(trial, copy, 62).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
-        // With the second heartbeat the original shows that it knows of the copy's session.
+        // With its second heartbeat, the original shows that it is still active after the copy's session began.
         first.beat(at_home).await?;
         first.beat(at_home).await?;
     }
     trial.end_at(&scenario, "what each license allows, until each clone is restricted").await
 }
 
-/// Each copy has its own address, and the originals go on: each pair is a clone, and together they show their common
-/// lot.
+/// Each copy has its own address, and the originals stay in use. Each pair is flagged as a clone, and together they
+/// implicate their lot.
 pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("lot-leaks")?;
     let below = scenario.capacity as usize;
@@ -178,7 +178,7 @@ pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&scenario, "what each license allows, until each clone is restricted").await
 }
 
-/// A person has them all asked for proof. They read the question and cannot answer it.
+/// An operator challenges all of them. They receive the challenge but cannot answer it.
 pub async fn without_proof(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-unproven")?;
     let (mut simulated, line) = (used_lot(trial).await?, trial.environment.later_line().await?);

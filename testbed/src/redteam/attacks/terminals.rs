@@ -1,4 +1,4 @@
-//! Attacks with single terminals that their holder manipulates.
+//! Attacks in which the attacker manipulates individual terminals.
 
 use super::network;
 use crate::attacker::{Connection, ScriptedTerminal};
@@ -14,7 +14,7 @@ use std::time::Duration;
 const SILENT_FOR: Duration = Duration::from_secs(50 * 60);
 /// A patient attacker changes the region eight times in this time.
 const EIGHT_MOVES_TAKE: Duration = Duration::from_secs(8 * 11 * 60);
-/// Terminals that speak at the same time.
+/// Terminals that send concurrently.
 const AT_ONCE: usize = 20;
 
 pub async fn zombie(trial: &mut Trial<'_>) -> Result<()> {
@@ -46,7 +46,7 @@ pub async fn silence(trial: &mut Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// First as many terminals fall silent as may, then a few more.
+/// First as many terminals go silent as the rule tolerates, then a few more.
 pub async fn silence_of_many(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("silence-of-source")?;
     let all = trial.size();

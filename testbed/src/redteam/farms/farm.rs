@@ -1,4 +1,4 @@
-//! A farm: a machine, or a few, that play many terminals.
+//! A simulator farm: one or a few machines that simulate many terminals.
 
 use super::terminal::{Network, Terminal};
 use super::town::{FARM_MAX, Town, network};
@@ -7,26 +7,26 @@ use serde::Serialize;
 use simulation::Chance;
 
 const HOUR: u64 = 3_600_000;
-/// The fewest terminals of a farm.
+/// The minimum number of terminals in a farm.
 const FARM_MIN: u32 = 5;
-/// The most addresses behind which a farm hides.
+/// The maximum number of addresses that a farm uses.
 const ADDRESSES_MAX: u32 = 8;
 /// Its terminals start within one of these times.
 const STARTS_WITHIN: [u64; 2] = [HOUR, 7 * 24 * HOUR];
 /// The numbers of the farms' networks begin here.
 const NETWORKS: u64 = 1 << 32;
 
-/// Where a farm has its terminals from.
+/// Where a farm got its terminal identities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// Copies of terminals that were switched off since, from before their last boot.
+    /// Copies of terminals that are now switched off, taken before their last boot.
     OldCopies,
-    /// Copies of terminals that go on in households, cafés and shops.
+    /// Copies of terminals that stay in use in households, cafés and shops.
     CopiesOfMany,
-    /// Copies of terminals that go on, all of one shop.
+    /// Copies of terminals that stay in use, all from one shop.
     CopiesOfOneShop,
-    /// Burned records with paid codes, on machines whose parts differ.
+    /// Genuine OTP records with paid codes, on machines with different components.
     OtherHardware,
 }
 
@@ -72,7 +72,7 @@ impl Farm {
         Farm { origin, terminals, addresses, starts_within_hours }
     }
 
-    /// Copies the terminals. Of one shop there may be fewer than the farm wants.
+    /// Copies the terminals. A single shop may have fewer than the farm wants.
     pub(super) fn copy_from(&mut self, town: &Town, chance: &mut Chance) -> Vec<FarmTerminal> {
         let wanted = self.terminals as usize;
         let among = |chance: &mut Chance, from: &[Terminal]| -> Vec<Terminal> {

@@ -1,4 +1,4 @@
-//! The log of one world and the projector over it, in virtual time.
+//! The log and projector of one simulated world, in virtual time.
 
 use anyhow::Result;
 use events::batch::{Batch, BatchId, stamped};
@@ -6,7 +6,7 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use projector::{Outcome, Projector};
 
-/// Between two entries.
+/// The log time between two entries.
 const ENTRY_MILLIS: u64 = 10;
 
 #[derive(Clone)]

@@ -1,13 +1,13 @@
-//! Measures which part of simulator farms is found, and that nobody honest is accused. There is no cluster: the events
-//! that nodes would propose go into a projector with the shipped rules, in virtual time.
+//! Measures the detection rate for simulator farms, and checks for false positives. No cluster runs: the events that
+//! nodes would propose go directly into a projector with the shipped rules, in virtual time.
 //!
 //! ```text
-//!   town.rs (made once): households, cafés, shops ─┬─▶ world of seed S:     the town beside a farm, two weeks ─┐
+//!   town.rs (made once): households, cafés, shops ─┬─▶ world of seed S:     the town and a farm, two weeks ────┐
 //!                                                  └─▶ world of seed S + 1: another farm                       ├─▶ report.rs
 //!                                                      …, on all cores                                        ─┘
-//!   farm.rs      size, addresses, and where its terminals are from
-//!   world.rs     who boots and speaks when, and what the findings say
-//!   terminal.rs, log.rs   a terminal as the fold sees it, and the log
+//!   farm.rs      a farm's size, addresses, and the origin of its identities
+//!   world.rs     schedules boots and heartbeats, and evaluates the flags
+//!   terminal.rs, log.rs   a terminal as the projector sees it, and the log
 //! ```
 
 mod farm;
@@ -25,7 +25,7 @@ use anyhow::{Context as _, Result};
 use simulation::parallel;
 use town::Town;
 
-/// Plays one world for each farm, with the seeds from `seed` on. `progress` gets the number of worlds that are done.
+/// Simulates one world per farm, with consecutive seeds from `seed`. `progress` receives the number of finished worlds.
 pub fn measure(farms: u64, seed: u64, progress: impl FnMut(u64)) -> Result<FarmsReport> {
     let town = Town::found().context("creating the legitimate fleet")?;
     let worlds = parallel::map(farms, |number| world::play(&town, seed.wrapping_add(number)), progress);

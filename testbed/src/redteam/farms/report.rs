@@ -1,4 +1,4 @@
-//! The results: JSON for programs, a table for people.
+//! The results of `muster redteam farms`, as JSON or as a table.
 
 use super::farm::Origin;
 use super::town::Town;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The part of all farms that must be found.
+/// The required detection rate.
 const GOAL: f64 = 0.95;
 
 /// The results of all worlds.
@@ -17,27 +17,27 @@ pub struct FarmsReport {
     pub seed: u64,
     pub days: u64,
     pub farms: u64,
-    /// Farms that a finding names as a whole.
+    /// Farms that were detected as a whole.
     pub found: u64,
     pub share: f64,
-    /// The part of all simulated terminals that a finding names.
+    /// The fraction of all simulated terminals that a flag identifies.
     pub share_of_terminals: f64,
     pub by_origin: BTreeMap<Origin, Share>,
-    /// By the scenario that found them first.
+    /// Farm counts by the rule that detected them first.
     pub by_scenario: BTreeMap<String, u64>,
-    /// Half of the farms that were found had been found so many hours after their first terminal started.
+    /// The median time to detection, in hours since the farm's first terminal started. Missed farms are excluded.
     pub median_hours: Option<u64>,
-    /// Honest places in each world, and their terminals.
+    /// The number of legitimate sites in each world. `terminals` is the number of their terminals.
     pub places: usize,
     pub terminals: usize,
-    /// Findings about anybody but the farms.
+    /// False positives: flags on anything other than the farms.
     pub wrong: Vec<WrongFinding>,
     pub goal: f64,
-    /// The goal is met, and nobody honest was accused.
+    /// Whether the detection goal was met with no false positives.
     pub met: bool,
-    /// The most terminals that such a farm had behind one address.
+    /// The maximum number of terminals that a missed farm had behind one address.
     pub missed_behind_one_address: u32,
-    /// Each farm that was not found. `--farms 1 --seed SEED` plays it again.
+    /// The farms that were not detected. `--farms 1 --seed SEED` reproduces one.
     pub missed: Vec<FarmOutcome>,
 }
 
@@ -46,7 +46,7 @@ pub struct FarmsReport {
 pub struct Share {
     pub farms: u64,
     pub found: u64,
-    /// The simulated terminals of all of them, and those that a finding names.
+    /// The total number of their simulated terminals. `terminals_named` counts those that a flag identifies.
     pub terminals: u64,
     pub terminals_named: u64,
 }

@@ -1,5 +1,5 @@
-//! A terminal and the node that serves it, as far as the projector can tell them from real ones. A clone of the value is a
-//! complete copy of the terminal.
+//! Models a terminal and the node that serves it, in just enough detail that the projector cannot tell them from real
+//! ones. Cloning the value makes a complete copy of the terminal.
 
 use super::log::Log;
 use crate::generated::LogPlan;
@@ -20,7 +20,7 @@ pub(super) struct Terminal {
     pub device: DeviceId,
     pub unit: u32,
     pub network: Network,
-    /// That of the auth callout, which all terminals of a region share.
+    /// The auth callout's connection identity, which all terminals in a region share.
     source: SourceId,
     slot: Slot,
     epoch: Epoch,
@@ -34,19 +34,19 @@ pub(super) struct Terminal {
 }
 
 impl Terminal {
-    /// A burned terminal without a session.
+    /// A provisioned terminal without a session.
     pub fn new(device: DeviceId, slot: Slot, unit: u32, source: SourceId) -> Self {
         let (network, boot) = (Network::default(), BootId::from_bytes([0; BootId::BYTES]));
         let (epoch, former, sequence, seen, boot_count) = (0, 0, 0, 0, 0);
         Terminal { device, unit, network, source, slot, epoch, former, sequence, seen, boot, boot_count }
     }
 
-    /// The flash lost its last write, so that the terminal goes on from the session before.
+    /// Simulates flash losing its last write, so that the terminal continues from its previous session.
     pub fn forget_last_write(&mut self) {
         self.epoch = self.former;
     }
 
-    /// The network precedes the request if it changed, as the nodes propose it.
+    /// The event that nodes propose before a request if the terminal's network has changed.
     pub fn connection(&self, fold: &Projector) -> Option<Event> {
         let is_known = fold.device(self.slot).is_some_and(|device| *device.address() == self.network);
         let (device, network) = (self.device, self.network);
@@ -142,8 +142,8 @@ impl Terminal {
         }
     }
 
-    /// A heartbeat, as an agent sends it: if another terminal has taken the session, it resumes, and re-keys if that is
-    /// refused. False if it got no session.
+    /// Sends a heartbeat as an agent does. If another terminal has taken over the session, it resumes, and re-keys if
+    /// that is refused. Returns false if it got no session.
     pub fn speak(&mut self, log: &mut Log, chance: &mut Chance) -> Result<bool> {
         if self.epoch != 0 && self.beat(log, chance)? {
             return Ok(true);

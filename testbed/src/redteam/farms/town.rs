@@ -1,4 +1,4 @@
-//! The honest places of all worlds, and the terminals that farms get hold of.
+//! The legitimate sites that every simulated world starts with, and the terminals that farms obtain.
 
 use super::log::Log;
 use super::terminal::{Network, Terminal};
@@ -12,53 +12,53 @@ use projector::{Outcome, policy, scenario};
 use simulation::Chance;
 use std::ops::Range;
 
-/// Terminals behind one address each: so many places, with so many terminals.
+/// The number of sites of each type, and the range of terminals per site. Each site has one address.
 const PLACES: [(u32, Range<u32>); 3] = [(120, HOUSEHOLD), (12, CAFE), (4, SHOP)];
 const HOUSEHOLD: Range<u32> = 1..4;
 const CAFE: Range<u32> = 4..20;
-/// Shops that show their goods, hotels, clinics.
+/// Showrooms, hotels and clinics.
 const SHOP: Range<u32> = 40..250;
-/// Terminals in vans and at market stalls. They connect through a carrier, each time from another of its networks.
+/// Terminals in vans and at market stalls. They use a mobile carrier, and connect from a different network each time.
 const MOBILE: u32 = 100;
 const CARRIER_NETWORKS: usize = 4;
-/// The numbers of other networks begin here: the carrier's, those of terminals that farms copy, and those that places get later.
+/// The first network numbers for the carrier, for the terminals that farms copy, and for sites that change networks.
 const CARRIER: u64 = 1 << 16;
 const OTHER_HOMES: u64 = 1 << 17;
 const LATER_NETWORKS: u64 = 1 << 18;
-/// A place gets another network on so many of a million days.
+/// The daily probability that a site changes its network, in parts per million.
 const OTHER_NETWORK_OF_A_MILLION: usize = 10_000;
-/// So many of a million new terminals got another part after they were burned.
+/// The share of new terminals that had a component replaced after provisioning, in parts per million.
 const REWORKED_OF_A_MILLION: usize = 500;
-/// For how long all lived like this before the world begins.
+/// How long the town has been running before the simulation starts.
 const LIVED_FOR_DAYS: u32 = 30;
-/// All terminals come from so many lots.
+/// The number of lots that the terminals come from.
 const LOTS: u32 = 4;
-/// The most terminals of one farm.
+/// The maximum number of terminals in a farm.
 pub(super) const FARM_MAX: u32 = 200;
-/// Events of one entry.
+/// Events per log entry.
 const AT_ONCE: usize = 500;
 const BY: &str = "the suite";
 
 #[derive(Clone)]
 pub(super) struct Town {
     pub log: Log,
-    /// The terminals of honest places, by place.
+    /// The legitimate terminals, grouped by site.
     pub honest: Vec<Terminal>,
-    /// The part of `honest` that stands in each place.
+    /// The range of `honest` that belongs to each site.
     pub places: Vec<Range<usize>>,
     /// The part of `honest` that connects through a carrier.
     mobile: Range<usize>,
-    /// Copies of terminals that were switched off later, from before their last boot.
+    /// Copies of terminals that were later switched off, taken before their last boot.
     pub old_copies: Vec<Terminal>,
-    /// Burned terminals that nobody has activated.
+    /// Provisioned terminals that have not been activated.
     pub unsold: Vec<Terminal>,
-    /// The same, for a shop that opens.
+    /// More unactivated terminals, reserved for a shop that opens.
     pub stock: Vec<Terminal>,
     pub plan: LogPlan,
 }
 
 impl Town {
-    /// Every legitimate terminal is activated, and was booted again.
+    /// Creates the town, with every legitimate terminal activated and rebooted.
     pub fn found() -> Result<Self> {
         let mut chance = Chance::new(1);
         let mut sizes = Vec::new();
@@ -118,7 +118,7 @@ impl Town {
         }
     }
 
-    /// Some networks change, as they do on a day that has so many `steps`. Returns the places that got another one.
+    /// Applies the network changes of one step, in a day of `steps` steps. Returns the sites whose network changed.
     pub fn change_networks(&mut self, steps: u64, chance: &mut Chance) -> Vec<Range<usize>> {
         let mut changed = Vec::new();
         for place in self.places.clone() {
@@ -132,7 +132,7 @@ impl Town {
         changed
     }
 
-    /// A shop opens and activates its new terminals. Some got another part after they were burned.
+    /// Opens a shop and activates its new terminals. Some had a component replaced after provisioning.
     pub fn open_shop(&mut self, chance: &mut Chance) -> Result<()> {
         let terminals = SHOP.start as usize + chance.index(SHOP.len());
         for mut terminal in std::mem::take(&mut self.stock).into_iter().take(terminals) {
@@ -164,7 +164,8 @@ impl Town {
         Ok(())
     }
 
-    /// These legitimate terminals boot and send their first heartbeats, as nobody else uses their identities.
+    /// Boots these legitimate terminals and sends their first heartbeats. Assumes that nobody else uses their
+    /// identities.
     pub fn boot(&mut self, who: &[usize], chance: &mut Chance) -> Result<()> {
         for some in who.chunks(AT_ONCE) {
             let known = some.iter().filter_map(|at| self.honest[*at].connection(&self.log.fold));
@@ -193,7 +194,7 @@ pub(super) fn network(number: u64) -> Network {
     (number + 1).to_le_bytes()
 }
 
-/// A new cluster with the shipped rules, and burned terminals with a code each.
+/// Creates a cluster with the shipped rules, and provisions terminals with one code each.
 fn burn(log: &mut Log, plan: &LogPlan) -> Result<Vec<Terminal>> {
     let (by, reason) = (BY.to_owned(), "as a new cluster does".to_owned());
     let policies =

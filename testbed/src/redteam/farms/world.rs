@@ -1,4 +1,4 @@
-//! One world: a town and a farm for two weeks.
+//! Simulates one world: a town and a farm over two weeks.
 
 use super::farm::{Farm, FarmTerminal};
 use super::terminal::Network;
@@ -14,39 +14,41 @@ use simulation::Chance;
 use std::collections::BTreeSet;
 
 pub(super) const DAYS: u64 = 14;
-/// Each terminal boots once a day. Those whose identity is used twice speak at each of these steps.
+/// Each terminal boots once a day. Terminals whose identity is cloned send a heartbeat at every step.
 const STEPS_OF_A_DAY: u64 = 4;
 const STEP_MILLIS: u64 = 24 * 3_600_000 / STEPS_OF_A_DAY;
-/// So many of a million boots of legitimate terminals go on from the session before, since the flash lost its last write.
+/// The share of legitimate boots that continue from the previous session because flash lost its last write, in parts
+/// per million.
 pub(super) const FORGET_OF_A_MILLION: usize = 100;
-/// So many of a million boots follow a repair that exchanged a part: about two of a hundred terminals a year.
+/// The share of boots that follow a component replacement, in parts per million. That is about 2% of terminals per
+/// year.
 pub(super) const REPAIRED_OF_A_MILLION: usize = 50;
 
-/// What came of one farm, and of the honest places beside it.
+/// The result for one farm and the legitimate sites in its world.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FarmOutcome {
     pub seed: u64,
     pub farm: Farm,
-    /// The first finding that names the farm as a whole; none if it was not found.
+    /// The first flag that identifies the farm as a whole, or `None` if it was not detected.
     pub found: Option<FarmFinding>,
-    /// Terminals of the farm that a finding names.
+    /// The number of the farm's terminals that a flag identifies.
     pub terminals_named: u32,
-    /// Findings about anybody else.
+    /// Flags on anything other than the farm.
     pub wrong: Vec<WrongFinding>,
 }
 
-/// A finding about somebody honest.
+/// A false positive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct WrongFinding {
     pub seed: u64,
     pub kind: FlagKind,
     pub subject: String,
     pub scenario: Option<String>,
-    /// It is the address of a place whose own terminals the farm copied.
+    /// Whether the flag is on the address of a site whose terminals the farm copied.
     pub is_victim: bool,
 }
 
-/// The finding that names a farm.
+/// The flag that detected a farm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FarmFinding {
     pub kind: FlagKind,
@@ -56,7 +58,7 @@ pub struct FarmFinding {
     pub after_hours: u64,
 }
 
-/// Plays the world of this seed.
+/// Simulates the world for this seed.
 pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
     let mut chance = Chance::new(seed);
     let mut town = town.clone();
@@ -98,7 +100,7 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
     let (about_farm, wrong): (Vec<&&Flag>, Vec<&&Flag>) = flags.iter().partition(about);
     let named: BTreeSet<DeviceId> =
         about_farm.iter().flat_map(|flag| flag.devices()).filter(|device| devices.contains(device)).collect();
-    // A clone accuses one terminal only, so that a farm is found by the last one.
+    // A clone flag covers only one terminal, so clone flags detect a farm only once its last terminal is flagged.
     let of_all = about_farm.iter().filter(|flag| flag.kind != FlagKind::Clone).min_by_key(|flag| flag.raised);
     let of_each = about_farm.iter().filter(|_| named.len() == devices.len()).max_by_key(|flag| flag.raised);
     let found = of_all.or(of_each).map(|flag| FarmFinding {
@@ -115,7 +117,7 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
     })
 }
 
-/// Legitimate terminals that nobody copied boot, and some have trouble before.
+/// Boots legitimate terminals that were not copied. Some first lose a flash write or have a component replaced.
 fn live(town: &mut Town, who: &[usize], chance: &mut Chance) -> Result<()> {
     let mut repaired = Vec::new();
     for at in who {
@@ -139,7 +141,7 @@ fn live(town: &mut Town, who: &[usize], chance: &mut Chance) -> Result<()> {
 
 const REPAIRED_UNTIL: usize = FORGET_OF_A_MILLION + REPAIRED_OF_A_MILLION;
 
-/// A simulated terminal starts, or speaks again.
+/// Starts a simulated terminal, or sends its next heartbeat.
 fn run(town: &mut Town, farm: &Farm, one: &mut FarmTerminal, chance: &mut Chance) -> Result<()> {
     let Town { log, plan, .. } = town;
     if !one.runs && farm.origin == super::farm::Origin::OtherHardware {
@@ -153,7 +155,7 @@ fn run(town: &mut Town, farm: &Farm, one: &mut FarmTerminal, chance: &mut Chance
 }
 
 impl WrongFinding {
-    /// `victims`: the networks of places whose terminals the farm copied.
+    /// `victims` are the networks of the sites whose terminals the farm copied.
     fn of(seed: u64, flag: &Flag, victims: &BTreeSet<AddressDigest>) -> Self {
         WrongFinding {
             seed,
@@ -165,7 +167,7 @@ impl WrongFinding {
     }
 }
 
-/// Whether a finding accuses the farm: by its addresses, or by terminals that it plays.
+/// Whether a flag concerns the farm, through its addresses or the terminals that it simulates.
 fn is_about(flag: &Flag, played: &BTreeSet<DeviceId>, networks: &[Network]) -> bool {
     match &flag.subject {
         FlagSubject::Address(address) => {

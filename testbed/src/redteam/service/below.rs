@@ -45,7 +45,7 @@ const PROBES: [(&str, Abuse); 7] = [
     ("service-simulated-identity", Abuse::SilentCopies),
 ];
 
-/// The scenarios that are played just below their thresholds.
+/// The rules that are tested just below their thresholds.
 pub(super) const SCENARIOS: [&str; PROBES.len()] = {
     let (mut names, mut at) = ([""; PROBES.len()], 0);
     while at < PROBES.len() {

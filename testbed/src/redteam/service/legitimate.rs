@@ -121,7 +121,7 @@ impl Customer {
         match self.habit {
             Habit::Streams | Habit::Hotel | Habit::DualStackHotel => {}
             Habit::Zaps => match own_time % (3 * MINUTE) {
-                // It fills its buffer, seeks three times, and zaps through 20 channels.
+                // The player fills its buffer, seeks three times, and flips through 20 channels.
                 0 => self.player.send(world, 150),
                 30 | 33 | 36 => self.player.send(world, 50),
                 90..110 => self.player.send(world, 12),

@@ -55,9 +55,9 @@ pub struct ServiceCase {
     pub does: &'static str,
     /// The flags that it must raise.
     pub raises: &'static [FlagKind],
-    /// Scenarios just below whose thresholds it is played.
+    /// The rules whose thresholds this case stays just below.
     pub below: &'static [&'static str],
-    /// None if it only lets the legitimate traffic run to its end.
+    /// `None` if the case only lets the legitimate traffic run to completion.
     #[serde(skip)]
     script: Option<NewScript>,
 }
@@ -134,7 +134,7 @@ pub static CASES: [ServiceCase; 12] = [
     },
 ];
 
-/// Plays the cases at the same time, in one world. `progress` gets the virtual minutes that have passed.
+/// Runs the cases concurrently in one world. `progress` receives the elapsed virtual minutes.
 pub fn run(cases: &[&ServiceCase], mut progress: impl FnMut(u32)) -> Result<ServiceReport> {
     let mut layout = Layout::default();
     let mut legitimate = Legitimate::new(&mut layout);

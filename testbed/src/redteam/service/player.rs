@@ -17,7 +17,7 @@ pub(super) enum Proofs {
     Agent(usize),
     /// From an offline copy.
     Copy(Box<Identity>),
-    /// Nowhere: somebody passes an access token on to it.
+    /// The player has no proofs. Another player passes it an access token.
     None,
 }
 

@@ -1,4 +1,4 @@
-//! The results: JSON for programs, tables for people.
+//! The results of `muster redteam service`, as JSON or as tables.
 
 use super::START;
 use super::player::Tally;
@@ -52,7 +52,7 @@ pub struct TrafficOutcome {
     pub flags: usize,
 }
 
-/// What usage reports add to the log.
+/// The log growth caused by usage reports.
 #[derive(Serialize, Debug, Clone, Default)]
 pub struct LogGrowth {
     /// Everything except usage reports.
@@ -60,7 +60,7 @@ pub struct LogGrowth {
     /// Reports about the legitimate players, and their size relative to `other_bytes`.
     pub ordinary_bytes: u64,
     pub ordinary_percent: f64,
-    /// All reports, and their rate during the ten minutes with the most.
+    /// The size of all reports, and their rate during the busiest ten minutes.
     pub report_bytes: u64,
     pub peak_bytes_an_hour: u64,
 }

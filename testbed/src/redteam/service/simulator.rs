@@ -1,4 +1,4 @@
-//! One machine plays 100 copied identities that send no heartbeats. The owners are at other addresses.
+//! One machine simulates 100 copied identities that send no heartbeats. The owners are at other addresses.
 
 use super::legitimate::{BOOT_SECONDS, Legitimate};
 use super::people::Operator;

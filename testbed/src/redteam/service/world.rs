@@ -193,7 +193,7 @@ impl World {
         FlagSubject::Device(self.fleet.device(terminal))
     }
 
-    /// Asks an agent for a proof. It gives one a second.
+    /// Asks an agent for a proof. An agent provides at most one per second.
     pub fn ask_agent(&mut self, terminal: usize) -> Option<Identity> {
         let is_too_soon = self.last_proofs[terminal].replace(self.second) == Some(self.second);
         if is_too_soon { None } else { self.copy(terminal) }
@@ -211,7 +211,7 @@ impl World {
         reason == Some(ServiceReason::Restricted)
     }
 
-    /// All stable flags so far, also those that were cleared.
+    /// All stable flags so far, including cleared ones.
     pub fn flags(&self) -> Vec<StableFlag> {
         let stable = |flag: &Flag| StableFlag {
             subject: flag.subject.clone(),
