@@ -1,10 +1,11 @@
 //! A client for the operator API. Any node of the cluster can respond.
 //!
-//! It trusts only the cluster's own authority, and sends the operator's token and certificate only to the cluster.
+//! It trusts only the cluster's own CA, and sends the operator's token and certificate only to the cluster. Slow
+//! requests are hedged:
 //!
 //! ```text
-//!   first node ──── no answer for a while ───▶ still waited for ──┐
-//!                            └─▶ next node, the same request ─────┴─▶ the first answer counts
+//!   first node ──── no response for a while ─▶ keep waiting ──────┐
+//!                            └─▶ next node, the same request ─────┴─▶ the first response wins
 //! ```
 //!
 //! All copies of a write share one idempotency key, so the write is applied once. A read sees every change that was
@@ -52,7 +53,7 @@ const DEFAULT_TIMEOUTS: Timeouts = Timeouts {
     read: Duration::from_secs(30),
     write: Duration::from_secs(30),
 };
-/// For a person who waits for a page.
+/// For console pages, where a user is waiting.
 const PAGE_TIMEOUTS: Timeouts =
     Timeouts { next_node: Duration::from_millis(1_500), read: Duration::from_secs(10), ..DEFAULT_TIMEOUTS };
 /// By default a node may take 150 s for a manifest, a batch of codes, a proof or a full device history
@@ -65,17 +66,16 @@ const LONG_TIMEOUTS: Timeouts = Timeouts {
 /// The timeout for nodes that recently failed to respond, once other nodes have responded.
 const SILENT_WITHIN: Duration = Duration::from_millis(300);
 
-/// How long to wait.
 #[derive(Clone, Copy, Debug)]
 struct Timeouts {
     /// The delay before the request is also sent to the next node.
     next_node: Duration,
-    /// For the answer of one node.
+    /// The timeout for one node's response.
     read: Duration,
     write: Duration,
 }
 
-/// Access to one cluster.
+/// An API client for one cluster.
 #[derive(Clone)]
 pub struct Api {
     http: reqwest::Client,
@@ -91,7 +91,7 @@ pub struct Api {
 }
 
 impl Api {
-    /// Reads the authority, and the token or the certificate from the context.
+    /// Loads the CA certificate, and the token or client certificate, from the context.
     pub fn of(context: &Context) -> Result<Self> {
         let token = context.token.as_deref().map(read_one_secret).transpose()?;
         let identity = match &context.client {
@@ -152,31 +152,31 @@ impl Api {
         }
     }
 
-    /// For a request that a node may work on for minutes.
+    /// Returns a client with long timeouts, for requests that may take minutes.
     #[must_use]
     pub fn patient(&self) -> Api {
         Api { timeouts: LONG_TIMEOUTS, ..self.clone() }
     }
 
-    /// For pages, which a person waits for.
+    /// Returns a client for console pages, where a user is waiting.
     #[must_use]
     pub fn for_pages(self) -> Api {
         Api { timeouts: PAGE_TIMEOUTS, is_for_pages: true, ..self }
     }
 
-    /// The URLs of nodes that did not answer lately.
+    /// The URLs of nodes that recently failed to respond.
     #[must_use]
     pub fn silent_nodes(&self) -> Vec<String> {
         self.urls.iter().filter(|url| self.silent.has(url)).cloned().collect()
     }
 
-    /// Where the last read came from, if that state may lack changes.
+    /// The origin of the last read, if it used stale state.
     #[must_use]
     pub fn old_state(&self) -> Option<OldState> {
         self.freshness.old.lock().clone()
     }
 
-    /// Sends a GET request to one node after the other until one answers.
+    /// Sends a GET request to each node in turn until one responds.
     pub async fn get<T: DeserializeOwned + Send>(&self, path: &str) -> Result<T> {
         self.get_where(path, &[]).await
     }
@@ -195,7 +195,7 @@ impl Api {
         self.send(ApiRequest::post(path, body, RequestKind::Read)?).await
     }
 
-    /// Sends a POST request to any node, which finds the leader by itself.
+    /// Sends a POST request to any node, which forwards it to the leader.
     pub async fn post<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
         &self,
         path: &str,
@@ -204,8 +204,8 @@ impl Api {
         self.send(ApiRequest::post(path, body, RequestKind::write(None))?).await
     }
 
-    /// As [`Api::post`], for a write that was computed from a read. `since` is the log index of the last change that the read
-    /// showed, and `is_changed` reads again. Returns none, and writes nothing, if somebody else changed it meanwhile.
+    /// Like [`Api::post`], for a read-modify-write. `since` is the log index of the last change that the read showed,
+    /// and `is_changed` repeats the read. Returns `None`, and writes nothing, if there was a concurrent change.
     pub async fn post_unless_changed<
         B: Serialize + ?Sized,
         T: DeserializeOwned + Send,
@@ -230,7 +230,8 @@ impl Api {
         if matches!(is_changed().await, Ok(true)) { Ok(None) } else { Err(refused) }
     }
 
-    /// As [`Api::post`], for a request that knows no idempotency key. If its answer is lost, no other node is asked.
+    /// Like [`Api::post`], for a route that does not support idempotency keys. If the response is lost, the request is
+    /// not retried on another node.
     pub async fn post_once<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
         &self,
         path: &str,
@@ -239,7 +240,7 @@ impl Api {
         self.send(ApiRequest::post(path, body, RequestKind::WriteOnce)?).await
     }
 
-    /// Opens a stream of events at the first node that offers one. The stream does not end by itself.
+    /// Opens an event stream on the first node that accepts the request. The stream continues indefinitely.
     pub async fn follow(&self, path: &str) -> Result<reqwest::Response> {
         for url in self.best_first() {
             let request = self.as_caller(self.http.get(format!("{url}{path}")));
@@ -252,8 +253,8 @@ impl Api {
         Err(refused(UNREACHABLE, None, "no node offers an event stream"))
     }
 
-    /// Sends the same request to all nodes at once. The answers are in the order of the context's URLs. Once one node has
-    /// answered, the others have only a short time.
+    /// Sends the same request to all nodes concurrently, and returns the responses in the order of the context's URLs.
+    /// Once one node has responded, the others get a short timeout.
     pub async fn get_from_each<T: DeserializeOwned + Send>(&self, path: &str) -> Vec<(String, Result<T>)> {
         let read = |body: Bytes| {
             read_known(&body).with_context(|| format!("{path} returned an unexpected response"))
@@ -299,7 +300,7 @@ impl Api {
         urls
     }
 
-    /// Only this small function is compiled for each type of answer.
+    /// Only this small function is monomorphized for each response type.
     async fn send<T: DeserializeOwned + Send>(&self, wanted: ApiRequest<'_>) -> Result<T> {
         let mut value = None;
         self.ask_confirmed(wanted, &mut |body| read_known(body).map(|read| value = Some(read)))
@@ -308,12 +309,12 @@ impl Api {
         value.context("no node answered")
     }
 
-    /// Asks one node after the other, and goes on to the next one if there is no answer for a while. `read` gets each body that
-    /// is better than those before it; if it fails, the node counts as one that did not answer.
+    /// Tries the nodes in turn, moving on to the next one if there is no response for a while. `read` receives each
+    /// body that is better than the previous ones. If it fails, that node is treated as unresponsive.
     async fn ask_any(&self, wanted: &ApiRequest<'_>, read: &mut ReadBody<'_>) -> Result<()> {
         let mut left = self.best_first().into_iter().peekable();
         let (mut asked, mut failures, mut last_code) = (FuturesUnordered::new(), Vec::new(), None);
-        // The newest of the answers from old state.
+        // The most recent of the stale responses.
         let mut old: Option<(OldState, Box<Answer>)> = None;
         loop {
             let latest = left.next();
@@ -402,7 +403,7 @@ impl Api {
                 request = request.header(UNCHANGED_SINCE_HEADER, *index);
             }
         }
-        // Also for a write, which a node may compute from its state.
+        // This also applies to writes, which a node may compute from its state.
         if *kind != RequestKind::OfEachNode && !self.freshness.is_proven(url) {
             request = request.header(READ_HEADER, "current");
         }
@@ -450,13 +451,14 @@ struct ApiRequest<'a> {
 
 #[derive(PartialEq, Eq)]
 enum RequestKind {
-    /// It reads the state of the cluster.
+    /// Reads the state of the cluster.
     Read,
-    /// It reads what one node knows, however old that is.
+    /// Reads one node's local state, however stale.
     OfEachNode,
-    /// All nodes get one key, so that the next node does not repeat what the first one may have done.
+    /// All nodes get the same idempotency key, so that the next node does not repeat a write that the first may have
+    /// applied.
     Write { key: String, unchanged_since: Option<LogIndex> },
-    /// It has no key.
+    /// A write without an idempotency key.
     WriteOnce,
 }
 
@@ -478,7 +480,7 @@ impl<'a> ApiRequest<'a> {
     }
 }
 
-/// reqwest wraps the reason several times, and people need the innermost one.
+/// reqwest wraps the cause several times, and only the innermost one is useful to the user.
 fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(deeper) = cause.source() {

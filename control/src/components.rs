@@ -23,7 +23,8 @@ pub struct Value {
 }
 
 impl Value {
-    /// Why the value was probably saved or copied in a different form than the terminal reads, with a message.
+    /// Returns a reason and a message if the value appears to have been saved in a different form than the terminal
+    /// reads.
     pub fn doubt(&self) -> Option<(UnlikelyValue, String)> {
         let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !self.is_first_hand)?;
         Some((why, format!("component {} in {}: {why}", self.kind, self.file.display())))
@@ -43,7 +44,7 @@ pub fn read_values(files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
 /// As [`read_values`], for files of a board.
 pub fn read_values_on(board: &Board, files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
     let read = |(kind, file): &(ComponentKind, PathBuf)| {
-        // As much as the agent reads.
+        // Read as many bytes as the agent does.
         let bytes = board.read(file, 0, COMPONENT_VALUE_BYTES_MAX + 16);
         let bytes = bytes.with_context(|| format!("component {kind} in {}", file.display()))?;
         Ok(Value { kind: *kind, file: file.clone(), is_first_hand: true, bytes })

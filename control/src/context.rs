@@ -20,7 +20,7 @@ pub const DEFAULT_PATH: &str = ".dev/context.json";
 #[serde(deny_unknown_fields)]
 pub struct Context {
     pub cluster: ClusterId,
-    /// Operators' APIs, one URL a node.
+    /// The operator API URLs, one per node.
     pub apis: Vec<String>,
     /// Certificate authority that must have signed the nodes' certificates (PEM).
     pub ca: PathBuf,
@@ -43,7 +43,7 @@ pub struct Context {
     pub nats: Vec<String>,
 }
 
-/// A certificate that proves who sends the requests. Both files are PEM.
+/// A client certificate that authenticates requests. Both files are PEM.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ClientCertificate {
@@ -67,7 +67,7 @@ impl Context {
         Ok(context)
     }
 
-    /// Changes the file. Its paths stay as they are written.
+    /// Edits the file, and preserves its paths as written.
     pub fn edit(path: &Path, change: impl FnOnce(&mut Context)) -> Result<()> {
         let text = read_text(path)?;
         let mut context: Context =

@@ -15,24 +15,24 @@ use provisioning::station::{BurnError, OpenError, TerminalError, VerifyError};
 use std::error::Error;
 use std::io::ErrorKind;
 
-/// Any failure without a code of its own.
+/// Any failure without a more specific exit code.
 pub const FAILED: i32 = 1;
-/// Wrong flags or a wrong file; clap uses the same.
+/// Invalid flags or an invalid input file. clap uses the same code.
 pub const USAGE: i32 = 2;
 /// No node of the cluster could be reached, or the cluster has no quorum.
 pub const UNREACHABLE: i32 = 3;
-/// The cluster understood and refused.
+/// The cluster received the request and refused it.
 pub const REFUSED: i32 = 4;
 /// A check ran and failed, for a log, a record or the demo run.
 pub const CHECK_FAILED: i32 = 5;
-/// A node's disk failed, or has damage that a restart cannot repair. A person must look at it first.
+/// A node's disk failed, or has damage that a restart cannot repair. An operator must investigate first.
 pub const DISK_FAILED: i32 = 6;
 /// A running node found damage in its log. The next start repairs it.
 pub const LOG_DAMAGED: i32 = 7;
 /// Ended early by Ctrl-C or SIGTERM. Shells use the same code for SIGINT.
 pub const INTERRUPTED: i32 = 130;
 
-/// An error that ends the program with a code of its own.
+/// An error that carries a specific exit code.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct ExitError {
@@ -44,13 +44,13 @@ pub struct ExitError {
     pub answered: bool,
 }
 
-/// An error with an exit code of its own.
+/// Creates an error with a specific exit code.
 #[must_use]
 pub fn coded(code: i32, message: impl Into<String>) -> anyhow::Error {
     anyhow::Error::new(ExitError { code, message: message.into(), refusal: None, answered: false })
 }
 
-/// The error of wrong flags or a wrong file. It names the causes of `why`, too.
+/// Creates an error for invalid flags or an invalid input file. The message includes the causes of `why`.
 #[must_use]
 pub fn usage(why: impl std::fmt::Display) -> anyhow::Error {
     coded(USAGE, format!("{why:#}"))
@@ -69,7 +69,8 @@ pub fn answered(code: i32, message: impl Into<String>) -> anyhow::Error {
     anyhow::Error::new(ExitError { code, message: message.into(), refusal: None, answered: true })
 }
 
-/// The error of a check that failed. If a wrong file is the cause, nothing was checked.
+/// Creates the error for a failed check. If the cause is an invalid input file, the check never ran, so this is a usage
+/// error.
 #[must_use]
 pub fn check_failed(cause: &(dyn Error + 'static)) -> anyhow::Error {
     coded(if is_wrong_file(cause) { USAGE } else { CHECK_FAILED }, cause.to_string())
@@ -82,7 +83,8 @@ pub fn code_of(error: &anyhow::Error) -> i32 {
     find(error).map_or_else(of_a_file, |coded| coded.code)
 }
 
-/// Whether a wrong file or flag is the cause. The `provisioning` crate, which reads the factory's files, has no exit codes.
+/// Whether the cause is an invalid file or flag. The `provisioning` crate, which reads the factory's files, has no exit
+/// codes.
 fn is_wrong_file(cause: &(dyn Error + 'static)) -> bool {
     let inner = |error: &(dyn Error + 'static)| is_wrong_file(error);
     if let Some(error) = cause.downcast_ref::<FileError>() {
@@ -125,7 +127,7 @@ fn is_wrong_file(cause: &(dyn Error + 'static)) -> bool {
             SetupError::Open(error) => inner(error),
             SetupError::Lot(error) => inner(error),
             SetupError::Cluster(error) => inner(error),
-            // The files are right. The factory must certify the station first.
+            // The files are valid, but the factory must certify the station first.
             SetupError::NotCertified { .. } => false,
             _ => true,
         };
@@ -182,7 +184,7 @@ pub fn refusal_of(error: &anyhow::Error) -> Option<RefusalCode> {
     find(error).and_then(|coded| coded.refusal)
 }
 
-/// Separates a refusal of the cluster, in words, from other errors, for a caller that goes on after a refusal.
+/// Separates a cluster refusal, as a message, from other errors, for callers that continue after a refusal.
 pub fn catch_refusal<T>(answer: anyhow::Result<T>) -> anyhow::Result<Result<T, String>> {
     match answer {
         Err(error) if code_of(&error) == REFUSED => Ok(Err(in_words(&error))),

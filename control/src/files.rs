@@ -1,4 +1,4 @@
-//! Writes small files atomically and with the right permissions, and reads the files that people give.
+//! Writes small files atomically with the right permissions, and reads user-supplied files.
 
 use crate::exit::usage;
 use anyhow::{Context, Result};
@@ -13,7 +13,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Writes a file that everybody may read. A reader sees the old file or the new one, also after a power cut.
+/// Atomically writes a world-readable file. Readers see either the old or the new contents, even after a power cut.
 pub fn write_public(path: &Path, bytes: &[u8]) -> Result<()> {
     write(path, bytes, 0o644)
 }
@@ -32,8 +32,8 @@ pub fn create_dir(path: &Path) -> Result<()> {
     std::fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))
 }
 
-/// Copies a directory with all that is in it, except files for which `leaves_out` says so. Programs may write there meanwhile: a
-/// file that they renamed or removed after the directory was listed is passed over.
+/// Copies a directory recursively, skipping files for which `leaves_out` returns true. Other programs may write to it
+/// concurrently: a file that is renamed or removed after the listing is skipped.
 pub fn copy_dir(from: &Path, to: &Path, leaves_out: fn(&OsStr) -> bool) -> Result<()> {
     create_dir(to)?;
     for entry in std::fs::read_dir(from).with_context(|| format!("reading {}", from.display()))? {
@@ -58,8 +58,7 @@ pub fn close_dir(path: &Path) -> Result<()> {
     closed.with_context(|| format!("restricting the permissions of {}", path.display()))
 }
 
-/// Reads a text file in any usual encoding. A file that cannot be read counts as a wrong file, and the error contains
-/// its path.
+/// Reads a text file in any common encoding. An unreadable file is a usage error, whose message contains the path.
 pub fn read_text(path: &Path) -> Result<String> {
     read(path, FILE_BYTES_MAX, decode).map(|mut text| std::mem::take(&mut *text))
 }
@@ -74,14 +73,14 @@ pub fn read_verified(path: &Path) -> Result<Zeroizing<String>> {
     read(path, LARGE_FILE_BYTES_MAX, decode_guessing)
 }
 
-/// Reads a PEM file, also one that a mail program or a word processor changed.
+/// Reads a PEM file, even if a mail program or word processor has mangled it.
 pub fn read_pem(path: &Path) -> Result<Zeroizing<String>> {
     read(path, FILE_BYTES_MAX, decode_guessing).map(|text| pem(&text))
 }
 
 type Decode = fn(&[u8]) -> Result<Zeroizing<String>, TextError>;
 
-/// Reads a file that is no text, or whose bytes matter.
+/// Reads a binary file, or one whose exact bytes matter.
 pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     read_up_to(path, FILE_BYTES_MAX)
 }
@@ -95,13 +94,13 @@ fn read(path: &Path, most: usize, decode: Decode) -> Result<Zeroizing<String>> {
     decode(&read_up_to(path, most)?).map_err(|why| usage(format!("{}: {why}", path.display())))
 }
 
-/// The value in a TOML file. A mistake in it counts as a wrong file.
+/// Parses a TOML file. Invalid contents are a usage error.
 pub fn load_toml<T: DeserializeOwned>(path: &Path) -> Result<T> {
     toml_text::parse(&read_text(path)?).map_err(|error| usage(format!("{}: {error}", path.display())))
 }
 
-/// Reads a TOML file. Blanks and quotation marks that a word processor or a web page put there become plain ones, if the text is no
-/// TOML as it is; errors are left to whoever parses it.
+/// Reads a TOML file as text. If it is not valid TOML, typographic spaces and quotation marks are replaced with plain
+/// ones. Reporting syntax errors is left to the parser.
 pub fn read_toml(path: &Path) -> Result<String> {
     let text = read_text(path)?;
     let is_toml = |text: &str| toml::from_str::<toml::Table>(text).is_ok();

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //!   context.rs ──▶ api.rs ──HTTPS, token──▶ a running node (the only way to one) ──▶ listing.rs, views/ ──▶ top.rs
-//!   offline.rs            a node's log, read-only
+//!   offline.rs            read-only access to a node's log
 //!   cluster/, nats/       the files of a new cluster and of its NATS servers
-//!   exit.rs, output.rs, files.rs, times.rs    exit codes, text and JSON, files, times as people type them
+//!   exit.rs, output.rs, files.rs, times.rs    exit codes, text and JSON output, files, time parsing
 //! ```
 
 #![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]

@@ -12,17 +12,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use with_unknown::PageWithUnknown;
 
-/// A list that is being printed: with JSON an array on one line, for people a table. If it is interrupted, the JSON
-/// is incomplete, and its line ends, so that the error message gets a line of its own.
+/// A list that is being printed, as a one-line JSON array or as a table. If printing is interrupted, the JSON stays
+/// incomplete, but its line is terminated so that the error message starts on a new line.
 pub struct Listing<T: 'static> {
     format: Format,
     columns: &'static [Column<T>],
     /// The columns' widths so far, so that all pages line up.
     widths: Vec<usize>,
     printed: usize,
-    /// The header is printed.
+    /// Whether the header has been printed.
     begun: bool,
-    /// A line of JSON is not ended yet.
+    /// Whether a line of JSON is still unterminated.
     open: bool,
 }
 
@@ -48,7 +48,7 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
         self.end(noun, more)
     }
 
-    /// The same with conditions that the API does not know.
+    /// Like `print`, with a client-side filter for conditions that the API does not support.
     pub async fn print_those<P: Page<Item = T>>(
         mut self,
         api: &Api,

@@ -1,12 +1,12 @@
-//! Reads nodes' logs from their files, without writing. The nodes may run meanwhile.
+//! Reads nodes' logs directly from their files. It never writes to them, so the nodes may keep running.
 //!
 //! ```text
-//!   directories ──▶ logs.rs ──▶ fold.rs ──┬─▶ its state at a moment.rs ──▶ differences.rs, story.rs
-//!   (read_ahead.rs) one history           └─▶ export/: events and projections as tables
-//!   start.rs: where to begin for a span
-//!   audit.rs: compares the history with signed heads
-//!   bytes_read.rs: the progress in the files
-//!   errors.rs: errors in files, and what can still be read
+//!   directories ──▶ logs.rs ──▶ fold.rs ──┬─▶ the state at a moment.rs ──▶ differences.rs, story.rs (device history)
+//!   (read_ahead.rs) merges      replays   └─▶ export/: events and projections as tables
+//!   start.rs: finds where to start reading for a time range
+//!   audit.rs: compares the history with signed tree heads
+//!   bytes_read.rs: tracks progress through the files
+//!   errors.rs: describes file errors, and what can still be read
 //! ```
 
 mod affected;
@@ -59,8 +59,7 @@ pub fn read_keyring(path: &Path) -> Result<Keyring> {
         .map_err(|error| coded(USAGE, format!("{} is not a keyring: {error}", path.display())))
 }
 
-/// Opens the log of the node with the data directory `data`. It refuses the log of another cluster, and names that
-/// cluster.
+/// Opens the log in the data directory `data`. If the log belongs to another cluster, the error names that cluster.
 pub fn open_log(data: &Path, keyring: &Keyring) -> Result<LogReader> {
     let log = log_folder(data)?;
     let keys = keyring.segment_keys().context("the segment keys in the keyring")?;
@@ -89,7 +88,7 @@ pub fn open_folders(data: &Path, keyring: &Keyring) -> Result<Vec<LogReader>> {
     Ok(readers)
 }
 
-/// The index of the last entry of a stretch.
+/// The index of the last entry in this range of history.
 pub fn entries_end(history: &History) -> LogIndex {
     match history {
         History::Entry(entry) => entry.entry.at.index,

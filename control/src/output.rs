@@ -44,7 +44,7 @@ pub fn thousands(count: impl TryInto<u64>) -> String {
     text
 }
 
-/// `1 device`, `1,200 devices`: `noun` is the word for one.
+/// Formats a count such as `1 device` or `1,200 devices`. `noun` is the singular form.
 #[must_use]
 pub fn counted(count: impl TryInto<u64>, noun: &str) -> String {
     let count = thousands(count);
@@ -71,7 +71,7 @@ pub fn shell_word(word: impl AsRef<std::ffi::OsStr>) -> String {
     }
 }
 
-/// Rising numbers of lines: `line 7`, `lines 2-501, 600`.
+/// Formats ascending line numbers: `line 7`, `lines 2-501, 600`.
 #[must_use]
 pub fn lines_in_words(lines: &[usize]) -> String {
     let runs = lines.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
@@ -95,13 +95,13 @@ pub fn part(text: &str) -> Result<()> {
     }
 }
 
-/// Prints one line to stderr, for display. If it cannot be written, for example on a full disk, the command goes on:
-/// `eprintln!` would panic, and change the exit code.
+/// Prints one line to stderr. If that fails, for example on a full disk, the command continues. `eprintln!` would
+/// panic, and so change the exit code.
 pub fn say(text: &str) {
     let _ = std::io::stderr().write_all(format!("{text}\n").as_bytes());
 }
 
-/// Asks the person at the terminal. Without a terminal nobody is asked, and the answer is yes.
+/// Prompts the user for confirmation. Without a TTY there is no prompt, and the answer is yes.
 pub fn agrees(question: &str) -> Result<bool> {
     if !std::io::stdin().is_terminal() {
         return Ok(true);

@@ -1,4 +1,4 @@
-//! Random text for passwords, tokens and keys of requests.
+//! Random text for passwords, tokens and idempotency keys.
 
 use data_encoding::HEXLOWER;
 use nodes::entropy::Entropy;

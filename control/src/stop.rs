@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Listens from now on. The future is ready after Ctrl-C, or after SIGHUP once the command's terminal is closed.
-/// SIGHUP alone ends nothing, because tools send it after they rotated a log.
+/// Installs the signal handlers immediately. The future completes after Ctrl-C, or after SIGHUP once the command's TTY
+/// is closed. SIGHUP alone is ignored, because log rotation tools send it.
 pub fn asked() -> io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut hangup) = (signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?);
     let had_terminal = io::stdout().is_terminal();

@@ -1,16 +1,16 @@
-//! Reads times as people type them. Dates and clock times are read by `nodes::api::shapes::calendar`, and spans by
-//! [`events::span`], as in requests.
+//! Parses user-supplied times. As in API requests, `nodes::api::shapes::calendar` parses dates and clock times, and
+//! [`events::span`] parses durations.
 //!
 //! ```text
-//!   2026-11-22T14:34:00Z       RFC 3339; also with a blank, without seconds, with an offset (+02:00)
-//!   2026-11-22                 a day: its beginning, or where an end is meant, all of it
+//!   2026-11-22T14:34:00Z       RFC 3339; also with a space, without seconds, with an offset (+02:00)
+//!   2026-11-22                 a day: its start, or its end where an end is expected
 //!   yesterday, today           also tomorrow, and with a time: `yesterday 14:34`
 //!   2h, 3d, 1h30m              before now, or after now for an end in the future
-//!   -2h, 2h ago, +2h, in 2h    the same, in words
+//!   -2h, 2h ago, +2h, in 2h    the same, with an explicit direction
 //!   now
 //! ```
 //!
-//! A time without an offset is UTC, like all printed times. Ambiguous dates (`11/12/2026`) are refused.
+//! A time without an offset is UTC, like all printed times. Ambiguous dates (`11/12/2026`) are rejected.
 
 use crate::output::say;
 use events::span::{self, SpanError};
@@ -32,7 +32,7 @@ pub fn now() -> Timestamp {
     SystemClock::new().now()
 }
 
-/// The civil year in UTC, from which certificates are valid for some years.
+/// The calendar year in UTC, from which certificate validity is counted.
 pub fn this_year() -> i32 {
     now().to_string().get(..4).and_then(|year| year.parse().ok()).unwrap_or(2026)
 }
@@ -84,7 +84,7 @@ pub enum TimeError {
     Passed(Timestamp),
 }
 
-/// Reads a time that a person typed at `now`.
+/// Parses a time that the user typed at `now`.
 pub fn time(text: &str, now: Timestamp, role: TimeRole) -> Result<Timestamp, TimeError> {
     let plain = plain(text);
     if let Some(time) = relative(&plain, now, role)?.or_else(|| read(&plain, now, role)) {
@@ -111,7 +111,7 @@ fn year_last(text: &str) -> Option<String> {
     (!days.is_empty()).then(|| days.join(" or "))
 }
 
-/// Replaces all dashes by hyphens, and several blanks by one.
+/// Replaces all dashes with hyphens, and collapses whitespace.
 fn plain(text: &str) -> String {
     let text: String = trim(text).chars().map(|c| if is_dash(c) { '-' } else { c }).collect();
     text.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -133,7 +133,7 @@ fn read(text: &str, now: Timestamp, role: TimeRole) -> Option<Timestamp> {
     }
 }
 
-/// The beginning of a day that a person typed, and that of the next day.
+/// The start of a day that the user typed, and the start of the next day.
 pub fn day(text: &str, now: Timestamp) -> Result<(Timestamp, Timestamp), TimeError> {
     let begin =
         Timestamp::from_millis(time(text, now, TimeRole::Since)?.as_millis() / DAY_MILLIS * DAY_MILLIS);
@@ -150,7 +150,7 @@ fn whole_day(begin: u64, role: TimeRole) -> Timestamp {
     })
 }
 
-/// A time before or after now. None if the text is no span.
+/// Parses a time relative to now. Returns `None` if the text is not a duration.
 fn relative(text: &str, now: Timestamp, role: TimeRole) -> Result<Option<Timestamp>, SpanError> {
     let ago = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"));
     let ahead = text
@@ -220,7 +220,7 @@ pub fn plausible(end: Timestamp, now: Timestamp, far_off: bool) -> Result<Timest
     Ok(end)
 }
 
-/// Says so if an end is so far away that its year may be a typing mistake.
+/// Returns a warning if an end is so far away that its year may be a typo.
 #[must_use]
 pub fn far_off_warning(end: Timestamp, now: Timestamp) -> Option<String> {
     let (years, text) = (end.millis_since(now) / (365 * DAY_MILLIS + DAY_MILLIS / 4), end.to_string());

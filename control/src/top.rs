@@ -1,4 +1,4 @@
-//! `muster top`: the overview in a terminal, drawn again each second.
+//! `muster top`: a terminal UI for the overview, redrawn every second.
 
 use crate::output::thousands;
 use crate::views::overview::{Overview, OverviewReader, region_name};
@@ -21,9 +21,9 @@ use std::time::Duration;
 
 const REDRAW: Duration = Duration::from_secs(1);
 
-/// The screen's number of lines below earlier output.
+/// The height of the inline view, which is drawn below earlier output.
 const LINES_BELOW: u16 = 24;
-/// The most lines below a number, of problems, and of a chart.
+/// Size limits: rows per tile, listed health issues, and chart height.
 const ROWS_MAX: usize = 6;
 const TROUBLES_MAX: usize = 8;
 const CHART_LINES: u16 = 5;
@@ -41,11 +41,11 @@ pub async fn run(reader: OverviewReader) -> Result<()> {
     watch(terminal, reader, ends, || Ok(())).await
 }
 
-/// The same, below earlier output.
+/// The same view, drawn inline below earlier output.
 pub struct InlineScreen(Terminal<TermionBackend<RawTerminal<Stdout>>>);
 
 impl InlineScreen {
-    /// Fails in a terminal that does not say where its cursor is.
+    /// Fails on a terminal that does not report its cursor position.
     pub fn open() -> Result<Self> {
         let raw = std::io::stdout().into_raw_mode().context("preparing the terminal")?;
         let options = TerminalOptions { viewport: Viewport::Inline(LINES_BELOW) };
@@ -84,7 +84,7 @@ async fn watch<W: Write>(
     }
 }
 
-/// A separate thread waits for keys, so that the program can end without one.
+/// A separate thread waits for key presses, so that the program can exit without one.
 async fn wait_for(ends: fn(&Key) -> bool) {
     let (tell, told) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
@@ -182,7 +182,7 @@ impl Tile {
     }
 }
 
-/// The rows that fit; the last one stands for the rest, so that the rows add up.
+/// The rows that fit. The last one sums the rest, so that the rows add up to the total.
 fn with_others(mut rows: Vec<(String, u64, Color)>) -> Vec<(String, u64, Color)> {
     if rows.len() > ROWS_MAX {
         let others = rows.split_off(ROWS_MAX - 1);

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use serde_path_to_error::{Path, Segment};
 use std::collections::BTreeMap;
 
-/// An answer, or an item of a list. Its JSON is whole, whatever kinds it names.
+/// A response or list item. Its JSON is kept intact, even if it contains unknown kinds.
 pub struct MaybeKnown<T> {
-    /// Without the unknown parts. None if such a kind is a field of its own.
+    /// The value without its unknown parts, or `None` if one of its own fields has an unknown kind.
     pub known: Option<T>,
     unknown: Vec<UnknownPart>,
     sent: Value,
@@ -34,7 +34,7 @@ impl UnknownPart {
 }
 
 impl<T> MaybeKnown<T> {
-    /// The text that `human` makes of what is known, and a line for each other part.
+    /// The text that `human` produces for the known value, plus one line for each unknown part.
     pub fn text(&self, human: impl FnOnce(&T) -> String) -> String {
         let known = self.known.as_ref().map(|known| format!("{}\n", human(known).trim_end()));
         known.unwrap_or_default() + &self.unknown_lines()
@@ -86,7 +86,7 @@ fn unknown_kind(error: &serde_json::Error) -> Option<String> {
     Some(text.strip_prefix("unknown variant `")?.split_once("`, ")?.0.to_owned())
 }
 
-/// Removes the smallest part that holds `kind` at or below `path`, and returns its text.
+/// Removes the smallest part that contains `kind` at or below `path`, and returns its text.
 fn take_out<T: DeserializeOwned>(answer: &mut Value, path: &Path, kind: &str) -> Option<String> {
     let step = |segment: &Segment| match segment {
         Segment::Seq { index } => Some(index.to_string()),
@@ -94,7 +94,7 @@ fn take_out<T: DeserializeOwned>(answer: &mut Value, path: &Path, kind: &str) ->
         Segment::Unknown => None,
     };
     let mut steps: Vec<String> = path.iter().map_while(step).collect();
-    // serde knows no path within a tagged enum.
+    // serde does not report paths inside a tagged enum.
     let below = loop {
         match answer.pointer(&pointer(&steps)).and_then(|value| steps_to(value, kind)) {
             Some(below) => break below,
@@ -125,7 +125,7 @@ fn pointer(steps: &[String]) -> String {
     steps.iter().map(|step| format!("/{}", step.replace('~', "~0").replace('/', "~1"))).collect()
 }
 
-/// The way to the first text that is `kind`, or to the first object with this key.
+/// The path to the first string equal to `kind`, or to the first object with this key.
 fn steps_to(value: &Value, kind: &str) -> Option<Vec<String>> {
     let through = |step: String, inner| Some([vec![step], steps_to(inner, kind)?].concat());
     match value {
@@ -163,7 +163,7 @@ fn in_words(value: &Value) -> String {
 /// What [`read_known`] left out in this process: one line for each kind.
 static LEFT_OUT: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
-/// Reads what is known of an answer, for a reader that takes known kinds only. [`left_out`] names the rest.
+/// Parses the known parts of a response, for callers that handle only known kinds. [`left_out`] lists the rest.
 pub fn read_known<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
     serde_json::from_slice(bytes).or_else(|error| {
         let MaybeKnown { known, unknown, .. } = serde_json::from_slice::<MaybeKnown<T>>(bytes)?;
@@ -179,7 +179,7 @@ pub fn left_out() -> BTreeMap<String, String> {
     LEFT_OUT.lock().clone()
 }
 
-/// A refusal of a node, whatever its code is.
+/// A node's refusal, with a known or unknown error code.
 #[derive(Debug, Deserialize, thiserror::Error)]
 #[error("{code}: {message}; {what_to_do}")]
 pub struct AnyRefusal {

@@ -1,4 +1,4 @@
-//! What one node answered to one request.
+//! Classifies one node's response to one request.
 
 use crate::exit::{REFUSED, UNREACHABLE, refused};
 use crate::unknown_kinds::AnyRefusal;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 pub(super) enum Answer {
     Value(Bytes),
-    /// A value or a refusal from a state of this age, which may lack changes.
+    /// A value or refusal based on stale state of this age.
     Old(Duration, Box<Answer>),
     /// There was no connection, so the node did not get the request.
     Unreached(String),
@@ -18,17 +18,17 @@ pub(super) enum Answer {
     Unavailable(String, Option<RefusalCode>),
     /// Every node would give the same answer.
     Refused(String, Option<RefusalCode>),
-    /// The same, with a code that this version does not know.
+    /// Like `Refused`, with an error code that this version does not know.
     UnknownRefusal(AnyRefusal),
 }
 
 impl Answer {
-    /// What a node, or a proxy in front of it, answered with another status than 2xx.
+    /// Classifies a non-2xx response from a node or a proxy in front of it.
     pub(super) fn of_failure(status: StatusCode, bytes: &[u8]) -> Self {
         let refusal = serde_json::from_slice::<AnyRefusal>(bytes);
         let (why, code) = match &refusal {
             Ok(refusal) => (refusal.to_string(), refusal.known_code()),
-            // A proxy answers for a node that it cannot reach, mostly with a page of HTML.
+            // A proxy that cannot reach the node responds itself, usually with an HTML page.
             Err(_) if status.is_server_error() => (format!("a proxy in front of it answered {status}"), None),
             Err(_) => (format!("{status}: {}", String::from_utf8_lossy(bytes)), None),
         };

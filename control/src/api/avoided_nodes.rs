@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// For this time a silent node is asked last.
+/// How long an unresponsive node is tried last.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
 
-/// The URLs of silent nodes, and since when.
+/// The URLs of unresponsive nodes, and when each failed to respond.
 #[derive(Clone, Default)]
 pub(super) struct AvoidedNodes(Arc<Mutex<BTreeMap<String, Instant>>>);
 

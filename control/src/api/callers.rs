@@ -14,19 +14,20 @@ impl Api {
         Api::with_credentials(context, None, None)
     }
 
-    /// The same connections, with another token.
+    /// Returns a client that shares these connections, but uses another token.
     #[must_use]
     pub fn with_token(&self, token: Zeroizing<String>) -> Api {
         Api { token: Some(token), freshness: Freshness::default(), ..self.clone() }
     }
 
-    /// The same connections, in a person's name. Nodes allow that only to the role `console`.
+    /// Returns a client that shares these connections, and acts on behalf of a user. Nodes allow this only for the role
+    /// `console`.
     #[must_use]
     pub fn for_person(&self, person: Person) -> Api {
         Api { person: Some(person), freshness: Freshness::default(), ..self.clone() }
     }
 
-    /// The caller's name and rights, from a node that knows every confirmed change.
+    /// The caller's name and permissions, from a node that has applied every acknowledged change.
     pub async fn identity(&self) -> Result<Identity> {
         self.freshness.forget_proof();
         self.get("/v1/me").await

@@ -42,7 +42,7 @@ tokio::task_local! {
     static LIST: String;
 }
 
-/// Runs `work`, whose writes are the parts of one list. They become one bulk change.
+/// Runs `work`, and treats all its writes as one bulk change.
 pub async fn as_one_list<T>(work: impl Future<Output = T>) -> T {
     LIST.scope(random_text(&OsEntropy, 16).to_string(), work).await
 }
@@ -54,13 +54,13 @@ impl Confirmation {
         SCOPE.try_with(|(confirmation, _)| *confirmation).unwrap_or_default()
     }
 
-    /// Runs `work` with this confirmation. Also returns why its last write was not made, if that is one of the reasons above.
+    /// Runs `work` in this confirmation mode. Also returns the `Stop` reason if its last write was not made.
     pub async fn during<T>(self, work: impl Future<Output = T>) -> (T, Option<Stop>) {
         SCOPE.scope((self, RefCell::default()), async { (work.await, take_stop()) }).await
     }
 }
 
-/// Tells the scope of this task why a write was not made.
+/// Records in the task-local scope why a write was not made.
 pub fn note(found: Stop) {
     let _ = SCOPE.try_with(|(_, stop)| stop.replace(Some(found)));
 }
@@ -95,7 +95,7 @@ impl Api {
                 let mut fields: Map<String, Value> = serde_json::from_slice(body)?;
                 fields.insert(DRY_RUN.to_owned(), true.into());
                 wanted.body = Some(serde_json::to_vec(&fields)?.into());
-                // Without the refusal's code, so that no caller tries another way to write.
+                // Drop the error code, so that no caller falls back to another way of writing.
                 self.ask_any(&wanted, read).await.map_err(|error| coded(code_of(&error), in_words(&error)))
             }
         }
@@ -135,7 +135,7 @@ pub(super) fn read_answer(status: StatusCode, body: Bytes) -> Answer {
     Answer::of_failure(status, &body)
 }
 
-/// What a person must know before a change, a sentence a line.
+/// The warnings to show the user before a change, one sentence per line.
 #[must_use]
 pub fn warnings(impact: &Impact) -> Vec<String> {
     let licensed =
@@ -146,7 +146,7 @@ pub fn warnings(impact: &Impact) -> Vec<String> {
     licensed.into_iter().chain(irreversible).chain(impact.warning.clone()).chain(second).collect()
 }
 
-/// Whether a person typed this number, perhaps with separators of thousands or with the digits of an Asian keyboard.
+/// Whether the user typed this number. Thousands separators and full-width digits are accepted.
 #[must_use]
 pub fn is_number(typed: &str, number: u32) -> bool {
     let narrow = |sign: char| {
@@ -157,7 +157,7 @@ pub fn is_number(typed: &str, number: u32) -> bool {
         == number.to_string()
 }
 
-/// An error unless the person at the terminal types the number.
+/// Prompts for the number of affected devices, and returns an error unless the user types it.
 pub fn ask_at_terminal(impact: &Impact) -> Result<Confirmation> {
     say(&impact.says);
     warnings(impact).iter().for_each(|warning| say(&format!("  {warning}")));

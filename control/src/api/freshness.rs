@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An answer that may lack changes: no node with a majority could be reached.
+/// Describes a possibly stale response, used because no node with a quorum was reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OldState {
     pub url: String,
@@ -26,9 +26,10 @@ impl std::fmt::Display for OldState {
 
 #[derive(Clone, Default)]
 pub(super) struct Freshness {
-    /// Nodes that answered from old state.
+    /// Nodes that responded with stale state.
     pub(super) behind: AvoidedNodes,
-    /// The node that proved that it is current. A proof costs a round trip among the nodes, so it is not asked for again.
+    /// The node that proved that its state is current. The proof costs a round trip between nodes, so it is requested
+    /// only once.
     proven: Arc<Mutex<Option<String>>>,
     /// Set if the last read had to use stale state.
     pub(super) old: Arc<Mutex<Option<OldState>>>,

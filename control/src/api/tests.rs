@@ -8,7 +8,7 @@ use tokio::net::TcpSocket;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-/// Accepts connections, and says nothing.
+/// Accepts connections, but never responds.
 struct SilentNode(TcpListener);
 
 impl SilentNode {
@@ -42,7 +42,7 @@ async fn node() -> (String, UnboundedReceiver<Option<String>>) {
     (serve(Router::new().fallback(answer)).await, told)
 }
 
-/// Hardly waits before it asks the next node.
+/// A client that moves on to the next node almost immediately.
 fn api(urls: &[String]) -> Api {
     crate::tls::install_provider();
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
@@ -164,7 +164,7 @@ async fn behind_a_proxy_a_stopped_node_is_a_page_of_html_and_the_next_node_gets_
     }
 }
 
-/// A node that is cut off. It answers with the age of its state.
+/// A node that is partitioned from the others. It responds with the age of its state.
 async fn cut_off_node(status: StatusCode, age: u32) -> String {
     let answer = move || std::future::ready((status, [(STATE_AGE_HEADER, age.to_string())], Json(age)));
     serve(Router::new().fallback(answer)).await

@@ -1,4 +1,4 @@
-//! Sends the cluster what the factory and sales made offline.
+//! Uploads manifests and activation codes that were created offline.
 
 use super::Api;
 use anyhow::Result;
@@ -8,7 +8,7 @@ use nodes::api::shapes::{Base64, Done, ImportManifest, ImportReport, IssueCodes,
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind};
 use zeroize::Zeroizing;
 
-/// Sends a manifest to the cluster, which opens and checks it.
+/// Sends a manifest to the cluster, which decrypts and verifies it.
 pub async fn import_manifest(api: &Api, manifest: &Manifest, factory: &PublicKey) -> Result<ImportReport> {
     let request = ImportManifest {
         manifest: Base64(manifest.encode()),

@@ -22,7 +22,7 @@ pub struct CertificateWithKey {
     pub key: Zeroizing<String>,
 }
 
-/// The authority of one cluster, able to sign.
+/// A cluster's certificate authority (CA), including its signing key.
 pub struct Authority {
     name: String,
     issuer: Issuer<'static, KeyPair>,
@@ -37,7 +37,7 @@ pub fn node_name(cluster: ClusterId, node: NodeId) -> String {
 }
 
 impl Authority {
-    /// A new authority; `this_year` is the civil year in UTC.
+    /// Creates a CA. `this_year` is the calendar year in UTC.
     pub fn generate(cluster: ClusterId, this_year: i32) -> Result<Self> {
         Authority::generate_named(members_name(cluster), this_year)
     }
@@ -89,12 +89,13 @@ impl Authority {
         &self.own
     }
 
-    /// The authority's certificate with a new end. Name and key stay, so all that it signed stays valid.
+    /// The CA certificate with a new expiry date. Its name and key are unchanged, so everything that it signed stays
+    /// valid.
     pub fn renewed(&self) -> Result<String> {
         self_signed(self.name.clone(), self.issuer.key(), self.last_year)
     }
 
-    /// A certificate for a client of the API with the role `role`. It ends at the beginning of a day: `(year, month,
+    /// Issues an API client certificate with the role `role`. It expires at the start of the given `(year, month,
     /// day)`.
     pub fn certify_operator(
         &self,
@@ -159,7 +160,7 @@ fn nats_name(cluster: ClusterId) -> String {
     format!("nats of {cluster}")
 }
 
-/// The parameters of an authority's certificate, besides its key and its end.
+/// The parameters of a CA certificate, other than its key and expiry date.
 fn params_of(name: String) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);

@@ -1,4 +1,4 @@
-//! `muster cluster certify` and `enrol`: make further certificates with the authority from `cluster init`.
+//! `muster cluster certify` and `enrol`: issue more certificates from the CA that `cluster init` created.
 
 use super::certificates::{Authority, CertificateWithKey};
 use super::nats_servers::certify_region;
@@ -51,7 +51,7 @@ pub fn renew_nats_certificate(
     write(&certify_region(&authority, context.cluster, &regions, region)?, out, "tls")
 }
 
-/// Writes `ca.pem` with a new end into `out`, and `nats-ca.pem` if its key is in `dir`. Returns their paths.
+/// Writes `ca.pem` with a new expiry date to `out`, and also `nats-ca.pem` if its key is in `dir`. Returns their paths.
 pub fn renew_authorities(dir: &Path, out: &Path, this_year: i32) -> Result<Vec<PathBuf>> {
     let of_nats = dir.join(OF_NATS).with_extension("key").exists().then_some(OF_NATS);
     let mut written = Vec::new();
@@ -91,7 +91,7 @@ pub fn enrol(
         // The client gets neither the keyring nor the factory's keys.
         keyring: None,
         factory: None,
-        // An address may contain the nodes' login.
+        // A NATS URL may contain the nodes' credentials.
         nats: Vec::new(),
         ..context
     };
@@ -124,8 +124,8 @@ fn write(certified: &CertificateWithKey, out: &Path, name: &str) -> Result<(Path
     Ok((certificate, key))
 }
 
-/// The first day in UTC that begins at or after `until`. A certificate ends at the beginning of a day, so it is valid
-/// for all of its last one.
+/// The first UTC day that starts at or after `until`. Certificates expire at the start of a day, so this keeps them
+/// valid throughout their last day.
 fn first_day_after(until: Timestamp) -> Result<(i32, u8, u8)> {
     // No certificate can have a later day than this one.
     let next = until.plus_millis(DAY_MILLIS - 1_000).min(LAST_DAY);

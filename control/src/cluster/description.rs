@@ -1,5 +1,5 @@
-//! Reads and changes the cluster's description when something is added: a new region with its nats-servers, or a
-//! longer round trip, which changes the timers of existing nodes.
+//! Reads and updates the cluster's topology (`cluster.toml`) when the cluster grows. A new region adds nats-servers,
+//! and a longer round-trip time changes the timeouts of existing nodes.
 
 use super::certificates::{Authority, CertificateWithKey};
 use super::nats_servers::{ServerKeys, lay_out_region, write_servers};
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use toml_edit::{Array, DocumentMut, value};
 use zeroize::Zeroizing;
 
-/// What the command line says about a new region.
+/// The command-line options for a new region.
 #[derive(Clone, Debug, Default)]
 pub struct RegionAdditions {
     pub nats_servers: Vec<NatsHost>,
@@ -33,7 +33,7 @@ pub(super) struct ClusterDescription {
 }
 
 impl ClusterDescription {
-    /// Without a description, uses the configuration of the model node.
+    /// If there is no `cluster.toml`, uses the configuration of the template node.
     pub fn load(dir: &Path, like: &NodeConfig) -> Result<ClusterDescription> {
         let mut regions = Regions::load(dir)?;
         like.raft.leader_regions.iter().for_each(|region| regions.add(region));
@@ -103,7 +103,7 @@ impl ClusterDescription {
         Ok(text.to_string())
     }
 
-    /// Updates the nodes in `dir/nodes`: those with too short timers get longer ones, and all learn the new servers.
+    /// Updates the nodes in `dir/nodes`: raises timeouts that are too short, and adds the new servers to every node.
     pub fn change_others(&self, dir: &Path, but: NodeId) -> Result<Vec<PathBuf>> {
         let mut changed = Vec::new();
         for (id, config) in node_configs(dir) {
@@ -146,8 +146,8 @@ impl ClusterDescription {
         }))
     }
 
-    /// Creates the files of the new region's servers. The other regions' servers learn about them by themselves, and
-    /// from their files at their next start.
+    /// Creates the files of the new region's servers. Servers in other regions discover them automatically, and read
+    /// them from their own files at the next start.
     pub fn lay_out_new_region(&self, dir: &Path, keys: &ServerKeys) -> Result<Vec<PathBuf>> {
         let Some(region) = &self.new_region else { return Ok(Vec::new()) };
         let configs = lay_out_region(dir, &self.regions, region, keys)?;
@@ -174,7 +174,7 @@ fn misfit(regions: &Regions, like: &NodeConfig) -> Option<String> {
             host.region
         ));
     }
-    // A URL may have a login, which no message shows.
+    // A URL may contain credentials, which must not appear in messages.
     let place =
         |url: &str| url.trim_end_matches('/').rsplit(['@', '/']).next().unwrap_or_default().to_owned();
     let known: BTreeSet<String> = regions.nats_servers.iter().map(|host| place(&host.url())).collect();
@@ -187,7 +187,7 @@ fn misfit(regions: &Regions, like: &NodeConfig) -> Option<String> {
     ))
 }
 
-/// The place of the configuration of each node that has a directory in `dir/nodes`.
+/// The configuration path of each node that has a directory in `dir/nodes`.
 #[must_use]
 pub fn node_configs(dir: &Path) -> BTreeMap<NodeId, PathBuf> {
     let folders = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten();

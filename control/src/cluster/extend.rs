@@ -1,4 +1,4 @@
-//! `muster cluster extend`: creates the files of another node, like those of an existing one.
+//! `muster cluster extend`: creates the files for a new node, using an existing node as a template.
 
 use super::certify::renew_certificate;
 use super::description::{ClusterDescription, RegionAdditions, node_configs};
@@ -23,26 +23,26 @@ use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
 /// The generation in the bootstrap files of added nodes. They get the cluster's log, which has the real generation.
 const GENERATION: Generation = 1;
 
-/// The file with the highest node id that was ever given. The nodes' directories may have been moved away.
+/// The file that records the highest node ID ever assigned, because node directories may have been moved elsewhere.
 pub(super) const LAST_ID_FILE: &str = "last-node-id";
 
-/// One more node.
+/// The options for the new node.
 #[derive(Clone)]
 pub struct Extension<'a> {
     /// The directory with `ca.key` and `context.json` of `muster cluster init`.
     pub dir: &'a Path,
-    /// The `node.toml` from which the new one is made.
+    /// The `node.toml` to use as a template.
     pub like: &'a Path,
-    /// An id that no member ever had; the next one if left out.
+    /// An ID that no member has ever had. Defaults to the next one.
     pub node: Option<NodeId>,
     pub host: &'a str,
     pub region: Option<RegionName>,
-    /// If left out, the ports of the model node, or the next free ones on the same host.
+    /// Defaults to the template node's ports, or to the next free ones on the same host.
     pub peers_port: Option<u16>,
     pub api_port: Option<u16>,
     /// New regions, servers and round trips.
     pub places: RegionAdditions,
-    /// It gets the log and never votes, so the timers stay the same.
+    /// A learner replicates the log but never votes, so the timeouts do not change.
     pub learner: bool,
 }
 
@@ -60,7 +60,7 @@ pub struct ExtensionFiles {
 /// Writes `DIR/nodes/N` according to the cluster's description, and adds the node's URL to the context.
 pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> Result<ExtensionFiles> {
     let like = read_node_config(wanted.like)?;
-    // Two commands at once would take the same id and the same ports.
+    // Two concurrent commands would choose the same ID and ports.
     let _lock = provisioning::files::lock_folder(wanted.dir)?;
     let last = last_id(wanted.dir, &like);
     let node = wanted.node.unwrap_or(last + 1);
@@ -119,8 +119,8 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     })
 }
 
-/// The first free ports for peers and operators on the host: no member in the model's configuration, no node in this
-/// directory and no URL in the context uses them.
+/// The first peer and API ports on the host that are not used by a member in the template, a node in this directory, or
+/// a URL in the context.
 fn free_ports(wanted: &Extension<'_>, like: &NodeConfig, first: (u16, u16)) -> Result<(u16, u16)> {
     let mut taken = BTreeSet::new();
     let mut take = |address: &str| {
@@ -151,7 +151,7 @@ fn are_one_host(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other) || is_this_machine(one) && is_this_machine(other)
 }
 
-/// Copies secrets and authorities that are beside the model's configuration. Other paths also work from here.
+/// Copies the secrets and CA certificates that are next to the template. Other paths remain valid in the new directory.
 fn copy_own_files(text: &str, from: &Path, to: &Path) -> Result<()> {
     fn named<'a>(item: &'a Value, files: &mut Vec<&'a str>) {
         match item {
@@ -189,7 +189,7 @@ fn write_birth_file(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn 
     Ok(())
 }
 
-/// The highest id in the directory or the model's configuration.
+/// The highest node ID in the directory or the template.
 pub(super) fn last_id(dir: &Path, like: &NodeConfig) -> NodeId {
     let noted = std::fs::read_to_string(dir.join(LAST_ID_FILE)).ok();
     let noted = noted.and_then(|text| text.trim().parse::<NodeId>().ok());
@@ -202,14 +202,14 @@ fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// The port of the first node on the model's host, from which the other nodes count up.
+/// The port of the first node on the template's host. The other nodes' ports count up from it.
 fn first_port(like: &NodeConfig, own: u16) -> u16 {
     let host = host_of(&like.own_member().address);
     let before = like.members.iter().filter(|m| m.id < like.node && host_of(&m.address) == host).count();
     own.saturating_sub(u16::try_from(before).unwrap_or(0))
 }
 
-/// The model's text with the new node's values. The rest stays, with the operator's comments.
+/// The template's text with the new node's values. Everything else is preserved, including the operator's comments.
 fn config_text(like: &str, model_host: &str, place: &NodeLocation<'_>) -> Result<String> {
     let mut text: DocumentMut = like.parse()?;
     let name = format!("node-{}", place.node);
@@ -220,7 +220,7 @@ fn config_text(like: &str, model_host: &str, place: &NodeLocation<'_>) -> Result
     for (table, port) in [("peers", place.peers_port), ("api", place.api_port)] {
         let host = match host_of(text[table]["listen"].as_str().unwrap_or("0.0.0.0:0")) {
             host if host != model_host || host == place.host => host,
-            // The model listens on its own address, which another host does not have.
+            // The template listens on its own address, which another host does not have.
             _ if format!("{}:0", place.host).parse::<SocketAddr>().is_ok() => place.host,
             host if host.starts_with('[') => "[::]",
             _ if place.host == "localhost" => "127.0.0.1",
@@ -295,11 +295,11 @@ mod tests {
         assert_eq!(NodeConfig::load(like).unwrap().raft.round_trip_ms, 300, "all have timers for it");
         assert_eq!(Regions::load(&dir).unwrap().nats_servers.len(), 5);
 
-        // The model does not list node 4, whose distance still counts.
+        // The template does not list node 4, but its round-trip time still counts.
         let next = extend(&extension(&dir, like, None, "e.example"), &OsEntropy, 2026).unwrap();
         assert_eq!(NodeConfig::load(&next.config).unwrap().raft.round_trip_ms, 300);
 
-        // A server moved, and only the nodes were told.
+        // A server moved, and only the nodes' configurations were updated.
         let moved = std::fs::read_to_string(like).unwrap().replace("//n-us:", "//nodes:hunter2@new-us:");
         std::fs::write(like, &moved).unwrap();
         let refused = extend(&extension(&dir, like, None, "f.example"), &OsEntropy, 2026).err().unwrap();
@@ -334,7 +334,7 @@ mod tests {
         assert_eq!(context.apis.last().unwrap(), "https://127.0.0.1:8004");
         assert!(context.ca.exists(), "its paths are as they were");
 
-        // Another node from the same model, whose configuration does not have the last one. Its host has another name.
+        // Another node from the same template, which does not list the previous one. Its host has another name.
         let region = Some("attic".parse().unwrap());
         let next = Extension { region, host: "localhost", ..wanted.clone() };
         let next = extend(&next, &OsEntropy, 2026).unwrap();

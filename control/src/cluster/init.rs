@@ -59,14 +59,15 @@ pub struct NatsAccess {
     pub urls: Vec<String>,
     /// User and password; none if NATS needs no login.
     pub login: Option<(String, Zeroizing<String>)>,
-    /// The authority of the servers' certificates (PEM); none for the system's authorities, or for no encryption.
+    /// The CA certificate of the servers (PEM). `None` means the system's CAs, or no encryption.
     pub authority: Option<String>,
-    /// The servers ask the nodes who may connect.
+    /// Whether the servers use NATS auth callout.
     pub gate: bool,
 }
 
 impl ClusterPlan {
-    /// Refuses what the nodes would refuse, before it writes keys and bootstrap files, which are made only once.
+    /// Rejects a plan that the nodes would reject, before keys and bootstrap files are written, since those are created
+    /// only once.
     fn check(&self) -> Result<()> {
         for url in self.nats.urls.iter().chain(&self.terminal_nats) {
             nats_server(url).map_err(|why| usage(format!("a NATS server's URL: {why}")))?;
@@ -114,7 +115,7 @@ pub struct ClusterFiles {
     pub nats_configs: Vec<PathBuf>,
 }
 
-/// Writes a new cluster into `dir` (mode 0700), which must not contain one yet. `this_year` is the civil year, for
+/// Writes a new cluster to `dir` (mode 0700), which must not already contain one. `this_year` is the calendar year, for
 /// certificates.
 pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i32) -> Result<ClusterFiles> {
     refuse_if_taken(dir)?;
@@ -150,7 +151,7 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
         write_public(&own.join("node.pem"), certified.certificate.as_bytes())?;
         write_secret(&own.join("node.key"), certified.key.as_bytes())?;
         let config = own.join("node.toml");
-        // A URL of NATS in it may hold a login.
+        // A NATS URL in the file may contain credentials.
         write_secret(&config, node_config_text(cluster, &plan, node, &digest).as_bytes())?;
         let birth = BirthFile::fresh(cluster, node.id, FIRST_GENERATION, entropy);
         birth.write_to(&OsDisk, &own.join(DATA_FOLDER))?;

@@ -93,7 +93,7 @@ pub(super) fn node_config_text(
     text
 }
 
-/// A node on loopback listens only on loopback. Any other listens on all of its addresses of the same kind.
+/// A node on loopback listens only on loopback. Any other node listens on all addresses of the same IP family.
 fn bind_address(host: &str) -> &'static str {
     match host {
         "127.0.0.1" | "localhost" => "127.0.0.1",

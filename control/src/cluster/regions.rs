@@ -12,7 +12,7 @@ use std::path::Path;
 
 pub(super) const DESCRIPTION_FILE: &str = "cluster.toml";
 
-/// The assumed round trip between two regions, in milliseconds. Most places on earth are nearer.
+/// The default round-trip time between two regions, in milliseconds. Most real ones are shorter.
 const ROUND_TRIP_MS_ASSUMED: u64 = 250;
 
 /// A cluster's regions, round trips and NATS servers.
@@ -23,7 +23,7 @@ pub struct Regions {
     pub order: Vec<RegionName>,
     pub round_trips: Vec<RoundTrip>,
     pub nats_servers: Vec<NatsHost>,
-    /// Where terminals reach the servers of a region, if not at the servers' own names.
+    /// The addresses at which terminals reach a region's servers, if they differ from the servers' own host names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nats_names: Vec<NatsHost>,
 }
@@ -36,8 +36,8 @@ pub struct RoundTrip {
     pub ms: u64,
 }
 
-/// A nats-server. It also uses the port 2000 above `port` for servers of its region, and 3000 above it for those of
-/// others.
+/// A nats-server. It also uses `port + 2000` for routes within its region, and `port + 3000` for gateways to other
+/// regions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NatsHost {
@@ -140,7 +140,7 @@ impl Regions {
     }
 }
 
-/// Reads `eu:us=30` or `eu-us=30ms`: two known regions, and milliseconds.
+/// Parses `eu:us=30` or `eu-us=30ms`: two known regions, and a time in milliseconds.
 pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
     let unfit = |why: String| usage(format!("--round-trip {text}: {why}"));
     let (pair, ms) = text

@@ -14,7 +14,7 @@ use nodes::entropy::Entropy;
 use std::path::{Path, PathBuf};
 use toml_edit::{ArrayOfTables, DocumentMut, Item};
 
-/// The copy of the model node's files, while the new nodes are made.
+/// A temporary copy of the template node's files, used while the new nodes are created.
 const MODEL_FOLDER: &str = "nodes/model";
 
 pub struct Replacement<'a> {
@@ -22,11 +22,11 @@ pub struct Replacement<'a> {
     pub dir: &'a Path,
     /// The directory to create.
     pub out: &'a Path,
-    /// The `node.toml` from which the new ones are made.
+    /// The `node.toml` to use as a template.
     pub like: &'a Path,
-    /// A node without a region is in that of the model.
+    /// A node without a region gets the template's region.
     pub hosts: Vec<(String, Option<RegionName>)>,
-    /// The ports of the first node on each host; free ones like those of the model if left out.
+    /// The ports of the first node on each host. Defaults to free ports based on the template's.
     pub peers_port: Option<u16>,
     pub api_port: Option<u16>,
 }
@@ -84,7 +84,8 @@ pub fn replace(wanted: &Replacement<'_>, entropy: &dyn Entropy, this_year: i32) 
     configs
 }
 
-/// Copies the keys, logins and NATS servers, and the model node without its data. Returns the model's configuration.
+/// Copies the keys, credentials and NATS server files, and the template node without its data. Returns the template's
+/// configuration.
 fn copy_shared_files(wanted: &Replacement<'_>, like: &NodeConfig, to: &Path) -> Result<PathBuf> {
     for needed in ["ca.key", "ca.pem", "context.json"] {
         if !wanted.dir.join(needed).is_file() {

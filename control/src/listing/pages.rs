@@ -1,4 +1,4 @@
-//! Reads lists of the operator API, which come in pages.
+//! Reads paginated lists from the operator API.
 
 use crate::api::{Api, Query};
 use crate::output::say;
@@ -18,13 +18,13 @@ use std::time::{Duration, Instant};
 /// Items per request.
 const ITEMS: usize = 1_000;
 
-/// One answer of a list.
+/// One page of a list.
 pub trait Page: DeserializeOwned + Send {
     type Item: DeserializeOwned + Send;
-    /// The field that holds the items.
+    /// The name of the field that contains the items.
     const ITEMS: &str;
     fn into_parts(self) -> (Vec<Self::Item>, Option<Cursor>);
-    /// What the node says about the conditions.
+    /// The node's warning about the filter conditions, if any.
     fn warning(&self) -> Option<&str> {
         None
     }
@@ -62,8 +62,8 @@ pages! {
     SalePage { codes: SoldCode, warning }
 }
 
-/// Reads a list up to `limit` items. `take` gets the items of each page, and returns whether to go on. Returns whether there
-/// may be more items.
+/// Reads up to `limit` items of a list. `take` receives each page's items, and returns whether to continue. Returns
+/// whether there may be more items.
 pub async fn read<P: Page>(
     api: &Api,
     path: &str,
@@ -100,8 +100,8 @@ pub async fn all<P: Page>(api: &Api, path: &str, query: Query<'_>) -> Result<Vec
     first::<P>(api, path, query, usize::MAX, Duration::MAX).await
 }
 
-/// The first items of a list, up to `limit`. A page searches only a part of a long list and may be nearly empty, so no further
-/// page is asked for after the time `within`.
+/// Reads the first items of a list, up to `limit`. Each page scans only part of a long list and may be nearly empty, so
+/// no more pages are requested once `within` has elapsed.
 pub async fn first<P: Page>(
     api: &Api,
     path: &str,

@@ -1,4 +1,4 @@
-//! A page with all its items, also those of kinds that this version does not know.
+//! A page that keeps all its items, including those of kinds that this version does not know.
 
 use super::pages::Page;
 use crate::unknown_kinds::MaybeKnown;

@@ -7,13 +7,13 @@ use nodes::gate::{ACCOUNT, CALLOUT, GatePublic, NETWORKS, WHO_IS_CONNECTED};
 
 /// The system account, which accepts commands for servers.
 const SYSTEM: &str = "SYS";
-/// How long servers wait for a node's answer. If a server is silent for longer, client libraries assume that the
-/// login succeeded.
+/// How long servers wait for a node's auth callout response. If a server stays silent for longer, client libraries
+/// assume that the login succeeded.
 const CALLOUT_SECONDS: u32 = 2;
 const LOGIN_SECONDS: u32 = 5;
 
-/// Blocks `accounts` and `authorization`. With `gate` the server asks the nodes about every login that is not in
-/// `users`. Those in `users` can log in even if no node answers.
+/// Generates the `accounts` and `authorization` blocks. With `gate`, the server uses auth callout for every login that
+/// is not in `users`. Those in `users` can log in even if no node responds.
 #[must_use]
 pub fn accounts_text(region: &str, users: &[User], gate: Option<&GatePublic>) -> String {
     let Some(gate) = gate else {

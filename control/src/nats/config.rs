@@ -1,4 +1,4 @@
-//! The server's configuration file.
+//! Generates the nats-server configuration file.
 
 use super::accounts::accounts_text;
 use super::config_string::ConfigString;
@@ -23,7 +23,7 @@ pub(super) const INBOXES: &str = r#""*.*", "*.*.*", "*.*.*.*""#;
 /// subjects, so the cache would be useless.
 const NO_MEMORY_OF_SUBJECTS: &str = "disable_sublist_cache: true";
 
-/// The time limit for a handshake, for terminals on a slow link. The server's default is 2.
+/// The TLS handshake timeout, sized for terminals on a slow link. The server's default is 2 seconds.
 const TLS_SECONDS: u32 = 5;
 
 /// Limits per connection: a muster message has 2 KiB and its headers, an agent has one subscription and a node six.
@@ -31,7 +31,7 @@ const TLS_SECONDS: u32 = 5;
 const PAYLOAD_BYTES_MAX: u32 = 8_192;
 const SUBSCRIPTIONS_MAX: u32 = 64;
 const CONTROL_LINE_BYTES_MAX: u32 = 1_024;
-/// Below this limit a node that is slow for a moment loses nothing.
+/// Below this limit, a briefly slow node loses no messages.
 const PENDING_BYTES_MAX: u32 = 64 * 1024 * 1024;
 /// The login rate limit for a registry that a released version wrote. It must not change, because nats-server rejects a
 /// reload that changes it.
@@ -45,7 +45,7 @@ pub struct User {
     pub may: Permissions,
 }
 
-/// What a user may do.
+/// A user's permissions.
 #[derive(Clone)]
 pub enum Permissions {
     /// Every node: subscribes to all messages of terminals in any region, and publishes to inboxes.
@@ -62,22 +62,22 @@ pub enum Permissions {
 pub struct ServerTls {
     pub certificate: PathBuf,
     pub key: PathBuf,
-    /// The server refuses further connections of the same second before their handshake, so that it finishes the others
-    /// and still serves those that it has.
+    /// The rate limit for TLS connections. The server refuses excess connections before their handshake, so that it can
+    /// finish the other handshakes and keep serving existing clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logins_per_second: Option<u32>,
 }
 
 impl ServerTls {
-    /// With the limit that fits two cores.
+    /// Uses a login rate limit suited to two cores.
     #[must_use]
     pub fn new(certificate: PathBuf, key: PathBuf) -> Self {
         ServerTls { certificate, key, logins_per_second: Some(LOGINS_PER_SECOND) }
     }
 }
 
-/// The server's configuration, which allows only what is listed. `listen` is `host:port`. With `tls` the server
-/// accepts only encrypted connections, and with `gate` it asks the nodes about every login that is not in `users`.
+/// Generates the server's configuration, which allows only what is listed. `listen` is `host:port`. With `tls`, the
+/// server accepts only encrypted connections. With `gate`, it uses auth callout for every login that is not in `users`.
 #[must_use]
 pub fn config_text(
     listen: &str,
@@ -105,7 +105,7 @@ pub fn config_text(
     text
 }
 
-/// The block that opens a second port, for WebSockets. Logins and rights are those of the first one.
+/// The block that opens a second port for WebSockets, with the same users and permissions as the first.
 pub(super) fn websocket_text(listen: &str, tls: &ServerTls) -> String {
     let (certificate, key) = (ConfigString(tls.certificate.display()), ConfigString(tls.key.display()));
     format!(

@@ -1,9 +1,9 @@
-//! Who may connect to NATS, and with which rights. Without auth callout, which decides at each connection, these are static
-//! users in the server's configuration.
+//! NATS users and their permissions. With auth callout, the nodes authorize each connection. Without it, these are
+//! static users in the server's configuration.
 //!
-//! Each source is a user that may publish only below its own subjects and subscribe only to its own inboxes. NATS
-//! messages have no sender, so the subject proves the source. There are only allow-lists, no deny rules. The nodes
-//! may publish only to short subjects, which are inboxes, and never to the longer subjects of sources.
+//! Each *source* is a NATS user that may publish only under its own subjects, and subscribe only to its own inboxes.
+//! NATS messages do not identify their sender, so the subject proves the source. There are only allow-lists, no deny
+//! rules. The nodes may publish only to short subjects, which are inboxes, and never to the longer subjects of sources.
 
 mod accounts;
 mod config;

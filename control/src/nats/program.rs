@@ -1,12 +1,12 @@
-//! Starts the server's program.
+//! Builds the command that starts nats-server.
 
 use std::path::Path;
 use std::process::Command;
 
-/// The server's heap is small, and most allocations last only for one message. By default its runtime would collect
-/// garbage many times a second. So it collects only at nine times the memory in use ……
+/// The server's heap is small, and most allocations last for only one message. By default, its runtime would collect
+/// garbage many times per second. With this setting, it collects only when the heap reaches nine times the live size.
 const GARBAGE_PERCENT: &str = "800";
-/// … and more often above this size, if there are many connections.
+/// Above this heap size, which many connections can reach, the server collects garbage more often.
 const HEAP_LIMIT: &str = "3GiB";
 
 /// The command for the server with its configuration, as in docs/nats.md.

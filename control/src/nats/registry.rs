@@ -1,5 +1,5 @@
-//! An operator's list of sources: a directory with `sources.json` (with passwords, mode 0600), the `nats.conf` that is
-//! made from it, and a file with each user's password.
+//! The operator's registry of NATS users (sources). Its directory contains `sources.json` (with passwords, mode 0600),
+//! the `nats.conf` generated from it, and a password file for each user.
 
 use super::config::{Permissions, ServerTls, User, config_text, websocket_text};
 use crate::exit::usage;
@@ -24,7 +24,7 @@ const PASSWORD_BYTES: usize = 16;
 /// The name of the nodes' own user; no source can have it.
 pub const NODES: &str = "nodes";
 
-/// Everybody who may connect in one region.
+/// All NATS users of one region.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Registry {
@@ -51,7 +51,7 @@ pub struct Registry {
 pub struct SourceEntry {
     pub inbox: Inbox,
     password: String,
-    /// The nodes check its login, and it is not in the server's configuration.
+    /// Whether the user logs in via auth callout instead of being listed in the server's configuration.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_gate: bool,
 }
@@ -85,7 +85,7 @@ impl GateKeysFile {
 pub enum Inbox {
     /// One terminal.
     Device(DeviceId),
-    /// A terminal whose record does not open. It can only report tampering.
+    /// A terminal that cannot decrypt its OTP record. It can only report tampering.
     Lot(LotId),
     /// A source for many devices, such as a gateway: `*.<token>.>`.
     Token(String),
@@ -142,7 +142,8 @@ impl Registry {
         Ok(registry)
     }
 
-    /// As [`Registry::load`], with a lock for which other commands wait, so that none undoes the change of another.
+    /// Like [`Registry::load`], but also takes a lock, so that concurrent commands do not overwrite each other's
+    /// changes.
     pub fn load_to_change(dir: &Path) -> Result<(Option<std::fs::File>, Self)> {
         let lock = dir.is_dir().then(|| provisioning::files::lock_folder(dir)).transpose()?;
         Ok((lock, Registry::load(dir)?))
@@ -160,21 +161,21 @@ impl Registry {
         Ok(Registry { dir: dir.to_owned(), ..registry })
     }
 
-    /// Gives the server another certificate, or its first. A limit of logins that it has stays.
+    /// Sets or replaces the server's certificate. An existing login rate limit is preserved.
     pub fn certify(&mut self, tls: ServerTls) -> Result<()> {
         let logins_per_second = self.tls.as_ref().unwrap_or(&tls).logins_per_second;
         self.tls = Some(ServerTls { logins_per_second, ..tls });
         self.save()
     }
 
-    /// Sets how many logins each server takes in a second.
+    /// Sets how many logins per second each server accepts.
     pub fn limit(&mut self, logins_per_second: u32) -> Result<()> {
         let why = "nats-server limits only encrypted connections; run `muster source certify` first";
         self.tls.as_mut().ok_or_else(|| usage(why))?.logins_per_second = Some(logins_per_second);
         self.save()
     }
 
-    /// Makes the server listen for WebSockets at this `host:port`, or nowhere.
+    /// Makes the server listen for WebSockets at this `host:port`. `None` disables WebSockets.
     pub fn set_websocket(&mut self, listen: Option<String>) -> Result<()> {
         if let Some(listen) = &listen {
             check_listen(listen)?;
@@ -193,8 +194,8 @@ impl Registry {
         self.save()
     }
 
-    /// Makes the server ask the nodes about every unknown login. From then on terminals need no source, and new
-    /// sources need no reload. Existing sources stay static users.
+    /// Enables auth callout for all unknown logins. From then on, terminals need no source, and adding a source needs
+    /// no reload. Existing sources remain static users.
     pub fn open_gate(&mut self, keyring: &Keyring) -> Result<()> {
         if self.sources.contains_key(GATE) {
             bail!("a source is named `{GATE}`, which is reserved for NATS auth callout; rename it first");
@@ -213,8 +214,8 @@ impl Registry {
         &self.region
     }
 
-    /// Adds a source, and returns the file with its password. Adding the same source again changes nothing. With a
-    /// gate the server's configuration does not change.
+    /// Adds a source, and returns its password file. Adding the same source again changes nothing. With auth callout,
+    /// the server's configuration does not change.
     pub fn add(&mut self, name: &SourceName, inbox: Inbox, entropy: &dyn Entropy) -> Result<PathBuf> {
         self.enter(name, inbox, self.has_gate(), entropy)
     }
@@ -259,8 +260,8 @@ impl Registry {
         Ok(file)
     }
 
-    /// Removes a source from the list; false if it was not there. For a static user a reload of the server ends its
-    /// connections; for a user of the auth callout a ban does.
+    /// Removes a source, and returns false if it did not exist. To close its connections, reload the server for a
+    /// static user, or ban an auth callout user.
     pub fn remove(&mut self, name: &SourceName) -> Result<bool> {
         let was = self.sources.remove(name).is_some();
         if was {
@@ -296,8 +297,8 @@ impl Registry {
         self.dir.join(CONFIG_FILE)
     }
 
-    /// Writes the list first, then the configuration that is made from it. After a crash between the two, the next
-    /// change makes both agree.
+    /// Writes the list first, then the configuration generated from it. After a crash between the two writes, the next
+    /// change makes them consistent again.
     fn save(&self) -> Result<()> {
         let text = serde_json::to_string_pretty(self).context("writing the sources")?;
         write_secret(&self.dir.join(SOURCES_FILE), text.as_bytes())?;

@@ -150,7 +150,7 @@ fn accompanies(event: &Event) -> bool {
     matches!(event, Event::ConnectionSeen(_) | Event::AbilitiesSeen(_))
 }
 
-/// A short description of the event: its name and, if it has them, the person and the reason.
+/// A short description of the event: its name and, if present, its author and reason.
 pub(super) fn in_words(event: &Event) -> String {
     let name = event.name();
     match event {
@@ -212,7 +212,7 @@ pub(super) fn in_words(event: &Event) -> String {
     }
 }
 
-/// The event's name, with the person and the reason in its fields `by` and `reason`.
+/// The event's name, with the author and reason from its fields `by` and `reason`.
 fn with_person(event: &Event) -> String {
     let fields = serde_json::to_value(event).unwrap_or_default();
     let field = |name: &str| fields["data"][name].as_str();

@@ -1,7 +1,8 @@
-//! Compares a history with signed checkpoints: those in the log, and those that somebody stored elsewhere.
+//! Compares a history with signed checkpoints, both those in the log and those stored elsewhere.
 //!
-//! Somebody with a node's keys can write another history with valid checksums and seals. But that history does not
-//! have the roots that were signed before, and roots that are signed later differ from those of all other nodes.
+//! An attacker with a node's keys can write a different history with valid checksums and authentication tags. But that
+//! history does not produce the Merkle roots that were signed earlier, and roots signed later differ from those of all
+//! other nodes.
 
 use anyhow::{Context as _, Result};
 use data_encoding::BASE64;
@@ -18,7 +19,7 @@ use nodes::storage::log_reader::HistoryEntry;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// An expected head of the log, and where it comes from.
+/// An expected Merkle tree head, and where it comes from.
 #[derive(Clone, Debug)]
 pub struct ExpectedHead {
     pub from: String,
@@ -51,7 +52,7 @@ pub struct Audit {
     cluster: ClusterId,
     key: PublicKey,
     tree: RecentTree,
-    /// Sizes of heads that later entries contain, and their roots when they are known.
+    /// The tree sizes of heads in later entries, with their roots once known.
     sizes: BTreeMap<u64, Option<TreeHash>>,
 
     /// Ascending by size.
@@ -102,7 +103,7 @@ impl Audit {
         Audit { sizes, ..self }
     }
 
-    /// The next entry.
+    /// Processes the next entry.
     pub fn take(&mut self, entry: &HistoryEntry) -> Result<()> {
         let at = entry.entry.at;
         let place = || format!("{} at offset {}: entry {}", entry.file.display(), entry.offset, at.index);
@@ -169,7 +170,7 @@ impl Audit {
         self.checks.push(HeadCheck { from, size, holds, unknown, why, altered_among: altered });
     }
 
-    /// The results. Heads beyond the end of the history count as wrong.
+    /// Returns the results. Heads beyond the end of the history count as mismatches.
     #[must_use]
     pub fn checks(mut self) -> Vec<HeadCheck> {
         let size = self.tree.size();

@@ -1,5 +1,5 @@
-//! Evaluates a log with other scenarios and policies. It uses the stored signals of the log as far as they go, and
-//! replays the other entries.
+//! Back-tests other detection rules and policies on a log. It uses the log's cached signals as far as they reach, and
+//! replays the remaining entries.
 
 use super::fold::{Fold, check_reached};
 use super::moment::Moment;

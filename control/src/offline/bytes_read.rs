@@ -11,7 +11,7 @@ pub struct BytesRead {
     /// The bytes of earlier files.
     before: u64,
     file: Option<Arc<Path>>,
-    /// In that file.
+    /// The offset within that file.
     offset: u64,
 }
 

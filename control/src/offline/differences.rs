@@ -19,7 +19,7 @@ use projector::{Change, Flag, Projector, WantOperation};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One state, with its place in the log.
+/// One state, with its position in the log.
 #[derive(Clone, Serialize)]
 pub struct StateSummary {
     pub index: LogIndex,
@@ -27,7 +27,7 @@ pub struct StateSummary {
     pub digest: String,
     pub devices: u32,
     pub heartbeats: u64,
-    /// Skipped events of unknown kinds up to there, by kind.
+    /// The events of unknown kinds that were skipped up to this position, by kind.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub skipped: BTreeMap<u16, u64>,
 }
@@ -284,7 +284,7 @@ impl Causes {
         }
     }
 
-    /// Applies the orders that policies request only in this replay, after the last entry.
+    /// Applies the commands that policies request only in this replay, after the last entry.
     pub(super) fn order(&mut self, fold: &mut Fold, want: WantOperation, ordinal: u16) {
         let (device, kind) = (want.device, want.kind);
         let Some(slot) = fold.state().slot_of(&device) else { return };
@@ -365,8 +365,8 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
                 .push_str(&in_words(&event));
         }
     }
-    // A routine heartbeat cannot confirm an order, but it can change the device's condition, or show that no
-    // directive was obeyed.
+    // A routine heartbeat cannot confirm a command, but it can change the device's condition, or show that no directive
+    // was obeyed.
     for row in batch.heartbeats.rows() {
         let Some(device) = state.device(row.slot) else { continue };
         let unheeded = device.directive().is_some();

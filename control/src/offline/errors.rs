@@ -1,4 +1,4 @@
-//! Errors in files, with messages for commands that only read them, and with an exit code.
+//! Converts storage errors into messages and exit codes for commands that only read the log.
 
 use crate::exit::{CHECK_FAILED, USAGE, coded};
 use events::ids::LogIndex;

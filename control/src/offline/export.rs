@@ -1,13 +1,12 @@
 //! Exports events and state as tables, for other programs.
 //!
 //! ```text
-//!   fold ──▶ rows.rs (which rows a table has) ──▶ sheet.rs ──┬─ jsonl_sheet.rs: JSON Lines
-//!                                                            ├─ csv_sheet.rs: CSV
-//!                                                            └─ parquet_sheet.rs: Parquet
+//!   replay ──▶ rows.rs (the rows of each table) ──▶ sheet.rs ──┬─ jsonl_sheet.rs: JSON Lines
+//!                                                              ├─ csv_sheet.rs: CSV
+//!                                                              └─ parquet_sheet.rs: Parquet
 //! ```
 //!
-//! A file appears under its name only when it is complete: it is written to a temporary file, which is renamed at the
-//! end.
+//! Output files are written atomically: the data goes to a temporary file, which is renamed at the end.
 
 mod csv_sheet;
 mod data;
@@ -43,7 +42,7 @@ pub struct Export<'a> {
 }
 
 impl Table {
-    /// What the table needs of the log. Tables of the state have all their rows at the end.
+    /// The range of the log that the table needs. State tables take all their rows from the final state.
     #[must_use]
     pub fn needs(self, asked: Span) -> Span {
         match self {

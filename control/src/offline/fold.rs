@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Replays the logs of one or several nodes through the projector.
 pub struct Fold {
     pub logs: Logs,
-    /// The last entry of the state with which it began.
+    /// The index of the last entry in the state from which the replay started.
     pub started_after: Option<LogIndex>,
     /// An entry that was read, but is after the requested moment.
     lookahead: Option<HistoryEntry>,
@@ -172,7 +172,7 @@ impl Fold {
         check_reached(self.projector.applied(), until)
     }
 
-    /// The logs were read to their end.
+    /// Whether the logs have been read to the end.
     #[must_use]
     pub fn ended(&self) -> bool {
         self.ended
@@ -219,7 +219,7 @@ impl Fold {
         self.logs.bytes_passed()
     }
 
-    /// Errors in logs that other logs compensated.
+    /// Describes damage in one log that another log made up for.
     #[must_use]
     pub fn compensated_damage(&self) -> Vec<String> {
         self.logs.compensated_damage()

@@ -1,5 +1,5 @@
-//! Makes one history from the logs of one or several nodes. Entries that are missing in one log come from another,
-//! and entries with the same index must be equal.
+//! Merges the logs of one or more nodes into a single history. Entries missing from one log are taken from another, and
+//! entries with the same index must be equal.
 
 use super::bytes_read::BytesRead;
 use super::errors::{advice, refusal};
@@ -24,7 +24,7 @@ pub struct Logs {
     next: Option<LogIndex>,
     /// Entries that were returned.
     entries: u64,
-    /// The directories of the segments and the end of what is needed, to name missing files.
+    /// The segment directories and the end of the required range, used to report missing files.
     folders: Vec<PathBuf>,
     until: Moment,
 }
@@ -32,7 +32,7 @@ pub struct Logs {
 struct Source {
     reader: Reader,
     head: Head,
-    /// The last entry that it gave.
+    /// The last entry that this log returned.
     last: Option<LogIndex>,
     passed: BytesRead,
 }
@@ -73,13 +73,13 @@ impl Logs {
         Logs { sources, next: None, entries: 0, folders, until: Moment::END }
     }
 
-    /// An error names no missing file with entries after this moment.
+    /// Excludes files that contain only entries after this moment from errors about missing files.
     #[must_use]
     pub fn needed_until(self, until: Moment) -> Self {
         Logs { until, ..self }
     }
 
-    /// Begins with this entry, without reading earlier segments. `hint` is the place of an entry not after it.
+    /// Starts at this entry, without reading earlier segments. `hint` is the location of this entry or an earlier one.
     #[must_use]
     pub fn starting_at(self, index: LogIndex, hint: Option<EntryPlace>) -> Self {
         let near = |source: Source| match source.reader {
@@ -125,7 +125,8 @@ impl Logs {
         }
     }
 
-    /// As [`Logs::next_entry`], for commands that show a log and do not replay it: it goes on after missing entries.
+    /// Like [`Logs::next_entry`], but continues past missing entries. For commands that display a log without replaying
+    /// it.
     pub fn next_history(&mut self) -> Result<Option<History>> {
         if let Some(entry) = self.take_next()? {
             return Ok(Some(History::Entry(entry)));
@@ -204,7 +205,7 @@ impl Logs {
         self.sources.iter().map(|source| source.passed.bytes()).sum()
     }
 
-    /// Errors in logs that other logs compensated.
+    /// Describes damage in one log that another log made up for.
     #[must_use]
     pub fn compensated_damage(&self) -> Vec<String> {
         let failed = |source: &Source| match &source.head {
@@ -214,9 +215,9 @@ impl Logs {
         self.sources.iter().filter_map(failed).collect()
     }
 
-    /// No log has the next entry: all have ended, or it is missing everywhere. If one log ended properly with the
-    /// last entry, it compensates damage in another one, unless the damaged log continues: then the first is an older
-    /// copy, and the history is incomplete.
+    /// Called when no log has the next entry: either all have ended, or it is missing everywhere. A log that ended
+    /// cleanly at the last entry makes up for damage in another one, unless the damaged log continues. In that case the
+    /// clean log is an older copy, and the history is incomplete.
     fn end(&mut self) -> Result<()> {
         if let Some(cold) = self.in_cold_storage(self.next.unwrap_or(0), LogIndex::MAX) {
             let (from, through) = (self.next.unwrap_or(0), cold.through);

@@ -1,4 +1,4 @@
-//! A moment of the log: an index (4711), or a time ([`crate::times`]).
+//! A point in the log, given as an index (4711) or a time ([`crate::times`]).
 
 use crate::times::{TimeError, TimeRole, time};
 use events::ids::LogIndex;
@@ -13,7 +13,7 @@ pub enum Moment {
     Time(Timestamp),
 }
 
-/// What a command needs of a log: each entry from `since` on, and the state at `until`.
+/// The range of a log that a command needs: every entry from `since` on, and the state at `until`.
 #[derive(Clone, Copy, Debug)]
 pub struct Span {
     pub since: Moment,
@@ -46,7 +46,7 @@ impl Moment {
     /// After every entry.
     pub const END: Moment = Moment::Index(LogIndex::MAX);
 
-    /// Reads a moment that a person typed at `now`. `role` decides what a day means.
+    /// Parses a moment that the user typed at `now`. `role` determines whether a day means its start or its end.
     pub fn parse(text: &str, now: Timestamp, role: TimeRole) -> Result<Self, MomentError> {
         let plain = trim(text);
         let is_number = plain.bytes().all(|byte| byte.is_ascii_digit());

@@ -8,9 +8,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-/// Entries per part. Smaller parts would cost more for passing them, and larger ones would make the replay wait.
+/// Entries per chunk. Smaller chunks would add channel overhead, and larger ones would make the replay wait.
 const PART: usize = 64;
-/// Parts that may wait to be replayed.
+/// The maximum number of chunks queued for replay.
 const PARTS_AHEAD: usize = 16;
 
 pub(super) struct ReadAhead {

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use events::batch::{Batch, BatchError, EncodedEvent, access, split_stamp, stamped};
 use events::vocabulary::Event;
 
-/// The payload with the events that `replace` returns for a kind and its bytes. The other events keep their bytes, and
-/// all keep their numbers, which identify orders.
+/// Returns the payload with the events that `replace` returns for a kind and its bytes. Other events keep their bytes,
+/// and all events keep their ordinals, which identify commands.
 pub(super) fn with_events_replaced(
     payload: &[u8],
     mut replace: impl FnMut(u16, &[u8]) -> Option<Event>,

@@ -1,12 +1,11 @@
-//! Stores the signals of a log beside it, so that testing a rule does not need to fold a year of heartbeats each
-//! time.
+//! Caches a log's signals next to it, so that testing a rule does not have to replay a year of heartbeats each time.
 //!
 //! ```text
-//!   signals/00000000000000000000.signals ─▶ …000041.signals ─▶ …   one part of the log after the other, without a gap
+//!   signals/00000000000000000000.signals ─▶ …000041.signals ─▶ …   consecutive ranges of the log, without gaps
 //! ```
 //!
-//! Everything here can be made from the log again, and may be deleted at any time. Files that are missing, damaged,
-//! of another version, or out of date are replaced. Routine heartbeats have no entries here.
+//! The cache can be rebuilt from the log, and may be deleted at any time. Files that are missing, damaged, from another
+//! version, or out of date are replaced. Routine heartbeats have no entries here.
 
 mod file;
 
@@ -30,7 +29,7 @@ use std::sync::mpsc::sync_channel;
 const FOLDER: &str = "signals";
 /// Release 0.1.1 kept projector state here.
 const STATE_FOLDER: &str = "state";
-/// The most notes in one file, which are in memory until it is written.
+/// The maximum number of notes per file. They stay in memory until the file is written.
 const NOTES_MAX: usize = 400_000;
 /// A smaller log can be replayed quickly, so its signals are not stored.
 const LOG_BYTES_MIN: u64 = 32 * 1024 * 1024;
@@ -119,8 +118,8 @@ impl SignalStore {
         reached
     }
 
-    /// The consecutive files from the first entry on whose part of the log has not changed, and whether the last one
-    /// ends the log.
+    /// The contiguous run of files from the first entry whose log ranges are unchanged, and whether it reaches the end
+    /// of the log.
     fn chain(&self) -> (Vec<NotesFile>, bool) {
         let (mut chain, mut next) = (Vec::<NotesFile>::new(), None::<LogIndex>);
         let mut known: Option<Origin> = None;
@@ -179,7 +178,7 @@ impl SignalStore {
         self.dir.join(format!("{first:020}.{FOLDER}"))
     }
 
-    /// Deletes the files from this entry on, which are made again.
+    /// Deletes the files from this entry on, so that they are rebuilt.
     fn remove_from(&self, first: LogIndex) {
         let from = self.path(first);
         self.files()
@@ -223,7 +222,7 @@ pub struct SignalWriter<'a> {
     store: &'a SignalStore,
     from: LogIndex,
     open: Option<PendingFile>,
-    /// Why nothing is stored any more.
+    /// The error that stopped the caching.
     failed: Option<String>,
 }
 
@@ -235,7 +234,7 @@ struct PendingFile {
 }
 
 impl<'a> SignalWriter<'a> {
-    /// Earlier entries than `from` are stored already.
+    /// Entries before `from` are already stored.
     #[must_use]
     pub fn from(store: &'a SignalStore, from: LogIndex) -> Self {
         let failed = create_dir(&store.dir).err().map(|error| format!("{error:#}"));
@@ -245,7 +244,7 @@ impl<'a> SignalWriter<'a> {
         SignalWriter { store, from, open: None, failed }
     }
 
-    /// Must be called for every entry, also without signals.
+    /// Must be called for every entry, even one without signals.
     pub fn take(&mut self, fold: &Fold, folded: &FoldedEntry, notes: &[Note]) {
         if folded.index < self.from || self.failed.is_some() {
             return;

@@ -1,4 +1,4 @@
-//! Finds where to begin reading for a span of the log: at a replay snapshot, or at the segment with a moment.
+//! Finds where to start reading for a range of the log: at a replay snapshot, or at the segment that contains a moment.
 
 use super::fold::Fold;
 use super::logs::Logs;
@@ -32,7 +32,8 @@ pub fn open_fold(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Fold
     })
 }
 
-/// The entries after the last replay snapshot before `span`, and what `read` takes from that point; or all entries.
+/// The entries after the last replay snapshot before `span`, and what `read` extracts from that snapshot. Without a
+/// snapshot, returns all entries.
 pub fn open_after_point<T>(
     data: &[PathBuf],
     keyring: &Keyring,

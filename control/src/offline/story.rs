@@ -1,4 +1,4 @@
-//! A device's complete history, from files.
+//! Reconstructs a device's complete history from log files.
 
 use super::fold::Fold;
 use super::moment::Moment;
@@ -27,7 +27,7 @@ pub fn device_story(
     mut on_entry: impl FnMut(&Fold),
 ) -> Result<DeviceStory> {
     let mut story = WholeStory::of(device);
-    // The lines that a replay snapshot has already.
+    // Include the history lines that the replay snapshot already contains.
     story.follow(fold.state(), false);
     while let Some(folded) = fold.next_up_to(until)? {
         on_entry(fold);
@@ -40,7 +40,7 @@ pub fn device_story(
     Ok(DeviceStory { applied: state.applied(), summary, lines: story.end(state) })
 }
 
-/// The device is not in the log.
+/// The error for a device that is not in the log.
 pub fn unknown(device: DeviceId, applied: LogIndex) -> anyhow::Error {
     coded(REFUSED, format!("{device} is not in the log up to entry {applied}"))
 }

@@ -1,4 +1,4 @@
-//! What needs a person's decision: cases, the worst first, and findings without a case.
+//! Items that need an operator's decision: cases, worst first, and flags without a case.
 
 use crate::api::{Api, Query};
 use crate::exit::catch_refusal;
@@ -12,11 +12,11 @@ use projector::{CaseStanding, CaseView};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Cases per request, and the most that are read.
+/// Cases per request, which is also the maximum number that is read.
 pub const PAGE: usize = 1_000;
 /// The time limit for searching old cases. Then the results so far are shown.
 pub(super) const LOOK_FOR: Duration = Duration::from_millis(500);
-/// The most undecided cases that are counted.
+/// The maximum number of undecided cases to count.
 pub const COUNTED_MAX: usize = 100;
 /// The number of cases, the worst ones, whose evidence is read for the list.
 const WITH_HISTORY_MAX: usize = 12;
@@ -47,7 +47,7 @@ impl<T> WithHistory<T> {
     }
 }
 
-/// Reads the open cases and findings, perhaps only of one kind, with the history of the first ones.
+/// Reads the open cases and flags, optionally of one kind, with the device history for the first ones.
 pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<PendingDecisions> {
     let (cases, findings) = undecided_items(api, kind).await?;
     let (cases, findings) = tokio::join!(
@@ -107,13 +107,13 @@ fn needs_decision(case: &CaseView) -> bool {
     case.standing == CaseStanding::Asks || case.decision.is_none()
 }
 
-/// None from a node of an earlier version, which has no cases.
+/// Returns no cases for a node of an earlier version, which does not support them.
 async fn cases_where(api: &Api, query: Query<'_>) -> Result<Vec<CaseView>> {
     let cases = pages::first::<CasePage>(api, "/v1/cases", query, PAGE, LOOK_FOR).await;
     Ok(catch_refusal(cases)?.unwrap_or_default())
 }
 
-/// The case can be decided without the history.
+/// Errors are ignored, because the case can be decided without the device history.
 async fn story(api: &Api, device: Option<DeviceId>) -> Option<Story> {
     let device = device?;
     api.get(&format!("/v1/devices/{device}/story")).await.ok()

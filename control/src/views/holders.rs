@@ -4,7 +4,7 @@ use crate::output::joined;
 use events::vocabulary::shared::Factor;
 use projector::view::HolderView;
 
-/// What one of several terminals with an identity was asked to prove, and did.
+/// Describes the challenge issued to one of the terminals that share an identity, and its result.
 #[must_use]
 pub fn proof_of(holder: &HolderView) -> Option<String> {
     let names = |factors: &[Factor]| joined(factors, ", ");

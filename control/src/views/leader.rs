@@ -1,4 +1,4 @@
-//! Which leader the nodes agree on. During an election a node may still name the last one.
+//! Determines which leader the nodes agree on. During an election, a node may still report the previous leader.
 
 use nodes::api::shapes::{MemberStanding, MemberView, Role, Status};
 

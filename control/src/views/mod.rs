@@ -1,9 +1,9 @@
-//! The data for people, without its layout: `muster top`, `muster console` and `--json` share it.
+//! Presentation data, independent of layout. `muster top`, `muster console` and `--json` share it.
 //!
 //! ```text
-//!   operators' API ──▶ OverviewReader ──▶ Overview ──┬─▶ top       a terminal
-//!                                                    ├─▶ console   a browser
-//!                                                    └─▶ --json
+//!   operator API ──▶ OverviewReader ──▶ Overview ──┬─▶ top       a terminal
+//!                                                  ├─▶ console   a browser
+//!                                                  └─▶ --json
 //! ```
 
 pub mod cases;

@@ -3,10 +3,10 @@
 use crate::output::thousands;
 use projector::view::{Delays, FindingCounts, MonthReport, ReportRow};
 
-/// The rows of one table that people are shown.
+/// The number of rows displayed per table.
 pub const ROWS_SHOWN: usize = 12;
 
-/// A name, and how to write that number.
+/// A figure's name, and a function that formats it.
 pub type Figure = (&'static str, fn(&FindingCounts) -> String);
 
 /// The numbers of a whole month.
@@ -28,7 +28,7 @@ pub const FIGURES: [Figure; 15] = [
     ("from attack to operator decision", |counts| delays(counts.to_decision)),
 ];
 
-/// The columns of a row, after its findings in this month and in the one before.
+/// The columns that follow a row's flag counts for this month and the previous one.
 pub const COLUMNS: [Figure; 5] = [
     ("confirmed", |counts| thousands(counts.confirmed)),
     ("wrong", |counts| thousands(counts.wrong)),
@@ -37,7 +37,7 @@ pub const COLUMNS: [Figure; 5] = [
     ("to decision", median_to_decision),
 ];
 
-/// Each table, with what its rows are.
+/// Each table, with a label for its rows.
 #[must_use]
 pub fn tables(report: &MonthReport) -> [(&'static str, &[ReportRow]); 4] {
     [

@@ -17,7 +17,7 @@ use projector::view::{BreakerView, ChartBar, Charts};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The least time between two readings for a rate, in milliseconds of log time.
+/// The minimum time between two readings for computing a rate, in milliseconds of log time.
 const RATE_OVER_MILLIS_MIN: u64 = 500;
 
 /// Everything that the first screen shows.
@@ -26,18 +26,19 @@ pub struct Overview {
     pub cluster: ClusterId,
     pub log_time: Timestamp,
     pub applied: LogIndex,
-    /// The worst first.
+    /// Health issues, worst first.
     pub troubles: Vec<ClusterTrouble>,
     pub devices: u32,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub heartbeats: u64,
-    /// Between two readings; of the last minute, if there is only one. None if nothing was counted yet.
+    /// The throughput between two readings, or over the last minute if there is only one. `None` if nothing has been
+    /// counted yet.
     pub heartbeats_per_second: Option<f64>,
     /// Silent devices, by region.
     pub silent: BTreeMap<String, u32>,
     /// Open flags.
     pub flags: BTreeMap<FlagKind, u32>,
-    /// Cases that need a person's decision, at most [`cases::COUNTED_MAX`].
+    /// Cases that need an operator's decision, at most [`cases::COUNTED_MAX`].
     pub undecided: usize,
     pub breaker: BreakerView,
     /// Lots and regions for which the circuit breaker stopped automation.

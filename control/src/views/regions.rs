@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RegionStatus {
     pub region: String,
-    /// Members that another member or the operator reaches, and all members.
+    /// The number of members that another member or the operator can reach. `nodes` is the total.
     pub nodes_well: usize,
     pub nodes: usize,
     /// Members that use a NATS server of their own region.

@@ -17,53 +17,53 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The time limit for reading the devices of one kind of findings.
+/// The time limit for reading the devices with one kind of flag.
 const READ_FOR: Duration = Duration::from_secs(60);
 
-/// Findings of one kind that are shown.
+/// The number of flags shown per kind.
 const LATEST: usize = 3;
 
 #[derive(Serialize)]
 pub struct Report {
-    /// The kinds of findings, those on most devices first.
+    /// One summary per kind of flag, sorted by number of devices, largest first.
     pub found: Vec<FindingSummary>,
     /// Commands that operators issued, sorted by first occurrence. Expired bans are omitted.
     pub ordered: Vec<OrderSummary>,
 }
 
-/// All findings of one kind.
+/// A summary of all flags of one kind.
 #[derive(Debug, Serialize)]
 pub struct FindingSummary {
     pub kind: FlagKind,
-    /// The sentence of the kind, if it describes all of them.
+    /// The description of this kind of flag, if it applies to all of them.
     pub means: Option<&'static str>,
     pub findings: usize,
-    /// Nobody closed these.
+    /// The number of flags that are still open.
     pub open: usize,
     pub first: Timestamp,
     pub last: Timestamp,
     pub latest: Vec<LatestFinding>,
     pub devices: usize,
-    /// Those of them that have an open finding.
+    /// The devices that have an open flag.
     pub flagged: usize,
-    /// Those with an open finding and a license.
+    /// The devices that have an open flag and a license.
     pub licensed: usize,
-    /// What most devices with an open finding have in common.
+    /// The properties shared by most devices with an open flag.
     pub common: Vec<SharedProperty>,
-    /// What automation did, in how many cases.
+    /// The automated steps that were taken, with the number of cases for each.
     pub taken: BTreeMap<OperationKind, StepCounts>,
-    /// Cases in which people are asked to allow a step.
+    /// Cases in which a step awaits an operator's approval.
     pub asks: usize,
-    /// Steps that the circuit breaker holds.
+    /// Steps that the circuit breaker has paused.
     pub held: usize,
 }
 
-/// One of the latest findings.
+/// One of the most recent flags.
 #[derive(Debug, Serialize)]
 pub struct LatestFinding {
     pub flag: FlagId,
     pub subject: FlagSubject,
-    /// The finding in words, if a scenario raised it.
+    /// The flag's description, if a detection rule raised it.
     pub says: Option<String>,
 }
 
@@ -136,7 +136,7 @@ async fn flags(api: &Api, since: Moment) -> Result<Vec<FlagView>> {
     Ok(flags)
 }
 
-/// The first items of a list whose latest ones come first, up to those that are too old.
+/// Reads a list that is sorted newest first, until the items become too old.
 async fn latest<P: pages::Page>(
     api: &Api,
     path: &str,
@@ -152,7 +152,7 @@ async fn latest<P: pages::Page>(
     Ok(latest)
 }
 
-/// The findings of one kind, and their devices.
+/// Summarizes the flags of one kind, and their devices.
 fn found(
     kind: FlagKind,
     flags: &[FlagView],

@@ -12,7 +12,7 @@ use projector::view::{CodeKind, LicenseState, LicenseView};
 /// A set of codes.
 #[derive(Clone, Debug)]
 pub enum Sale {
-    /// By its whole reference.
+    /// An order, identified by its full reference.
     Order(String),
     Batch(CodeBatchId),
 }

@@ -1,4 +1,4 @@
-//! The scenarios in force.
+//! The detection rules (scenarios) in force.
 
 use crate::api::Api;
 use crate::exit::catch_refusal;

@@ -51,7 +51,7 @@ pub fn license_text(license: &FoundLicense) -> String {
     }
 }
 
-/// `may play`, or the reason why not; a dash from nodes that do not say.
+/// `may play`, or the reason why not. A dash if the node does not report it.
 #[must_use]
 pub fn service_text(service: Option<&Service>) -> String {
     match service.map(|service| service.reason) {

@@ -1,4 +1,4 @@
-//! The series for charts: one value per hour or day, also for gaps, divided into parts.
+//! Time series for charts: one value per hour or day, with gaps filled in, broken down by region or kind.
 
 use super::overview::region_name;
 pub use events::time::DAY_MILLIS;
@@ -7,7 +7,7 @@ use events::time::Timestamp;
 use projector::view::{ChartBar, Charts, SessionStart};
 use std::collections::BTreeMap;
 
-/// The most separate parts. The others are combined into the last one.
+/// The maximum number of separate parts. The rest are combined into the last one.
 const PARTS_MAX: usize = 5;
 const OTHERS: &str = "other";
 
@@ -83,7 +83,7 @@ const fn cause_of(start: SessionStart) -> &'static str {
     }
 }
 
-/// The hours count silent devices when they end. The last one has not ended.
+/// An hourly bucket counts silent devices when it closes. The last bucket is still open, so it uses the current count.
 fn with_silent_devices_now(charts: &Charts) -> Vec<ChartBar> {
     let mut hours = charts.hours.clone();
     if let Some(last) = hours.last_mut() {

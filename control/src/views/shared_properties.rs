@@ -1,4 +1,4 @@
-//! What the devices of many cases have in common. Under an attack this leads to its origin.
+//! Finds the properties that the devices in many cases share. During an attack, they point to its origin.
 
 use super::cases::LOOK_FOR;
 use crate::api::Api;
@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Fewer devices are quickly looked at one by one.
+/// Fewer devices than this are easy to inspect individually.
 const DEVICES_MIN: usize = 20;
 
 /// A property that more than half of the devices share.
@@ -37,7 +37,7 @@ pub async fn in_common(
     (found.len() >= DEVICES_MIN).then(|| (found.len(), shared(&found)))
 }
 
-/// Those of these devices that have an open flag of this kind, or as many as are found in this time.
+/// Those of these devices that have an open flag of this kind, or as many as are found before the time limit.
 pub async fn flagged(
     api: &Api,
     kind: &str,

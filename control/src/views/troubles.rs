@@ -24,7 +24,7 @@ pub struct ClusterTrouble {
 }
 
 impl ClusterTrouble {
-    /// The cause, after the nodes that have it.
+    /// The cause, prefixed with the affected nodes.
     #[must_use]
     pub fn cause(&self) -> String {
         match self.nodes.is_empty() {
@@ -57,7 +57,7 @@ pub const fn exit_code(severity: Severity) -> i32 {
     }
 }
 
-/// The answers of all nodes of a context to one question for their status.
+/// The responses of all nodes in a context to one status request.
 pub struct Survey {
     /// By URL.
     pub answers: Vec<(String, Result<Status>)>,
@@ -201,7 +201,7 @@ impl Survey {
         })
     }
 
-    /// The names of the nodes, in groups with the same receivers of webhooks. Older nodes do not report them.
+    /// The node names, grouped by their webhook receivers. Older nodes do not report receivers.
     #[must_use]
     pub fn by_receivers(&self) -> Vec<String> {
         let mut alike: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
@@ -244,7 +244,7 @@ fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     trouble.because(format!("{what}: {why}"))
 }
 
-/// Whether two nodes of one level have different digests at one index.
+/// Whether two nodes at the same feature level have different digests at the same index.
 fn differ<'a>(digests: impl Iterator<Item = &'a DigestAt> + Clone) -> bool {
     let all = || digests.clone();
     all().any(|one| {

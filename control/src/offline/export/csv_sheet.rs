@@ -46,8 +46,8 @@ impl Sheet for CsvSheet {
     }
 }
 
-/// Shortens the longest lists in JSON until it fits. A field beside each has the number of omitted items, so that the
-/// items keep one type. The other formats have complete lists.
+/// Truncates the longest lists in a JSON value until it fits in a cell. A sibling field of each list records the number
+/// of omitted items, so that the items keep a single type. The other formats contain complete lists.
 fn within_a_cell(mut value: Value) -> String {
     loop {
         let text = value.to_string();
@@ -68,7 +68,7 @@ fn longest_list(value: &Value) -> Option<(usize, String)> {
             // Nested lists are removed with their items.
             Value::Array(list) => found.push((list.len(), place.to_owned())),
             Value::Object(map) => map.iter().for_each(|(name, value)| {
-                // A JSON pointer spells these two signs in this way.
+                // JSON Pointer escapes these two characters.
                 let name = name.replace('~', "~0").replace('/', "~1");
                 walk(value, &format!("{place}/{name}"), found);
             }),
@@ -92,7 +92,8 @@ fn halve(value: &mut Value, place: &str) {
             let count = &mut around[format!("{name}_left_out")];
             *count = (count.as_u64().unwrap_or(0) + omitted).into();
         }
-        // Nothing is beside it, so the count is its last item. Such lists have objects as items.
+        // A top-level list has no sibling field, so the count becomes its last item. The items of such lists are
+        // objects.
         None => {
             let before = list.last().and_then(|last| last.get("left_out")?.as_u64());
             list.truncate(keep);

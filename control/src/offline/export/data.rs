@@ -1,7 +1,7 @@
-//! The fields of an event, as the column `data` has them.
+//! Builds the `data` column from an event's fields.
 //!
-//! Programs such as pyarrow want one type for each name in a file. Where two kinds of events have a field of the same
-//! name and different types, the kind with more rows keeps the name.
+//! Programs such as pyarrow require each field name to have a single type within a file. If two kinds of events have a
+//! field with the same name but different types, the kind with more rows keeps the name.
 
 use anyhow::{Context as _, Result};
 use events::vocabulary::shared::ComponentKind;

@@ -1,4 +1,4 @@
-//! JSON Lines: one object a row, keys in the order of the columns.
+//! Writes JSON Lines: one object per row, with keys in column order.
 
 use super::sheet::{Cell, Column, Sheet};
 use anyhow::{Context as _, Result};

@@ -1,4 +1,4 @@
-//! The check that a name has one type in a file.
+//! Checks that each field name has a single type within a file.
 
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -83,7 +83,7 @@ impl ColumnBuffer {
             ColumnBuffer::Numbers(values, presence) => {
                 presence.push(present);
                 match cell {
-                    // Parquet keeps an unsigned number as the signed one of the same bits.
+                    // Parquet stores an unsigned integer as the signed integer with the same bits.
                     Cell::Number(number) => values.push(number.cast_signed()),
                     Cell::Time(time) => values.push(time.as_millis().cast_signed()),
                     Cell::Null | Cell::Text(_) | Cell::Json(_) => {}

@@ -43,7 +43,7 @@ pub(super) enum Cell {
 pub(super) trait Sheet {
     fn row(&mut self, cells: Vec<Cell>) -> Result<()>;
 
-    /// Writes the rest. Without this the table is incomplete.
+    /// Flushes the remaining output. The table is incomplete until this is called.
     fn finish(self: Box<Self>) -> Result<()>;
 }
 

@@ -1,4 +1,4 @@
-//! A file that appears under its name only when it is complete. After an error nothing is left.
+//! Writes a file atomically: it gets its final name only when complete, and an error leaves nothing behind.
 
 use crate::unfinished::UnfinishedPath;
 use anyhow::{Context as _, Result};
@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
-/// Only its owner can read it, because it has data of terminals.
+/// Only the file's owner can read it, because it contains terminal data.
 pub(super) struct WholeFile {
     temporary: NewFile,
     path: PathBuf,
@@ -28,7 +28,7 @@ impl WholeFile {
         Ok(BufWriter::new(file.with_context(|| format!("writing {}", self.path.display()))?))
     }
 
-    /// Writes it to the disk and gives it its final name.
+    /// Syncs the file to disk and renames it to its final name.
     pub(super) fn appear(self) -> Result<()> {
         self.temporary.replace().with_context(|| format!("writing {}", self.path.display()))
     }
@@ -47,7 +47,7 @@ mod tests {
         WholeFile::beside(&path("whole")).unwrap().appear().unwrap();
         let half = WholeFile::beside(&path("half")).unwrap();
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
-        // As a second Ctrl-C does, which runs no destructors.
+        // Simulates a second Ctrl-C, which runs no destructors.
         remove_all();
         assert!(path("whole").exists() && !half.temporary.temporary_path().exists());
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);

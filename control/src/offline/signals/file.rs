@@ -45,14 +45,14 @@ pub(super) struct EntryRange {
     pub last: LogIndex,
     /// Log time at the last entry.
     pub until: Timestamp,
-    /// The log ended there.
+    /// Whether the log ended at the last entry.
     pub ends: bool,
 }
 
 /// The log file from which the notes were made. They are valid while it is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
-    /// Below the data directory.
+    /// The path relative to the data directory.
     pub name: String,
     pub bytes: u64,
     /// A digest of its beginning and end.
@@ -191,7 +191,7 @@ impl NotesFile {
     }
 }
 
-/// Indices and times are stored as differences.
+/// Delta-encodes the indexes and times.
 fn packed(entries: Vec<NotedEntry>) -> Vec<NotedEntry> {
     let (mut index, mut stamp) = (0, Timestamp::ZERO);
     let pack = |(at, now, noted): NotedEntry| {
