@@ -5,7 +5,7 @@ mod orders;
 mod theft;
 
 use super::Global;
-use super::device_text::{human_detail, human_replayed_story, human_story};
+use super::device_text::{epoch_text, human_detail, human_replayed_story, human_story};
 use super::log_files::warn_of_damage;
 use super::naming::LabelArguments;
 use super::progress::Progress;
@@ -231,7 +231,7 @@ impl ListArguments {
 const COLUMNS: &[Column<DeviceSummary>] = &[
     ("device", |device| device.device.to_string()),
     ("legitimacy", |device| device.legitimacy.to_string()),
-    ("epoch", |device| device.epoch.to_string()),
+    ("epoch", epoch_text),
     ("source", |device| or_dash(device.source.as_ref())),
     ("heartbeats", |device| device.heartbeats.to_string()),
     ("last seen", |device| when(device.last_heard)),

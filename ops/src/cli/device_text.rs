@@ -10,6 +10,15 @@ use control::views::search::service_text;
 use nodes::api::shapes::{DeviceDetail, Story};
 use projector::view::{DeviceSummary, Explanation, FlagView, RefusedView, Service, StoryLine};
 
+/// The confirmed epoch. After activation, the first epoch is pending until a heartbeat or a resume confirms it.
+pub(super) fn epoch_text(summary: &DeviceSummary) -> String {
+    match summary.epoch {
+        0 if summary.pending.is_empty() => "none".to_owned(),
+        0 => "pending".to_owned(),
+        epoch => epoch.to_string(),
+    }
+}
+
 pub(super) fn human_detail(detail: &DeviceDetail) -> String {
     let DeviceSummary { device, legitimacy, lot, station, unit, record, .. } = &detail.summary;
     let summary = &detail.summary;
@@ -20,7 +29,7 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
          received      {}, most recently {}; boot {}, firmware {}\n",
         when(summary.burned_at),
         summary.imported,
-        summary.epoch,
+        epoch_text(summary),
         summary.pending.len(),
         summary.superseded.len(),
         summary.suite.map_or("-", |suite| suite.as_str()),
@@ -30,6 +39,9 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
         summary.boot_count,
         summary.firmware,
     );
+    if let Some(label) = &summary.label {
+        text.push_str(&format!("label         {label}\n"));
+    }
     if let Some(service @ Service { action, until, .. }) = &summary.service {
         let until = until.map(|until| format!(" until {until}")).unwrap_or_default();
         let action = action.map(|action| format!("; the customer's next step: {action}")).unwrap_or_default();
@@ -46,6 +58,9 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
             when(license.expires)
         )),
         None => text.push_str("license       none\n"),
+    }
+    if let Some(reference) = detail.license.as_ref().and_then(|license| license.reference.as_ref()) {
+        text.push_str(&format!("reference     {reference}\n"));
     }
     for flag in &detail.flags {
         text.push_str(&format!("flag          {}\n", human_flag(flag)));

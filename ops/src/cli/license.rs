@@ -415,6 +415,7 @@ fn human_license(license: &LicenseView) -> String {
         when(license.expires),
     );
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
+    license.reference.iter().for_each(|reference| say("reference", reference.clone()));
     license.paid_until().into_iter().for_each(|paid| say("paid until", when(paid)));
     license.paused_until.into_iter().for_each(|until| say("paused until", when(until)));
     if let Some(PlanChange { name, entitlements, starts }) = &license.next_plan {

@@ -121,7 +121,7 @@ impl NamingTotals {
     }
 
     /// Prints the totals, and the lines that were refused.
-    fn finish(mut self, global: &Global, unit: &str) -> Result<()> {
+    fn finish(mut self, global: &Global, noun: &str) -> Result<()> {
         self.refused.sort_by_key(|refused| refused.line);
         self.lines_rounded.sort_unstable();
         if !self.lines_rounded.is_empty() {
@@ -132,7 +132,7 @@ impl NamingTotals {
             ));
         }
         global.print(&self, |totals| {
-            let done = format!("{} updated at log index {}", counted(totals.named, unit), totals.index);
+            let done = format!("{} updated at log index {}", counted(totals.named, noun), totals.index);
             let refused =
                 by_reason(totals.refused.iter().map(|refused| (refused.line, refused.why.as_str())));
             [vec![done], refused].concat().join("\n")
@@ -150,10 +150,11 @@ impl NamingTotals {
 pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<()> {
     let Some(list) = &arguments.list else {
         let device = arguments.device.ok_or_else(|| usage("specify a device and its label, or --list"))?;
+        let what = if arguments.label.is_some() { "set" } else { "erased" };
         let body = LabelUnits { labels: vec![DeviceLabel { device, label: arguments.label }], by: None };
         let done: Done = global.api()?.post("/v1/labels", &body).await?;
-        return NamingTotals { named: 1, index: done.index, ..NamingTotals::default() }
-            .finish(global, "unit");
+        let totals = NamingTotals { named: 1, index: done.index, ..NamingTotals::default() };
+        return global.print(&totals, |_| format!("label of {device} {what} at log index {}", done.index));
     };
     let (mut labels, api) = (read_labels(list)?, global.api()?);
     let erased = labels.iter().filter(|(_, unit)| unit.label.is_none()).count();
@@ -166,7 +167,7 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
         async |labels| api.post("/v1/labels?skip_unknown=true", &LabelUnits { labels, by: None }).await;
     let send = async |some: &[(usize, DeviceLabel)]| totals.send((some, Decline::UnknownDevice), &send).await;
     send_in_parts(global, (rows, "unit"), labels.chunks(LABELS_PER_EVENT_MAX), send).await?;
-    totals.finish(global, "unit")
+    totals.finish(global, "label")
 }
 
 /// Such as `1.23457E+12`.
@@ -238,7 +239,7 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
             .await
     };
     send_in_parts(global, (count, "code"), rows.chunks(ROWS_MAX), send).await?;
-    totals.finish(global, "code")
+    totals.finish(global, "reference")
 }
 
 /// Uses one request while `has_lists` is true. Older nodes need one request per reference.

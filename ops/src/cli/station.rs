@@ -305,8 +305,12 @@ fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result
     let is_last = again.is_none() && was_exported;
     let same =
         if is_last { "no unit was provisioned since the last export, so this repeats it: " } else { "" };
-    let next =
-        format!("Next: muster manifest import {} --factory-key factory.pub", shell_word(file.to_string()));
+    // The station does not know where the operator keeps the factory's public key.
+    let next = format!(
+        "Next: muster manifest import {} --factory-key FACTORY_DIR/factory.pub\n\
+         FACTORY_DIR is the directory that `muster keys create` wrote the factory's keys to.",
+        shell_word(file.to_string())
+    );
     let text = format!("{same}manifest {manifest} with {} in {file}{more}\n{next}", counted(units, "unit"));
     global.answer(fields! { manifest, units, left, again: was_exported, file: out }, &text)
 }

@@ -175,8 +175,8 @@ fn human_recovery(reached: &[&Status]) -> String {
         let RestoreProgress { restored_at, recovery_point, returned, not_returned, awaiting_code, .. } = restore;
         let point = recovery_point.map(|point| format!(", to the recovery point {point}")).unwrap_or_default();
         format!(
-            "restored: at {restored_at}{point}\nterminals since then: {returned} returned, {not_returned} not yet, {awaiting_code} need \
-             their activation code again\n"
+            "restored: at {restored_at}{point}\nterminals since the restore: {returned} reconnected, \
+             {not_returned} not reconnected yet, {awaiting_code} waiting for their activation code\n"
         )
     });
     backup.into_iter().chain(restore).collect()
