@@ -1,14 +1,21 @@
-//! The program on the terminal: a pure protocol machine and a thin shell around it.
+//! The terminal agent: a pure protocol state machine inside a thin I/O layer (the *shell*).
 //!
 //! ```text
-//!   OTP, components ──▶ boot check ──▶ Machine ◀──▶ shell ◀──▶ NATS, state file, clock, entropy
+//!  OTP, components ──▶ boot check ──▶ Machine ◀──▶ shell ◀──▶ NATS, state file, clock, entropy
 //! ```
 //!
-//! [`machine`] makes every decision and does no I/O; [`shell`] does the I/O and makes no decision; [`cli`] is the
-//! command line. [`platform`] reads the terminal's clock, randomness and flash. [`license`] gives apps the license
-//! token, [`hooks`] runs the vendor's programs when the terminal's rights change, and [`update`] installs software,
-//! which is all that a restricted terminal may do. `muster fleet` drives the same machine for many simulated
-//! terminals in one process. [`access`] gets a player's access token from an authorizer.
+//! - [`machine`] makes every decision and does no I/O. `muster fleet` uses it to run many simulated terminals in one
+//!   process.
+//! - [`shell`] does the I/O and makes no decisions.
+//! - [`cli`] is the command line.
+//! - [`platform`] provides the terminal's clocks, randomness and flash storage.
+//! - [`license`] serves the license token to apps.
+//! - [`hooks`] runs the vendor's programs when the terminal's service mode changes.
+//! - [`update`] installs software updates, which is all that a restricted terminal may do.
+//! - [`access`] obtains a player's access token from an authorizer.
+//!
+//! In this crate, *sealed* means encrypted and authenticated, and to *open* is to decrypt and verify.
+//! A terminal's *standing* is its service mode: full or restricted.
 
 #![warn(clippy::print_stderr, reason = "it panics on a full disk, and the exit code is then useless")]
 

@@ -26,7 +26,7 @@
 #define DEFAULT_SOCKET "/run/muster/license.sock"
 #define DEFAULT_TIMEOUT_MS 6000
 #define CONNECT_AGAIN_MS 10
-/* The longest lines, with their line feed. */
+/* Maximum line lengths, including the line feed. */
 #define QUESTION_BYTES_MAX 256
 #define ANSWER_BYTES_MAX 4096
 
@@ -39,7 +39,7 @@
 /* After a burst, the agent gives each user one license token per second. */
 #define AGENT_RATE_INTERVAL_MS 1000
 
-/* Reading JSON. The text ends with a zero byte. A null pointer means "not found", and each function accepts it. */
+/* JSON parsing. The input is NUL-terminated. A null pointer means "not found", and each function accepts it. */
 
 static const char *skip_blanks(const char *at) { return at ? at + strspn(at, " \t\r") : NULL; }
 
@@ -88,7 +88,7 @@ static uint64_t number(const char *value) {
     return result;
 }
 
-/* False if `value` is no text, or had to be cut. The agent writes \u only for control characters, which become blanks. */
+/* False if `value` is not a string, or was truncated. The agent uses \u only for control characters, which become spaces. */
 static bool copy_text(const char *value, char *to, size_t size) {
     const char *end = skip_text(value);
     size_t length = 0;
@@ -102,7 +102,7 @@ static bool copy_text(const char *value, char *to, size_t size) {
             if (!strchr("\"\\/", byte)) byte = ' ';
         }
         if (length == size - 1) {
-            /* Never cut inside a character. */
+            /* Never truncate inside a UTF-8 character. */
             while (length > 0 && (byte & 0xc0) == 0x80) byte = to[--length];
             to[length] = 0;
             return false;
@@ -115,7 +115,7 @@ static bool copy_text(const char *value, char *to, size_t size) {
 
 #define COPY_TEXT(object, name, field) copy_text(member(object, name), field, sizeof(field))
 
-/* Writes `before`, `text` as the inside of a JSON text, and `after`. False if the line is too long. */
+/* Writes `before`, `text` with JSON string escaping, and `after`. False if the line is too long. */
 static bool write_question(char line[QUESTION_BYTES_MAX + 1], const char *before, const char *text, const char *after) {
     size_t length = strlen(before);
     memcpy(line, before, length);
@@ -167,14 +167,14 @@ static muster_result talk(muster_client *client, int fd, const char *path, const
         return no_agent(client, path);
     }
     memcpy(address.sun_path, path, strlen(path));
-    /* EAGAIN: the queue of the socket is full. */
+    /* EAGAIN: the socket's listen backlog is full. */
     while (connect(fd, (const struct sockaddr *)&address, sizeof address) != 0) {
         if (errno != EAGAIN && errno != EINTR) return no_agent(client, path);
         if (now_ms() >= deadline) return too_late(client);
         poll(NULL, 0, CONNECT_AGAIN_MS);
     }
-    /* A new connection takes the whole line at once. An agent that refuses may have closed it, and its answer can still
-     * be read. */
+    /* The whole line fits into a new connection's send buffer. Ignore errors: an agent that refuses may already have
+     * closed the connection, and its response can still be read. */
     (void)send(fd, question, strlen(question), MSG_NOSIGNAL);
     for (size_t length = 0; length < ANSWER_BYTES_MAX;) {
         struct pollfd wanted = {fd, POLLIN, 0};
@@ -195,7 +195,7 @@ static muster_result talk(muster_client *client, int fd, const char *path, const
     return bad_answer(client);
 }
 
-/* MUSTER_OK if `answer` is a line, and no refusal. */
+/* Returns MUSTER_OK if the agent responded with a complete line that is not a refusal. */
 static muster_result ask(muster_client *client, const char *question, char answer[ANSWER_BYTES_MAX]) {
     const char *path = client->socket ? client->socket : DEFAULT_SOCKET;
     client->refused[0] = client->explained[0] = 0;
@@ -208,7 +208,7 @@ static muster_result ask(muster_client *client, const char *question, char answe
     return COPY_TEXT(answer, "refused", client->refused) ? MUSTER_REFUSED : bad_answer(client);
 }
 
-/* The questions. */
+/* Requests to the agent. */
 
 static muster_result ask_state(muster_client *client, const char *question, muster_state *state) {
     char answer[ANSWER_BYTES_MAX];
@@ -256,7 +256,7 @@ muster_result muster_activate(muster_client *client, const char *code, muster_st
         write_question(question, "{\"ask\":\"activate\",\"code\":\"", code, "\"}\n")
             ? ask_state(client, question, state)
             : fail(client, MUSTER_REFUSED, "CODE_MISTYPED", "this is too long for an activation code");
-    /* The compiler would remove a memset. */
+    /* Erase the code. The compiler would optimize a memset away. */
     for (size_t at = 0; at < sizeof question; at++) ((volatile char *)question)[at] = 0;
     return result;
 }
@@ -302,7 +302,7 @@ static bool proves(const muster_token *token, const char *app, const uint8_t *no
 }
 #endif
 
-/* `before` is the question up to the name of the app. */
+/* `before` is the part of the request that precedes the app name. */
 static muster_result ask_token(muster_client *client, const char *before, const char *app, const uint8_t *nonce,
                                muster_token *token, char answer[ANSWER_BYTES_MAX]) {
     char question[QUESTION_BYTES_MAX + 1], after[96] = "\",\"nonce\":\"";
@@ -337,7 +337,7 @@ muster_result muster_get_session_proof(muster_client *client, const char *app, c
     char answer[ANSWER_BYTES_MAX];
     memset(proof, 0, sizeof *proof);
     const muster_result result = ask_token(client, "{\"ask\":\"session\",\"app\":\"", app, nonce, &proof->license, answer);
-    /* Agents before 0.2.0 do not know this question. */
+    /* Agents before 0.2.0 do not support this request. */
     if (result == MUSTER_REFUSED && strcmp(client->refused, "MALFORMED") == 0)
         return muster_get_token(client, app, nonce, &proof->license);
     if (result == MUSTER_OK) COPY_TEXT(answer, "hardware_proof", proof->hardware_proof);
@@ -421,7 +421,7 @@ static int64_t boot_ms(void) {
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* Terminals differ in the nanoseconds since their boot, which is enough to spread their retries. */
+/* The nanoseconds since boot differ between terminals, which is enough jitter to spread their retries. */
 static int64_t jitter_ms(int64_t bound) {
     struct timespec now;
     clock_gettime(CLOCK_BOOTTIME, &now);
@@ -430,7 +430,7 @@ static int64_t jitter_ms(int64_t bound) {
 
 static bool consists_of(const char *text, const char *letters) { return *text && !text[strspn(text, letters)]; }
 
-/* A number of seconds in milliseconds, at least 1000. False if `value` is not such a number. */
+/* Converts a number of seconds to milliseconds, at least 1000. False if `value` is not such a number. */
 static bool read_seconds(const char *value, int64_t *ms) {
     const size_t digits = value ? strspn(value, "0123456789") : 0;
     if (digits == 0 || digits > 9) return false;

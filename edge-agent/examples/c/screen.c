@@ -1,9 +1,10 @@
-/* The start of a terminal's screen: it asks for the activation code if one is needed, and then plays or says why not.
+/* A minimal terminal UI. It prompts for the activation code if needed, and then plays or explains why it cannot.
  *
  *     cc -o screen screen.c muster.c
  *     ./screen [SOCKET]
  *
- * Its user must be listed in `[license] may_activate` of the agent's config. It ends with 0 if the terminal may play.
+ * Its user must be listed in `[license] may_activate` of the agent's config. It exits with status 0 if the
+ * terminal may play.
  *
  * SPDX-License-Identifier: Apache-2.0 */
 #include "muster.h"
@@ -13,7 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* False at the end of the input. */
+/* Returns false at the end of the input. */
 static bool ask_for_code(muster_client *client, muster_state *state) {
     char code[128];
     if (state->code_refused[0]) printf("That code was refused (%s).\n", state->code_refused);

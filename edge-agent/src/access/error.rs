@@ -1,4 +1,4 @@
-//! Why there is no access token. No message contains a token.
+//! Errors from obtaining an access token. No error message contains a token.
 
 use crate::license::client::ClientError;
 use crate::update::HttpError;
@@ -38,7 +38,7 @@ pub struct Refusal {
 }
 
 impl AccessError {
-    /// Whether a new nonce may succeed.
+    /// Whether a retry with a new nonce may succeed.
     pub(super) fn is_about_nonce(&self) -> bool {
         matches!(self, AccessError::Refused(refusal)
             if matches!(refusal.reason.as_str(), "invalid_nonce" | "nonce_expired" | "nonce_used"))

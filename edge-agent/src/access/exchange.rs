@@ -1,4 +1,4 @@
-//! One exchange of the license token and a proof for an access token.
+//! Exchanges the license token and a proof of the device key for an access token.
 
 use super::{AccessError, Refusal, Site};
 use crate::license::client::{Client, ClientError};
@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const TOKEN_BYTES_MAX: usize = 4096;
-/// A token, and the entitlements once more.
+/// Leaves room for a token and a second copy of the entitlements.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 /// A longer `Retry-After` is shortened, so that one wrong response cannot lock a player out for days.
 const RETRY_AFTER_SECONDS_MAX: u64 = 3600;
@@ -56,7 +56,7 @@ pub struct Exchange {
     /// Replaces the system's CA certificates.
     pub ca_file: Option<PathBuf>,
     pub proxy: Option<ProxySetting>,
-    /// For a whole exchange, including its retries.
+    /// The timeout for a whole exchange, including its retries.
     pub time_limit: Duration,
 }
 

@@ -29,7 +29,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// The part of `stored` that still applies. Times from another boot do not.
+    /// Restores the parts of `stored` that still apply. Times from another boot are discarded.
     pub fn resume(stored: Option<Session>, scope: &str, now: &BootTime) -> Self {
         match stored.filter(|stored| stored.scope == scope) {
             Some(stored) if stored.boot_id == now.boot_id && stored.updated_at <= now.millis => stored,
@@ -52,7 +52,7 @@ impl Session {
         Some(Refusal { retry_after: Some((until - now).div_ceil(1000)), ..refusal.clone() })
     }
 
-    /// The service rejected the token.
+    /// Records that the service rejected the token.
     pub fn invalidate(&mut self) {
         self.expires_at = 0;
         if self.failures == 0 {

@@ -28,7 +28,7 @@ pub struct TokenFile {
 /// A valid token.
 #[derive(Debug)]
 pub struct Current {
-    /// Its times count from now.
+    /// The grant, with its durations measured from now.
     pub grant: Grant,
     /// Why a renewal that was due failed.
     pub renewal_error: Option<AccessError>,
@@ -178,7 +178,7 @@ fn default_path(exchange: &Exchange) -> Result<PathBuf, AccessError> {
         fs::symlink_metadata(directory)
             .is_ok_and(|found| found.is_dir() && found.uid() == uid && found.mode() & 0o077 == 0)
     };
-    // After `su`, the variable may still name the directory of another user.
+    // After `su`, the variable may still point to another user's directory.
     let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| is_private(path));
     let directory = runtime.unwrap_or_else(std::env::temp_dir).join(format!("muster-access-{uid}"));
     match DirBuilder::new().mode(0o700).create(&directory) {
@@ -189,7 +189,7 @@ fn default_path(exchange: &Exchange) -> Result<PathBuf, AccessError> {
             return Err(file_error(&directory)(io::Error::other(why)));
         }
     }
-    // A development machine runs several agents, and each is another device.
+    // A development machine can run several agents, each of which is a different device.
     let socket = std::path::absolute(&exchange.socket).map_err(file_error(&exchange.socket))?;
     let digest = Sha256::digest(format!("{} {}", exchange.site, socket.display()));
     Ok(directory.join(format!("{}-{}", exchange.app, HEXLOWER.encode(&digest[..8]))))

@@ -81,7 +81,7 @@ async fn watch_until_stopped(
 
 /// Returns only if the files cannot be used. It prints no token, because a service's output goes to a log.
 async fn watch(file: &TokenFile, socket: &Path, mut renew: bool, output: Output) -> Result<(), Failure> {
-    // It changes with the license token. An agent that is down, or too old to report its state, gives none.
+    // This value changes with the license token. It is `None` if the agent is down, or too old to report its state.
     let license = || {
         let state = Client { socket, time_limit: WATCH_INTERVAL_MAX }.state().ok();
         state.filter(|state| state.play).map(|state| (state.until, state.ask_code))
@@ -103,7 +103,8 @@ async fn watch(file: &TokenFile, socket: &Path, mut renew: bool, output: Output)
         }
         loop {
             tokio::time::sleep(file.due_in()?.clamp(WATCH_INTERVAL_MIN, WATCH_INTERVAL_MAX)).await;
-            // Typing the activation code ends the sessions of the old license token, and this process sees no 401.
+            // Entering the activation code ends the sessions of the old license token, and this process never sees the
+            // 401.
             if license().is_some_and(|now| known.replace(now) != Some(now)) {
                 file.make_due()?;
             }

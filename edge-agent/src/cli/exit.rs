@@ -2,23 +2,23 @@
 
 use std::fmt;
 
-/// Any failure without a code of its own.
+/// Any failure that has no more specific code.
 pub const FAILED: u8 = 1;
-/// Command line, config or a file that it names is wrong.
+/// The command line, the config, or a file that it refers to is invalid.
 pub const USAGE: u8 = 2;
-/// No answer in time.
+/// Timed out waiting for a response.
 pub const UNREACHABLE: u8 = 3;
-/// The cluster, or this terminal, refused.
+/// The cluster or this terminal refused the request.
 pub const REFUSED: u8 = 4;
-/// The boot check ended restricted.
+/// The boot check restricted the terminal.
 pub const RESTRICTED: u8 = 5;
-/// Another agent works on the same state.
+/// Another agent is using the same state directory.
 pub const LOCKED: u8 = 6;
 
-/// Doctor found a problem.
+/// `doctor` found a problem.
 pub const PROBLEM: u8 = 7;
 
-/// Why the program ends, and with which code.
+/// An error message and the exit code that goes with it.
 #[derive(Debug)]
 pub struct Failure {
     pub code: u8,

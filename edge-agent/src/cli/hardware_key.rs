@@ -1,4 +1,4 @@
-//! `muster-agent hardware-key`: the helper's commands, for the terminal's own key.
+//! `muster-agent hardware-key`: implements the helper commands with the terminal's own hardware key.
 
 use super::args::{HardwareKeyArgs, KeyOperation};
 use super::exit::{FAILED, Failure, USAGE};

@@ -34,7 +34,7 @@ pub fn exit_code(error: &ClientError) -> u8 {
     }
 }
 
-/// Apps may not read the config: they use the usual socket.
+/// Apps may be unable to read the config, in which case they use the default socket.
 pub fn socket_of(config_file: &Path) -> PathBuf {
     Config::load(config_file).map_or_else(|_| LICENSE_SOCKET.into(), |config| config.license.socket)
 }

@@ -1,5 +1,5 @@
-//! The log on stderr. A terminal that is offline says the same every few seconds, and its log may lie on flash: so a line is
-//! written at most three times an hour, unless `MUSTER_LOG` is set.
+//! Logging to stderr. An offline terminal repeats the same line every few seconds, and its log may be stored on flash.
+//! Each line is therefore written at most three times an hour, unless `MUSTER_LOG` is set.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 const PERIOD: Duration = Duration::from_secs(3_600);
 const TIMES_MAX: u32 = 3;
-/// Lines that are counted at one time. Further ones are always written.
+/// The number of distinct lines that are tracked. Further lines are not rate limited.
 const LINES_MAX: usize = 64;
 
 pub fn start() {
@@ -22,7 +22,7 @@ pub fn start() {
     let repeats = wanted.is_none().then(Mutex::default);
     // The agent itself logs why a server cannot be used.
     let filter = wanted.unwrap_or_else(|| EnvFilter::new("info,async_nats=warn,async_nats::connector=off"));
-    // People at a terminal get colours; a log file gets none.
+    // Use colors on a TTY, but not in a log file.
     let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // Reporting on stderr that stderr cannot be written would panic.
     let log =
@@ -60,12 +60,12 @@ where
     }
 }
 
-/// By the checksum of a line: when its period began, and how often it came since.
+/// Maps the checksum of a line to the start of its period and its count since then.
 #[derive(Default)]
 struct Repeats(BTreeMap<u32, (Instant, u32)>);
 
 impl Repeats {
-    /// How often this line came in its period, this time included.
+    /// Counts `line`, and returns its number of occurrences in the current period.
     fn count(&mut self, line: &str, now: Instant) -> u32 {
         self.0.retain(|_, (since, _)| now.duration_since(*since) < PERIOD);
         let line = crc32c::crc32c(line.as_bytes());

@@ -1,4 +1,4 @@
-//! The commands. Answers go to stdout, logs to stderr.
+//! Implements the subcommands. Results go to stdout, and logs to stderr.
 
 mod access_token;
 mod args;
@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// The command line as data, for man pages and completions.
+/// The command-line definition, for generating man pages and completions.
 #[must_use]
 pub fn command() -> clap::Command {
     Args::command()
@@ -122,7 +122,7 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
     match outcome {
         ActivationOutcome::Granted { .. } => Ok(()),
         ActivationOutcome::Refused { reason } if reason == RejectionReason::CodeRefused.as_str() => {
-            // The cluster gives one answer for all causes, so that nobody can search for codes.
+            // The cluster returns the same error for every cause, to prevent code enumeration.
             let why = "the code is unknown, void or already used (a top-up code can be used only once), or it is \
                        not a top-up code and this terminal already has a license";
             Err(Failure::new(exit::REFUSED, format!("{reason}: {why}")))
@@ -140,7 +140,7 @@ async fn examine(config_file: &Path, wanted: &DoctorArgs, output: Output) -> Res
     }
 }
 
-/// Every process of the terminal can read a code on the command line, but not standard input or files.
+/// Every process on the terminal can read a code on the command line, but not one from standard input or a file.
 fn read_code(wanted: &ActivateArgs) -> Result<Zeroizing<String>, Failure> {
     if let Some(code) = wanted.typed() {
         return Ok(code);
@@ -161,7 +161,7 @@ fn read_code(wanted: &ActivateArgs) -> Result<Zeroizing<String>, Failure> {
     }
 }
 
-/// All of standard input, or one line that a person types.
+/// Reads all of standard input, or one line if it is interactive.
 fn read_input() -> std::io::Result<Zeroizing<String>> {
     let mut input = std::io::stdin().lock();
     if !input.is_terminal() {

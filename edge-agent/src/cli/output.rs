@@ -1,4 +1,4 @@
-//! Standard output: sentences for people, JSON lines for programs.
+//! Writes to standard output, as human-readable text or JSON lines.
 
 use crate::machine::AgentEvent;
 use serde::Serialize;
@@ -14,12 +14,12 @@ impl Output {
         Output { json }
     }
 
-    /// The one answer of a command.
+    /// Prints the result of a command.
     pub fn answer(self, value: &impl Serialize, human: impl FnOnce() -> String) {
         if self.json { self.json_line(value) } else { write_line(human().trim_end()) }
     }
 
-    /// One event of a running agent, as a JSON line. People find the events that are not routine in the log.
+    /// Prints an event of the running agent as a JSON line. Non-routine events also appear in the log, as text.
     pub fn event(self, event: &AgentEvent) {
         if self.json {
             return self.json_line(event);
@@ -38,7 +38,7 @@ impl Output {
     }
 }
 
-/// The terminal goes on when the reader of its output is gone.
+/// Ignores write errors, so that the agent keeps running if the reader of its output exits.
 fn write_line(line: &str) {
     let mut stdout = std::io::stdout().lock();
     let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());

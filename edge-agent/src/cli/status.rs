@@ -1,4 +1,4 @@
-//! `muster-agent status`: what is on flash. An agent may run meanwhile.
+//! `muster-agent status`: shows the state on flash. It is safe to use while an agent is running.
 
 use super::args::StatusArgs;
 use super::exit::{FAILED, Failure, UNREACHABLE};
@@ -28,7 +28,7 @@ struct Status {
     /// Whether the running agent reaches the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     network: Option<NetworkState>,
-    /// The stored token, checked; none without a token, or if the cluster file cannot be read.
+    /// The result of verifying the stored token. `None` if there is no token, or the cluster file cannot be read.
     #[serde(skip)]
     token: Option<Result<Claims, TokenError>>,
 }
@@ -72,7 +72,7 @@ fn read(config: &Config) -> Result<Status, Failure> {
     Ok(Status { running: control::is_listening(dir), boot_check, state, network: None, token })
 }
 
-/// If the state belongs to somebody else, the owner is the cause.
+/// Explains a read error. If another user owns the state, that is reported as the cause.
 fn unread(dir: &Path, error: &StateFileError) -> Failure {
     match owner::check(dir) {
         Err(other) => Failure::new(FAILED, other),
@@ -157,7 +157,7 @@ fn describe_network(network: &NetworkState) -> String {
     }
 }
 
-/// The largest unit of which it is at least two.
+/// Formats a duration in the largest unit that gives a value of at least two.
 fn in_words(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),

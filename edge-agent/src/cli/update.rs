@@ -28,7 +28,7 @@ struct UpdateStatus {
     last_failure: Option<UpdateFailure>,
 }
 
-/// Shows what is on flash. It only reads, so an agent may run meanwhile.
+/// Shows the update state on flash. Read-only, so it is safe while an agent is running.
 pub(super) fn show(config: &Config, output: Output) -> Result<(), Failure> {
     let kept = match FolderFlash::existing(&folder(&config.state_dir)) {
         Ok(flash) => read(&flash).map_err(|error| Failure::new(exit::FAILED, error))?,
@@ -81,7 +81,7 @@ pub(super) async fn install(config: &Config, file: &Path, output: Output) -> Res
     let offer = offer_in_file(&bytes).map_err(|error| usage(format!("`{}`: {error}", file.display())))?;
     let signed =
         SignedOffer::parse(&offer).map_err(|error| usage(format!("`{}`: {error}", file.display())))?;
-    // The journal may still hold another rollout from an earlier start; its result is not the answer.
+    // The journal may still contain a different rollout from an earlier run, whose result must be ignored.
     let rollout = signed.unverified().rollout;
     let mut updater = open(config)?;
     updater.handed(offer);

@@ -1,4 +1,4 @@
-//! Compares the terminal's clock with the time in sealed answers, and checks its time zone.
+//! Compares the terminal's clock with the time in the cluster's encrypted replies, and checks its time zone.
 
 use super::finding::FindingCode::{ClockBehind, ClockRight, ClockUnset, TimeZoneUnknown};
 use super::finding::Report;

@@ -1,4 +1,4 @@
-//! What doctor can find. Every finding has a code that never changes, a level, and advice.
+//! The check results of `doctor`. Each result ([`Finding`]) has a stable code, a severity level, and advice.
 
 use serde::Serialize;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::fmt;
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
     Fine,
-    /// Works, but somebody should look.
+    /// Works, but needs attention.
     Warning,
     /// Does not work, or is not safe.
     Problem,
@@ -15,7 +15,7 @@ pub enum Level {
 
 macro_rules! findings {
     ($($variant:ident = $code:literal, $level:ident, $advice:literal;)+) => {
-        /// The code of a finding.
+        /// The stable code of a check result.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FindingCode { $($variant),+ }
 
@@ -32,7 +32,7 @@ macro_rules! findings {
                 match self { $(FindingCode::$variant => Level::$level),+ }
             }
 
-            /// What to do; empty if all is well.
+            /// How to fix the problem; empty if the check passed.
             #[must_use]
             pub const fn advice(self) -> &'static str {
                 match self { $(FindingCode::$variant => $advice),+ }
@@ -118,13 +118,13 @@ findings! {
 pub struct Finding {
     pub code: FindingCode,
     pub level: Level,
-    /// What was seen.
+    /// What the check observed.
     pub about: String,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub advice: &'static str,
 }
 
-/// All findings, in the order of the checks.
+/// All results, in the order of the checks.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
     pub findings: Vec<Finding>,

@@ -1,4 +1,4 @@
-//! Checks the OTP source, the components of the fingerprint, and the boot check over both.
+//! Checks the OTP source and the fingerprint components, and runs the boot check on them.
 
 use super::finding::FindingCode::{
     BootCheckFull, BootCheckRestricted, BootCheckUnread, ComponentDiffers, ComponentPathUnstable,
@@ -65,7 +65,7 @@ fn otp(config: &Config, report: &mut Report) -> Option<Vec<u8>> {
     } else {
         report.add(OtpFound, &about);
     }
-    // The profile `seed` keeps its record in ordinary storage; its secret is what must be in fuses.
+    // The `seed` profile keeps its record in ordinary storage, so only its secret must be in fuses.
     let secret = config.otp.fuse_secret.as_ref().filter(|_| config.otp.profile == ProfileName::Seed);
     let secret = secret.unwrap_or(source);
     // A flash device that is opened again shows its ordinary contents, never its OTP region.
@@ -77,7 +77,7 @@ fn otp(config: &Config, report: &mut Report) -> Option<Vec<u8>> {
     Some(record)
 }
 
-/// The nvmem nodes that the kernel has, for a config that names the wrong one.
+/// Lists the kernel's nvmem nodes, as a hint when the config has the wrong one.
 fn nvmem_nodes() -> String {
     let Ok(entries) = std::fs::read_dir(Path::new("/sys/bus/nvmem/devices")) else { return String::new() };
     let mut nodes: Vec<_> =
@@ -118,7 +118,7 @@ fn components(
             );
         }
     }
-    // The values never leave the terminal, so the finding has only the names.
+    // The values never leave the terminal, so the result lists only the names.
     let names: Vec<_> = found.iter().map(|component| component.kind().as_str()).collect();
     report.add(ComponentsRead, names.join(", "));
     found

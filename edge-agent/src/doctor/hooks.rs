@@ -21,7 +21,7 @@ pub fn examine(config: &Config, report: &mut Report) {
     }
 }
 
-/// Why a program cannot be a hook; none if it can.
+/// Why `program` cannot be used as a hook, or `None` if it can.
 pub(super) fn why_unusable(program: &Path) -> Option<String> {
     match program.metadata() {
         Err(error) => Some(error.to_string()),

@@ -14,7 +14,8 @@ use events::time::Timestamp;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Verifies the stored token as the agent would, and returns the time that it used. `wall` is the clock of this terminal.
+/// Verifies the stored token as the agent would, and returns the time that it used. `wall` is the terminal's wall
+/// clock.
 pub fn verify(
     config: &Config,
     cluster: &ClusterPublic,
@@ -22,7 +23,7 @@ pub fn verify(
     wall: Timestamp,
 ) -> Option<(Result<Claims, TokenError>, Timestamp)> {
     let held = state.license_token.as_ref()?;
-    // The terminal's clock counts only until the first sealed answer of a boot.
+    // The terminal's clock is used only until the first authenticated reply of a boot.
     let has_heard = control::network(&config.state_dir).is_some_and(|now| now.answered_seconds_ago.is_some());
     let sealed = state.time_reached.max(state.time_floor);
     let at = if has_heard { sealed } else { sealed.max(wall) };

@@ -1,10 +1,11 @@
-//! `muster-agent doctor`: checks everything that an agent needs, and reports what it found and what to do. It changes
-//! nothing. An agent may run meanwhile, but need not.
+//! `muster-agent doctor`: checks everything that the agent needs, and reports problems with advice. It is read-only,
+//! and works with or without a running agent.
 //!
 //! ```text
-//!   config ─▶ keys ─▶ OTP ─▶ components, boot check ─▶ state ─▶ clock ─▶ license ─▶ hooks ─▶ update ─▶ NATS
-//!      └─ each check adds findings to the report; a check is left out if it needs what an earlier one did not find
+//!  config ─▶ keys ─▶ OTP ─▶ components, boot check ─▶ state ─▶ clock ─▶ license ─▶ hooks ─▶ update ─▶ NATS
 //! ```
+//!
+//! Each check adds its results to the report. A check is skipped if an earlier one did not find what it depends on.
 
 mod clock;
 mod finding;

@@ -1,8 +1,8 @@
-//! Finds the mount that holds a folder: `proc_pid_mountinfo(5)`.
+//! Finds the mount that contains a directory. See `proc_pid_mountinfo(5)`.
 
 use std::path::{Path, PathBuf};
 
-/// The mount that holds a folder.
+/// The mount that contains a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     pub point: PathBuf,
@@ -11,7 +11,7 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// The mount that holds `folder`, read from the text of `/proc/self/mountinfo`.
+    /// Finds the mount that contains `folder` in the text of `/proc/self/mountinfo`.
     #[must_use]
     pub fn of(folder: &Path, mountinfo: &str) -> Option<Self> {
         let mounts = mountinfo.lines().filter_map(parse);
@@ -43,7 +43,7 @@ impl Mount {
     }
 }
 
-/// A partition of an A/B pair, by its name: `rootfs_a`, `data-B`, `system.0`.
+/// Whether `name` looks like a partition of an A/B pair, such as `rootfs_a`, `data-B` or `system.0`.
 #[must_use]
 pub fn is_slot_name(name: &str) -> bool {
     let mut end = name.chars().rev();
@@ -62,7 +62,7 @@ fn parse(line: &str) -> Option<Mount> {
     Some(Mount { point: PathBuf::from(unescape(point)), kind: kind.to_owned(), source: unescape(source) })
 }
 
-/// mountinfo writes a blank in a name as `\040`.
+/// mountinfo escapes a space in a name as `\040`.
 fn unescape(name: &str) -> String {
     name.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\")
 }

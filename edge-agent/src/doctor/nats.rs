@@ -26,9 +26,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// The time limit for the connection to one address, and again for the answer.
+/// The timeout for connecting to one address, and separately for the reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The time limit for all addresses of a name.
+/// The timeout for trying all addresses of a host name.
 const NAME_TIMEOUT: Duration = Duration::from_secs(30);
 const CLOCK_SLACK_MILLIS: u64 = 300_000;
 
@@ -63,7 +63,7 @@ pub async fn examine(
         outcomes.push((code, format!("{}: {about}", server.as_url_str())));
     }
     let answered = outcomes.iter().any(|(code, _)| *code == NatsAnswered);
-    // Without a boot check there is no key to log in with, and an earlier finding says why.
+    // Without a boot check there is no key to log in with. An earlier result explains why.
     let has_login = config.nats.user.is_some() || check.is_some();
     for (code, about) in outcomes.into_iter().filter(|(code, _)| has_login || *code != NatsRefused) {
         match code.level() {
@@ -73,7 +73,7 @@ pub async fn examine(
     }
 }
 
-/// A connection, and the errors that the server reports on it.
+/// Returns a connection, and the errors that the server reports on it.
 async fn connect(
     connector: &Arc<Connector>,
     server: &ServerAddr,
@@ -108,7 +108,7 @@ async fn connect(
     }
 }
 
-/// Whether the server was reached and its certificate refused. The client counts that as an error of the connection.
+/// Whether the server was reached but its certificate was rejected. The client reports that as a connection error.
 fn is_about_tls(error: &ConnectError) -> bool {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     let mut inner = causes.filter_map(|cause| cause.downcast_ref::<std::io::Error>()?.get_ref());
@@ -162,7 +162,7 @@ async fn hello(
     }
 }
 
-/// Nobody signed the ticket, so its time is only a hint (protocol.md rule 14).
+/// The ticket is unsigned, so its time is only a hint (protocol.md rule 14).
 fn compare_clocks(ticket: &Ticket, report: &mut Report) {
     let wall = Clock::start().now().wall;
     let apart = wall.millis_since(ticket.stamp).max(ticket.stamp.millis_since(wall));

@@ -13,7 +13,7 @@ pub fn examine(config: &Config, report: &mut Report) {
     let user = agents_user(&config.state_dir);
     for (field, file) in [("traces_file", &config.traces_file), ("standing_file", &config.standing_file)] {
         let Some(file) = file else { continue };
-        // The agent replaces both files by a rename, so it needs the right to write to the folder.
+        // The agent replaces both files by renaming, so it needs write permission on the directory.
         let folder = file.parent().unwrap_or(Path::new("/"));
         if let Some(why) = why_unwritable(folder, user) {
             report.add(FileUnwritable, format!("{field}: `{}` {why}", folder.display()));

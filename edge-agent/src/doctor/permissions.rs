@@ -9,7 +9,7 @@ use std::path::Path;
 
 const OTHERS_WRITE: u32 = 0o022;
 const OTHERS_ANY: u32 = 0o077;
-/// The agent's group may read a secret: root owns it, and the agent reads it.
+/// Mode bits that a secret must not have. Group read is allowed, because root owns the file and the agent reads it.
 const WORLD_ANY: u32 = 0o027;
 
 pub fn examine(config_file: &Path, config: &Config, report: &mut Report) {

@@ -1,5 +1,5 @@
-//! Checks the state directory: its contents, its owner, and the file system that holds it (protocol.md rule 8: images
-//! and A/B slots must not contain agent state).
+//! Checks the state directory: its contents, its owner, and its file system (protocol.md rule 8: images and A/B slots
+//! must not contain agent state).
 
 use super::finding::FindingCode::{
     ActivationLost, ActivationPending, AgentNotRunning, AgentRunning, NotActivated, RestrictedByCluster,
@@ -20,7 +20,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// The agent replaces its files, so for a moment it needs room for more of them.
+/// The agent replaces its files atomically, so it briefly needs space for extra copies.
 const WRITTEN_BYTES: u64 = 32 * 1024;
 const WRITTEN_FILES: u64 = 2;
 
@@ -130,7 +130,7 @@ fn place(folder: &Path, report: &mut Report) {
     }
 }
 
-/// Why the agent cannot write there. Some file systems do not tell their size.
+/// Why the agent cannot write to `disk`. Some file systems do not report their size.
 fn unwritable(disk: &StatVfs) -> Option<FindingCode> {
     let lacks = |total: u64, free: u64, needed: u64| total > 0 && free < needed;
     if disk.f_flag.contains(StatVfsMountFlags::RDONLY) {

@@ -32,7 +32,7 @@ pub async fn examine(config: &Config, clock: &CertificateClock, report: &mut Rep
         }
     }
     let http = update.http(clock.clone());
-    // An image that somebody built by hand often has no certificates.
+    // Custom-built images often lack CA certificates.
     if let Err(error) = http.read_roots() {
         report.add(UpdateCertificates, error);
     }
@@ -47,7 +47,7 @@ pub async fn examine(config: &Config, clock: &CertificateClock, report: &mut Rep
     }
 }
 
-/// Why the server of `offer_url` does not answer; none if it does. It is normal that it has no offer now.
+/// Why the `offer_url` server does not respond, or `None` if it does. Having no current offer is not an error.
 async fn offer_in_the_way(update: &UpdateConfig, mut http: HttpClient) -> Option<String> {
     let url = update.offer_url.as_ref()?.as_str();
     let why = match timeout(TIMEOUT, http.get(url, 0)).await {

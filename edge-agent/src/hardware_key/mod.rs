@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tpm::{Tpm, TpmError};
 
-/// Below the time for which the clients of the license socket wait.
+/// Shorter than the timeout of the license socket's clients.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// `[hardware_key]`
@@ -40,7 +40,7 @@ pub enum KeyError {
     Helper { command: &'static str, why: String },
     #[error("the chip or its helper did not answer within {} ms (`[hardware_key] timeout_ms`)", .0.as_millis())]
     Timeout(Duration),
-    /// The chip works, so this is no failure of it.
+    /// The chip is working, so this does not count as a chip failure.
     #[error("the chip was busy with other signing requests")]
     Busy,
     #[error("the TPM's key has changed")]
@@ -51,7 +51,7 @@ pub enum KeyError {
     WrongSignature,
 }
 
-/// The chip. Its clones use it one after the other.
+/// A handle to the chip. Clones of the handle take turns using it.
 #[derive(Clone, Debug)]
 pub struct KeyDevice {
     backend: Backend,
@@ -76,7 +76,7 @@ impl HardwareKeyConfig {
         }
     }
 
-    /// It does not touch the chip.
+    /// Creates the handle without accessing the chip.
     #[must_use]
     pub fn device(&self) -> Option<KeyDevice> {
         let backend =
@@ -113,7 +113,8 @@ impl KeyDevice {
         }
     }
 
-    /// A read of a TPM cannot be cancelled, so it has a thread of its own. That thread holds the lock, so at most one hangs.
+    /// A TPM read cannot be canceled, so it runs on its own thread. That thread holds the lock, so at most one can
+    /// hang.
     async fn sign_in_tpm(
         &self,
         path: PathBuf,
@@ -130,7 +131,7 @@ impl KeyDevice {
             Err(error) => Err(error.into()),
         };
         let (before, key, signature) = signed.map_err(|source| KeyError::Tpm { path, source })?;
-        // One failure makes the agent resume, which tells the cluster the new key.
+        // Fail once. That makes the agent resume, which sends the new key to the cluster.
         if before.is_some_and(|before| before != key) {
             return Err(KeyError::Changed);
         }
@@ -177,7 +178,7 @@ mod tests {
         let (key, digest) = (SoftwareKey::from_seed(b"chip"), [7; 32]);
         let (public, signature) = (key.public(), key.sign(&digest));
         let folder = tempfile::tempdir().unwrap();
-        // Only the first signature ever ends.
+        // Only the first signing call ever returns.
         let used = folder.path().join("used");
         let script = format!(
             "[ $0 = public ] && exec echo {public}; mkdir {} || sleep 60; echo {signature}",

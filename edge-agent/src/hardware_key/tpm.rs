@@ -70,7 +70,7 @@ impl Tpm {
         let kind = std::fs::metadata(path)?.file_type();
         if kind.is_socket() {
             let socket = UnixStream::connect(path)?;
-            // Longer than the caller waits, so that a slow TPM is still told to free the key.
+            // Longer than the caller's timeout, so that a slow TPM still receives the command to free the key.
             socket.set_read_timeout(Some(timeout * 8))?;
             return Ok(Tpm(OwnedFd::from(socket).into()));
         }
@@ -103,7 +103,7 @@ impl Tpm {
             .ok_or(TpmError::Malformed)
     }
 
-    /// The response after its header.
+    /// Sends a command, and returns the response without its header.
     fn call(&mut self, tag: u16, command: u32, parts: &[&[u8]]) -> Result<Vec<u8>, TpmError> {
         let mut code = 0;
         for _ in 0..ATTEMPTS_MAX {
@@ -120,7 +120,7 @@ impl Tpm {
         Err(TpmError::Code(code))
     }
 
-    /// A TPM device takes a command with one write.
+    /// A TPM device requires the whole command in a single write.
     fn exchange(&mut self, tag: u16, command: u32, body: &[u8]) -> Result<(u32, Vec<u8>), TpmError> {
         let size = (HEADER_BYTES + body.len()) as u32;
         self.0.write_all(

@@ -1,4 +1,4 @@
-//! `[hooks]`: the vendor's programs that run when the terminal's rights change.
+//! `[hooks]`: the vendor's programs that run when the terminal's service mode changes.
 
 use crate::platform::Millis;
 use serde::de::Error;
@@ -15,13 +15,13 @@ pub struct HookCommand {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct HooksConfig {
-    /// The terminal may do everything.
+    /// Runs when the terminal has full service.
     pub full: Option<HookCommand>,
-    /// The terminal may only update its software.
+    /// Runs when the terminal is restricted to software updates.
     pub restricted: Option<HookCommand>,
-    /// The cluster offers a software update.
+    /// Runs when the cluster offers a software update.
     pub update: Option<HookCommand>,
-    /// The cluster sends a notice.
+    /// Runs when the cluster sends a notice.
     pub notify: Option<HookCommand>,
     /// The agent kills a hook that takes longer, with every process that it started.
     pub timeout_ms: Millis,
@@ -50,7 +50,7 @@ impl HookCommand {
         &self.arguments
     }
 
-    /// The same command with these arguments after its own.
+    /// Returns this command with `more` appended to its arguments.
     #[must_use]
     pub fn followed_by(&self, more: &[&str]) -> Self {
         let arguments = self.arguments.iter().map(String::as_str).chain(more.iter().copied());
@@ -62,7 +62,7 @@ const EXPECTED: &str = "expected a list with the absolute path of an executable 
 
 impl<'de> Deserialize<'de> for HookCommand {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        // A single text is a usual mistake, for which serde expects "a sequence".
+        // Writing a single string is a common mistake, and serde's error would only say that it expects "a sequence".
         let argv = Vec::<String>::deserialize(from).map_err(|_| D::Error::custom(EXPECTED))?;
         HookCommand::try_from(argv).map_err(D::Error::custom)
     }

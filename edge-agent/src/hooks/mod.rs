@@ -1,13 +1,13 @@
-//! Runs the vendor's programs when the terminal's rights change, and when the cluster offers an update or sends a
-//! notice.
+//! Runs the vendor's programs when the terminal's service mode (its *standing*: full or restricted) changes, and when
+//! the cluster offers an update or sends a notice.
 //!
 //! ```text
-//!   standing (the newest counts) ──┐
-//!                                  ├─▶ queue.rs: one hook at a time ─▶ runner.rs ──▶ the vendor's program
-//!   update, notify (each once) ────┘        retries `full`, `restricted`      argv, environment, time, output bounded
+//!  service mode (latest wins) ──┐
+//!                               ├─▶ queue.rs: one hook at a time ─▶ runner.rs ──▶ the vendor's program
+//!  update, notify (each once) ──┘   retries `full`, `restricted`    limits argv, environment, time and output
 //! ```
 //!
-//! A hook never delays the protocol: it runs in a task of its own.
+//! Hooks run in a separate task, so they never delay the protocol.
 
 pub mod config;
 mod occasion;

@@ -1,4 +1,4 @@
-//! The environment variables that a hook gets. Their names never change.
+//! The events that trigger hooks, and the environment variables that a hook receives. The variable names are stable.
 
 use super::{HookCommand, HooksConfig};
 use crate::machine::{ShownCase, Standing};
@@ -6,19 +6,19 @@ use events::ids::DeviceId;
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::{DirectiveId, Legitimacy};
 
-/// What the terminal may do, and why.
+/// The terminal's service mode, and the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct TerminalStanding {
     pub standing: Standing,
-    /// None if the OTP record does not open.
+    /// `None` if the OTP record cannot be decrypted.
     pub device: Option<DeviceId>,
-    /// The legitimacy in the newest sealed answer.
+    /// The legitimacy in the latest authenticated reply.
     pub legitimacy: Legitimacy,
     /// The cluster asks for the activation code, so the terminal's screen should ask for it.
     pub code_asked: bool,
-    /// Why the boot check restricts the terminal; none if it does not.
+    /// Why the boot check restricted the terminal, if it did.
     pub reason: Option<TamperReason>,
-    /// Why automation restricts the terminal or its license, for the screen; none if it does not.
+    /// The case to display while automation restricts the terminal or its license.
     pub case: Option<ShownCase>,
 }
 
@@ -27,12 +27,12 @@ pub struct TerminalStanding {
 pub enum Occasion {
     /// `full` or `restricted`: at each start, and when it changes.
     Standing(TerminalStanding),
-    /// The cluster offers an update under this id. These variables describe the offer, if a pinned key signed it.
+    /// The cluster offers an update with this ID. The variables describe the offer, if a pinned key signed it.
     Update(DirectiveId, Vec<(&'static str, String)>),
     Notify(Notice),
 }
 
-/// What the cluster has to tell.
+/// A notice from the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The screen should show this case.

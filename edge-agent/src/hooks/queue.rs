@@ -1,10 +1,10 @@
-//! Runs hooks beside the agent's loop, one at a time.
+//! Runs hooks one at a time, concurrently with the agent's main loop.
 //!
 //! Invariants:
-//! - A newer standing replaces an older one that still waits for its hook.
-//! - `full` and `restricted` bring the terminal into a state. If one fails, it runs again, with back-off, until it
-//!   succeeds or the standing changes. A vendor's hook must therefore be idempotent.
-//! - `update` and `notify` run once each. A few can wait; the queue drops and logs the others.
+//! - A newer service mode replaces an older one whose hook has not run yet.
+//! - `full` and `restricted` put the terminal into a state. A failed one is retried with backoff until it succeeds or
+//!   the service mode changes. A vendor's hook must therefore be idempotent.
+//! - `update` and `notify` run once each. A few can be queued; further ones are dropped and logged.
 
 use super::HooksConfig;
 use super::occasion::{Occasion, TerminalStanding};
@@ -18,7 +18,7 @@ const WAITING_MAX: usize = 8;
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
-/// The agent's handle. Dropping it kills the hooks that run.
+/// The agent's handle to the queue. Dropping it kills any running hook.
 pub struct HookQueue {
     standing: watch::Sender<Option<TerminalStanding>>,
     occasions: mpsc::Sender<Occasion>,
@@ -34,7 +34,7 @@ impl HookQueue {
         HookQueue { standing, occasions, worker }
     }
 
-    /// Runs the hook for what the terminal may do from now on.
+    /// Schedules the hook for a new service mode.
     pub fn tell_standing(&self, standing: TerminalStanding) {
         self.standing.send_replace(Some(standing));
     }
@@ -57,7 +57,7 @@ struct Worker {
     hooks: HooksConfig,
     newest: watch::Receiver<Option<TerminalStanding>>,
     waiting: mpsc::Receiver<Occasion>,
-    /// Consecutive failures of the standing's hook.
+    /// Consecutive failures of the service mode's hook.
     failures: u32,
 }
 
@@ -89,7 +89,7 @@ impl Worker {
         self.failures = if done { 0 } else { self.failures.saturating_add(1) };
     }
 
-    /// None if the vendor has no hook for it.
+    /// Returns `None` if no hook is configured for `occasion`.
     async fn run(&self, occasion: &Occasion) -> Option<HookOutcome> {
         let command = occasion.command(&self.hooks)?;
         let limit = self.hooks.timeout_ms.as_duration();

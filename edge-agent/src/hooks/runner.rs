@@ -1,6 +1,6 @@
-//! Runs one hook once: without a shell, with an environment of its own, a time limit and bounded output.
+//! Runs a single hook, without a shell, and with a clean environment, a timeout and bounded output.
 //!
-//! Dropping the future kills the hook, with every process that it started.
+//! Dropping the future kills the hook and every process that it started.
 
 use super::HookCommand;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -11,20 +11,20 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The bytes that are kept of standard output, and as many of standard error. The runner reads and drops the rest.
+/// How many bytes are kept from each of standard output and standard error. The rest is read and discarded.
 pub const OUTPUT_BYTES_MAX: usize = 4096;
-/// The bytes that are kept from the end of each.
+/// How many bytes are kept from the end of each stream.
 const LAST_BYTES_MAX: usize = 512;
 /// The hook's `PATH`.
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 /// A hook may leave a process behind that keeps its output open. The runner does not wait for that process.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How it ended.
+/// How a hook ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HookEnd {
     Done,
-    /// Its exit code; none if a signal ended it.
+    /// The exit code, or `None` if a signal killed the hook.
     Failed(Option<i32>),
     /// It took too long, and the agent killed its process group.
     TimedOut,
@@ -34,7 +34,7 @@ pub enum HookEnd {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HookOutcome {
     pub end: HookEnd,
-    /// Standard output, then standard error: their first bytes.
+    /// The start of standard output, followed by the start of standard error.
     pub output: String,
     /// The first bytes of standard output alone.
     pub stdout: String,
@@ -42,7 +42,7 @@ pub struct HookOutcome {
     pub last_words: String,
 }
 
-/// Runs `command` to its end.
+/// Runs `command` to completion.
 pub async fn run_hook(
     command: &HookCommand,
     environment: &[(&'static str, String)],
@@ -51,7 +51,7 @@ pub async fn run_hook(
     run_hook_with(command, environment, limit, None).await
 }
 
-/// The same. The hook has `input`, an empty file, open as its standard input until it ends.
+/// Like [`run_hook`], but the hook keeps `input`, an empty file, open as its standard input until it exits.
 pub async fn run_hook_with(
     command: &HookCommand,
     environment: &[(&'static str, String)],
@@ -61,7 +61,7 @@ pub async fn run_hook_with(
     let mut child = match start(command, environment, input) {
         Ok(child) => HookProcess(child),
         Err(error) => {
-            // An operator sees this far from the terminal.
+            // Include the program's path, because a remote operator reads this message.
             let last_words = format!("{}: {error}", command.program().display());
             return HookOutcome {
                 end: HookEnd::NotStarted(last_words.clone()),
@@ -177,7 +177,7 @@ impl OutputExcerpt {
     }
 }
 
-/// Reads everything, so that a hook with much output does not block.
+/// Reads the stream to its end, so that a verbose hook does not block on a full pipe.
 async fn drain(stream: Option<impl AsyncRead + Unpin>, heard: &mut OutputExcerpt) {
     let Some(mut stream) = stream else { return };
     let mut buffer = [0; 1024];

@@ -1,4 +1,4 @@
-//! The client in Rust. `examples/c/` has the same one in C.
+//! The Rust client for the license socket. `examples/c/` has the equivalent in C.
 
 use super::TerminalState;
 use super::wire::{
@@ -32,14 +32,14 @@ pub enum ClientError {
     Mistyped(String),
 }
 
-/// Each call is a connection of its own.
+/// A client for the license socket. Each call opens its own connection.
 pub struct Client<'a> {
     pub socket: &'a Path,
-    /// For the whole answer.
+    /// The timeout for receiving the whole response.
     pub time_limit: Duration,
 }
 
-/// [`Client::token`] with the usual time limit.
+/// Calls [`Client::token`] with the default timeout.
 pub fn ask(socket: &Path, app: &AppName, nonce: Nonce) -> Result<Answer, ClientError> {
     Client::new(socket).token(app, nonce)
 }
@@ -55,12 +55,12 @@ impl<'a> Client<'a> {
         self.ask_state(&StateQuestion::State {})
     }
 
-    /// Hands over the code that the customer typed. Ask for the state until `code_pending` is false.
+    /// Submits the activation code that the customer entered. Afterward, poll the state until `code_pending` is false.
     pub fn activate(&self, code: &str) -> Result<TerminalState, ClientError> {
         self.ask_state(&StateQuestion::Activate { code: Zeroizing::new(code.to_owned()) })
     }
 
-    /// Asks for the token of `app`, with a nonce that was never used before, and checks the proof.
+    /// Requests the token for `app`, and verifies the proof. `nonce` must never have been used before.
     pub fn token(&self, app: &AppName, nonce: Nonce) -> Result<Answer, ClientError> {
         match self.exchange(&Question { app: app.clone(), nonce })? {
             Reply::Handed(answer) if answer.proves(app, nonce) => Ok(answer),
@@ -102,7 +102,7 @@ impl<'a> Client<'a> {
     fn exchange<T: DeserializeOwned>(&self, question: &impl Serialize) -> Result<T, ClientError> {
         let mut line = Zeroizing::new([b'\n'; QUESTION_BYTES_MAX]);
         let mut room = &mut line[..QUESTION_BYTES_MAX - 1];
-        // Only a code can be too long.
+        // Only an activation code can make the request too long.
         serde_json::to_writer(&mut room, question)
             .map_err(|_| ClientError::Mistyped("this is too long for an activation code".to_owned()))?;
         let length = QUESTION_BYTES_MAX - room.len();
@@ -114,7 +114,7 @@ impl<'a> Client<'a> {
     fn send(&self, line: &[u8]) -> io::Result<Vec<u8>> {
         let until = Instant::now() + self.time_limit;
         let mut stream = UnixStream::connect(self.socket)?;
-        // An agent that refuses may close the connection before it reads the question. Its answer can still be read.
+        // An agent that refuses may close the connection before it reads the request. Its response can still be read.
         let _hung_up = stream.write_all(line);
         let (mut answer, mut length) = (vec![0; ANSWER_BYTES_MAX], 0);
         while length < ANSWER_BYTES_MAX && !answer[..length].contains(&b'\n') {

@@ -1,4 +1,4 @@
-//! `[license]`: who may ask what on the socket, and which further keys may sign the license token.
+//! `[license]`: access control for the license socket, and additional keys that may sign the license token.
 
 use events::identity::key::PublicKey;
 use events::ids::AppName;
@@ -12,13 +12,13 @@ pub const LICENSE_SOCKET: &str = "/run/muster/license.sock";
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LicenseConfig {
-    /// The Unix socket for apps. Only the agent may have the right to write to its folder.
+    /// The Unix socket for apps. Its directory must be writable only by the agent.
     pub socket: PathBuf,
-    /// App → user ids that may ask for its token.
+    /// For each app, the user IDs that may request its token.
     pub apps: BTreeMap<AppName, Vec<u32>>,
-    /// User ids that may hand over an activation code.
+    /// User IDs that may submit an activation code.
     pub may_activate: Vec<u32>,
-    /// License keys that are valid besides the one in `cluster_file`, while license keys are rotated (hexadecimal).
+    /// License keys to accept in addition to the one in `cluster_file`, during key rotation (hexadecimal).
     pub keys: Vec<PublicKey>,
 }
 

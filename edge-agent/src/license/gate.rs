@@ -1,26 +1,26 @@
-//! Decides who may ask what, and how often. Pure: client and time are arguments.
+//! Access control and rate limiting for the license socket. Pure: the client and the time are arguments.
 //!
 //! Invariants:
-//! - The auth callout stores nothing for a user id that the config does not list, so the config bounds its memory.
-//! - A process that hangs cannot take all connections of its user, and a user takes nothing from another one.
-//! - A user gets at most its buckets' worth of signatures and of codes.
+//! - Nothing is stored for a user ID that the config does not list, so the config bounds memory use.
+//! - A hung process cannot use up all of its user's connections, and one user cannot use up another's quota.
+//! - Per-user token buckets limit the number of signatures and activation codes.
 
 use super::LicenseConfig;
 use events::ids::AppName;
 use events::license::LicenseRefusal;
 use std::collections::BTreeMap;
 
-/// Connections at a time.
+/// The limit on concurrent connections per process.
 const CONNECTIONS_PER_PROCESS_MAX: usize = 4;
 const CONNECTIONS_PER_UID_MAX: usize = 12;
-/// Tokens, and codes, without a pause.
+/// The burst size for token requests, and for activation codes.
 const BURST: u64 = 4;
-/// The time after which one more token is allowed.
+/// The refill interval for token requests.
 const REFILL_MILLIS: u64 = 1_000;
-/// The same for a code. Each is written to flash, and a wrong one counts against the terminal.
+/// The refill interval for activation codes. Each is written to flash, and a wrong one counts against the terminal.
 const CODE_REFILL_MILLIS: u64 = 10_000;
 
-/// A client, as the kernel names it.
+/// A client's credentials, as reported by the kernel.
 #[derive(Clone, Copy)]
 pub struct Peer {
     pub uid: u32,
@@ -34,7 +34,7 @@ pub struct Gate {
 
 #[derive(Default)]
 struct UserQuota {
-    /// The process of each connection.
+    /// The process ID of each connection.
     connections: Vec<i32>,
     tokens: Bucket,
     codes: Bucket,
@@ -43,7 +43,7 @@ struct UserQuota {
 #[derive(Default)]
 struct Bucket {
     taken: u64,
-    /// The time up to which it was refilled.
+    /// The time up to which the bucket has been refilled.
     filled: u64,
 }
 
@@ -54,7 +54,7 @@ impl Gate {
         Gate { config, users }
     }
 
-    /// A client connected. It may ask for the state. If this succeeds, the caller must call `leave` later.
+    /// Admits a new connection, which may then request the state. On success, the caller must call `leave` later.
     pub fn enter(&mut self, peer: Peer) -> Result<(), LicenseRefusal> {
         let connections = &mut self.user(peer.uid)?.connections;
         let own = connections.iter().filter(|pid| **pid == peer.pid).count();
@@ -73,8 +73,8 @@ impl Gate {
         }
     }
 
-    /// A question of `uid` for the token of `app` at `now`, monotonic milliseconds. A question for an app of another
-    /// user costs as much as one for an own app.
+    /// Checks a request by `uid` for the token of `app` at `now`, in monotonic milliseconds. A request for another
+    /// user's app counts against the rate limit too.
     pub fn ask(&mut self, uid: u32, app: &AppName, now: u64) -> Result<(), LicenseRefusal> {
         self.user(uid)?.tokens.take(now, REFILL_MILLIS)?;
         let listed = self.config.apps.get(app).is_some_and(|uids| uids.contains(&uid));
@@ -85,7 +85,7 @@ impl Gate {
         if self.config.may_activate.contains(&uid) { Ok(()) } else { Err(LicenseRefusal::NotAllowed) }
     }
 
-    /// `uid` hands over a code without a typing mistake.
+    /// Checks whether `uid` may submit a well-formed activation code now.
     pub fn give_code(&mut self, uid: u32, now: u64) -> Result<(), LicenseRefusal> {
         self.user(uid)?.codes.take(now, CODE_REFILL_MILLIS)
     }

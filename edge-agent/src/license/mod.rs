@@ -1,9 +1,9 @@
-//! The socket for the terminal's other programs: they get the terminal's state and the license token, and hand over
-//! the activation code. A connection has one question and one answer (`docs/middleware.md`).
+//! The license socket. Other programs on the terminal use it to read the terminal's state, get the license token, and
+//! submit the activation code. Each connection carries one request and one response (`docs/middleware.md`).
 //!
 //! ```text
-//!   app ──▶ socket.rs ──▶ gate.rs (uid, app, rate) ──▶ the agent's loop ──▶ the machine
-//!                 ◀── wire.rs (JSON lines)                                  judges and signs
+//!  app ──▶ socket.rs ──▶ gate.rs (uid, app, rate) ──▶ the agent's loop ──▶ the state machine
+//!                ◀── wire.rs (JSON lines)                                  verifies and signs
 //! ```
 
 pub mod client;

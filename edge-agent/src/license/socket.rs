@@ -25,9 +25,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
-/// Questions that wait for the agent's loop.
+/// The maximum number of requests queued for the agent's loop.
 const WAITING_MAX: usize = 8;
-/// The time limit for a client that connects and does not write or read, and for the agent's loop.
+/// The timeout for an idle client, and for the agent's loop to respond.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after `accept` failed, for example because there are no free file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -39,7 +39,7 @@ pub struct LicenseSocketError {
     source: io::Error,
 }
 
-/// A question that passed the auth callout, and the channel for its answer.
+/// A request that passed access control, and the channel for its response.
 pub enum LicenseRequest {
     Token {
         app: AppName,
@@ -62,8 +62,8 @@ pub struct LicenseSocket {
 }
 
 impl LicenseSocket {
-    /// None if the config lists nobody. The caller must have the instance lock, because this removes the socket file
-    /// of an agent that crashed.
+    /// Returns `None` if the config lists no users. The caller must hold the instance lock, because this removes the
+    /// socket file that a crashed agent left behind.
     pub fn listen(
         config: &LicenseConfig,
         key: Option<KeyDevice>,
@@ -80,7 +80,7 @@ impl LicenseSocket {
         Ok(Some(LicenseSocket { path, questions, listening }))
     }
 
-    /// The next question. Safe to cancel.
+    /// Returns the next request. Cancel safe.
     pub async fn next(&mut self) -> Option<LicenseRequest> {
         self.questions.recv().await
     }
@@ -93,7 +93,7 @@ impl Drop for LicenseSocket {
     }
 }
 
-/// Every user may connect. The kernel reports the user id, and the auth callout decides what that user may ask.
+/// Every user may connect. The kernel reports the user ID, and `Gate` decides what that user may request.
 fn bind(path: &Path) -> io::Result<UnixListener> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -112,7 +112,7 @@ struct ConnectionHandler {
     clock: Clock,
 }
 
-/// The auth callout decides before the next connection is accepted, so it bounds the open files and the tasks.
+/// `Gate` checks each connection before the next is accepted, which bounds the number of open files and tasks.
 async fn accept(listener: UnixListener, handler: ConnectionHandler) {
     loop {
         let stream = match listener.accept().await {
@@ -130,7 +130,7 @@ async fn accept(listener: UnixListener, handler: ConnectionHandler) {
             Ok(()) => drop(tokio::spawn(handler.clone().serve(stream, peer))),
             Err(refused) => {
                 tracing::debug!(uid = peer.uid, %refused, "a connection to the license socket was refused");
-                // The buffer of a new connection takes the whole line at once.
+                // The whole line fits into the send buffer of a new connection.
                 let line = line_of(&Reply::from(Err(refused)));
                 let _gone = stream.into_std().and_then(|mut stream| io::Write::write(&mut stream, &line));
             }
@@ -138,13 +138,13 @@ async fn accept(listener: UnixListener, handler: ConnectionHandler) {
     }
 }
 
-/// Nothing panics while this lock is taken; if something did, the counters would still be right.
+/// Ignores poisoning: nothing panics while holding this lock, and the counters would still be valid if it did.
 fn locked(gate: &Mutex<Gate>) -> std::sync::MutexGuard<'_, Gate> {
     gate.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ConnectionHandler {
-    /// One question, one answer.
+    /// Serves one request.
     async fn serve(self, mut stream: UnixStream, peer: Peer) {
         let question = timeout(TIMEOUT, read_line(&mut stream)).await.ok().flatten().unwrap_or_default();
         let answer = self.answer(&question, peer.uid).await;
@@ -177,7 +177,7 @@ impl ConnectionHandler {
         self.ask_the_loop(|answer| LicenseRequest::Token { app, nonce: nonce.0, answer }).await
     }
 
-    /// If the hardware key fails, the app gets the answer without its proof, which is enough for an unbound device.
+    /// If the hardware key fails, the response has no hardware proof. An unbound device does not need one.
     async fn session(&self, question: Question, uid: u32) -> Result<SessionAnswer, LicenseRefusal> {
         let (app, nonce) = (question.app.clone(), question.nonce.0);
         let handed = self.token(question, uid).await?;
@@ -196,7 +196,7 @@ impl ConnectionHandler {
         Ok(SessionAnswer { license: handed.into(), hardware_proof })
     }
 
-    /// A typing mistake does not count against the client, and does not reach the cluster.
+    /// A mistyped code does not count against the client's rate limit, and is not sent to the cluster.
     async fn activate(&self, code: &str, uid: u32) -> Result<StateReply, LicenseRefusal> {
         locked(&self.gate).may_activate(uid)?;
         let code = match code.parse::<ActivationCode>() {
@@ -212,7 +212,7 @@ impl ConnectionHandler {
         self.ask_the_loop(|answer| LicenseRequest::Activate(code, answer)).await.map(StateReply::State)
     }
 
-    /// Questions wait in the order in which they came.
+    /// Passes a request to the agent's loop. Requests are queued in order of arrival.
     async fn ask_the_loop<T>(
         &self,
         request: impl FnOnce(Answering<T>) -> LicenseRequest,
@@ -226,7 +226,8 @@ impl ConnectionHandler {
     }
 }
 
-/// The first line, without its line feed; none if it is too long or does not end. It may hold an activation code.
+/// Reads the first line, without its line feed. Returns `None` if it is too long or unterminated. The line may contain
+/// an activation code.
 async fn read_line(stream: &mut UnixStream) -> Option<Zeroizing<Vec<u8>>> {
     let (mut line, mut length) = (Zeroizing::new(vec![0; QUESTION_BYTES_MAX]), 0);
     loop {

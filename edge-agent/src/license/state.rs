@@ -1,4 +1,4 @@
-//! The answer to "may I play, until when, why not, and what does the screen show".
+//! The terminal's state as reported to apps: whether it may play, until when, why not, and what to display.
 
 use crate::machine::{Machine, ShownCase, WhyNot};
 use events::ids::DeviceId;
@@ -10,16 +10,16 @@ use serde::{Deserialize, Serialize};
 /// Later versions may add fields. `docs/middleware.md` describes each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TerminalState {
-    /// An app would get a valid license token now, and the cluster does not miss the hardware key.
+    /// An app would get a valid license token now, and the cluster has not refused the terminal over its hardware key.
     pub play: bool,
     /// The end of the lease.
     pub until: Option<Timestamp>,
-    /// The time until then. The terminal's own clock may be wrong.
+    /// The time left on the lease. Prefer it to `until`, because the terminal's clock may be wrong.
     pub seconds_left: Option<u64>,
     pub why_not: Option<WhyNot>,
     /// The screen should ask for the activation code.
     pub ask_code: bool,
-    /// A code waits for the cluster's answer.
+    /// An activation code is waiting for the cluster's reply.
     pub code_pending: bool,
     /// Why the cluster refused the last code.
     pub code_refused: Option<String>,
@@ -27,16 +27,16 @@ pub struct TerminalState {
     pub device: Option<DeviceId>,
     /// The agent has a connection to a NATS server.
     pub connected: bool,
-    /// Why it may not play, as `service.reason` of the API.
+    /// Why the terminal may not play. The values are those of `service.reason` in the API.
     #[serde(default)]
     pub reason: Option<ServiceReason>,
     /// What the customer can do about `reason`.
     #[serde(default)]
     pub action: Option<CustomerAction>,
-    /// When the service returns by itself.
+    /// When service resumes automatically.
     #[serde(default)]
     pub resumes_at: Option<Timestamp>,
-    /// The plan of the license token, while it may play.
+    /// The plan in the license token, while the terminal may play.
     #[serde(default)]
     pub plan: Option<String>,
     #[serde(default)]

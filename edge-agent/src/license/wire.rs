@@ -1,4 +1,4 @@
-//! The lines of the license socket.
+//! The wire format of the license socket: JSON lines.
 
 use super::TerminalState;
 use crate::machine::HandedLicense;
@@ -11,15 +11,15 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// The longest question, with its line feed.
+/// The maximum request size, including the line feed.
 pub const QUESTION_BYTES_MAX: usize = 256;
-/// The longest answer or refusal, with its line feed: a token of 1536 bytes and the other fields.
+/// The maximum size of a response or refusal, including the line feed: a 1536-byte token and the other fields.
 pub const ANSWER_BYTES_MAX: usize = 4096;
 
-/// The refusal of a code whose check character does not fit. It is no `LicenseRefusal`, which is a closed list.
+/// The refusal for a code with a wrong check character. It is not a `LicenseRefusal`, because that set is closed.
 pub const CODE_MISTYPED: &str = "CODE_MISTYPED";
 
-/// The questions that are answered with the terminal's state.
+/// Requests that return the terminal's state.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum StateQuestion {
@@ -27,7 +27,7 @@ pub enum StateQuestion {
     Activate { code: Zeroizing<String> },
 }
 
-/// The answer to a [`StateQuestion`].
+/// The response to a [`StateQuestion`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum StateReply {
@@ -35,7 +35,7 @@ pub enum StateReply {
     Refused { refused: String, explained: String },
 }
 
-/// The question for the token.
+/// A request for the license token.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Question {
@@ -43,19 +43,19 @@ pub struct Question {
     pub nonce: Nonce,
 }
 
-/// The question for all that an authorizer needs. Agents before 0.2.0 refuse it as malformed.
+/// A request for everything that an authorizer needs. Agents before 0.2.0 reject it as malformed.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum SessionQuestion {
     Session { app: AppName, nonce: Nonce },
 }
 
-/// The answer to a [`SessionQuestion`]. Later versions may add fields.
+/// The response to a [`SessionQuestion`]. Later versions may add fields.
 #[derive(Clone, Debug, Serialize)]
 pub struct SessionAnswer {
     #[serde(flatten)]
     pub license: Answer,
-    /// 64 bytes in hexadecimal; none if the terminal has no hardware key, or it failed.
+    /// 64 bytes in hexadecimal. `None` if the terminal has no hardware key, or signing failed.
     pub hardware_proof: Option<String>,
 }
 
@@ -82,7 +82,7 @@ impl<'de> Deserialize<'de> for SessionAnswer {
 #[serde(try_from = "String", into = "String")]
 pub struct Nonce(pub [u8; NONCE_BYTES]);
 
-/// What the agent answers.
+/// The agent's response.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Reply {
@@ -95,7 +95,7 @@ pub enum Reply {
 #[serde(deny_unknown_fields)]
 pub struct Answer {
     pub token: String,
-    /// The key that the token's `cnf` names.
+    /// The key that the token's `cnf` claim identifies.
     pub device_key: PublicKey,
     /// The time against which the agent checked the lease.
     pub at: Timestamp,
@@ -105,8 +105,8 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Whether `device_key` signed the proof for this app and nonce. The caller must also check the token, and that
-    /// it names this key.
+    /// Whether `device_key` signed the proof for this app and nonce. The caller must also verify the token, and check
+    /// that it is bound to this key.
     #[must_use]
     pub fn proves(&self, app: &AppName, nonce: Nonce) -> bool {
         let proof = HEXLOWER_PERMISSIVE.decode(self.proof.as_bytes()).ok();
@@ -142,7 +142,7 @@ impl From<Result<TerminalState, LicenseRefusal>> for StateReply {
     }
 }
 
-/// What the developer of the app or of the terminal should do.
+/// Advice on a refusal, for the developer of the app or terminal.
 #[must_use]
 pub fn explain(refused: LicenseRefusal) -> &'static str {
     match refused {

@@ -1,9 +1,9 @@
-//! Awaiting the sealed answer to an activation, or to a re-key, which is an activation without a code.
+//! The phase that waits for the sealed reply to an activation or a re-key. A re-key is an activation without a code.
 //!
-//! The agent writes the sealed activation and the exporter secret to flash before the first transmission, and deletes
-//! the plain code (protocol.md rule 18). It sends the same sealed bytes until a sealed answer comes, and only renews
-//! the ticket beside them when that expired. So the customer need not type the code again after a long outage or a
-//! power cut.
+//! Before the first transmission, the agent writes the sealed activation and the exporter secret to flash, and deletes
+//! the plaintext code (protocol.md rule 18). It resends the same sealed bytes until a sealed reply arrives, and only
+//! replaces the accompanying ticket when that expires. The customer therefore does not have to reenter the code after a
+//! long outage or a power cut.
 
 use super::awaiting_code::AwaitingCode;
 use super::backoff::full_jitter;
@@ -152,7 +152,7 @@ impl Activating {
         let origin = if saved.has_code { SessionOrigin::Activation } else { SessionOrigin::Rekey };
         session::take_grant(grant, &secret, origin, core, world);
         core.count_obeyed(saved.directive, OperationKind::Rekey);
-        // An earlier start may have sealed other hardware.
+        // An earlier boot may have sealed a different hardware fingerprint.
         if saved.boot == core.boot {
             core.parts_were_told();
         }
@@ -160,8 +160,8 @@ impl Activating {
             core.code_was_taken();
         }
         if saved.boot != core.boot {
-            // An earlier start sealed this activation, and may have sent heartbeats in this epoch before its flash
-            // lost the grant. So this start takes an epoch of its own (protocol.md rule 8).
+            // An earlier boot sealed this activation, and may have sent heartbeats in this epoch before the grant was
+            // lost from flash. This boot therefore needs a new epoch (protocol.md rule 8).
             return plan::next(core, 0, world);
         }
         let keys = session::keys(&secret, &binding);
@@ -170,7 +170,7 @@ impl Activating {
         Phase::Beating(Box::new(Beating::start(granted, world)))
     }
 
-    /// A sealed refusal, which is authentic.
+    /// Handles a sealed, and therefore authentic, refusal.
     fn handle_refusal(mut self, reason: RejectionReason, core: &mut Core, world: &mut World<'_>) -> Phase {
         match reason {
             RejectionReason::CodeRefused
@@ -205,8 +205,8 @@ impl Activating {
 }
 
 impl Activating {
-    /// The cluster granted this activation before, and its epoch is superseded: flash lost the grant. The device is
-    /// licensed, so it needs no code.
+    /// Handles an activation that the cluster granted earlier, and whose epoch is superseded: the grant was lost from
+    /// flash. The device is licensed, so it needs no code.
     fn outlived(self, core: &mut Core, world: &mut World<'_>) -> Phase {
         core.saved.activation = None;
         core.must_persist();
@@ -221,8 +221,8 @@ impl Activating {
     }
 }
 
-/// Asks for a fresh ticket, to send the same sealed bytes with it. After a few tickets without a sealed answer, a
-/// re-key is postponed and the agent goes on with the session on flash.
+/// Requests a fresh ticket to resend the same sealed bytes with. After a few tickets without a sealed reply, the agent
+/// postpones a re-key and continues with the session on flash.
 fn renew(wait: u64, core: &mut Core, world: &mut World<'_>) -> Phase {
     core.rekey_tickets = core.rekey_tickets.saturating_add(1);
     if core.rekey_tickets >= core.settings.tickets_per_rekey && may_wait(core) {
@@ -231,17 +231,17 @@ fn renew(wait: u64, core: &mut Core, world: &mut World<'_>) -> Phase {
     Phase::Hello(Hello::start(Purpose::Refresh, core, wait, world))
 }
 
-/// Whether this is a re-key, and the agent could go on with a session on flash.
+/// Whether this is a re-key, and the agent could continue with a session on flash.
 fn may_wait(core: &Core) -> bool {
     let is_rekey = core.saved.activation.as_ref().is_some_and(|activation| !activation.has_code);
     is_rekey && core.saved.newest_session().is_some()
 }
 
-/// Ends the activation. The agent goes on with the session on flash, if there is one.
+/// Ends the activation. The agent continues with the session on flash, if there is one.
 fn final_refusal(reason: RejectionReason, has_code: bool, core: &mut Core, world: &mut World<'_>) -> Phase {
     core.must_persist();
     if core.lacks_hardware_key() {
-        // The request has passed the check of its signature.
+        // The request passed signature verification.
         core.show_service(None);
     }
     core.rekey_due = None;

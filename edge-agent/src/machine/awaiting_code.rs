@@ -1,4 +1,5 @@
-//! Awaiting an activation code. Meanwhile the agent asks for the device's status, because support may move a license to it.
+//! The phase that waits for an activation code. Meanwhile the agent polls the device's status, because support may move
+//! a license to it.
 
 use super::backoff::{below, full_jitter};
 use super::core::{Core, World};
@@ -16,7 +17,7 @@ const POLL_MILLIS_MAX: u64 = 30_000;
 pub(super) struct AwaitingCode {
     /// The last request, until it is answered.
     asked: Option<Exchange>,
-    /// When the next one leaves; never, if this agent does not ask.
+    /// When the next request is due, or `None` if this agent does not poll.
     due: Option<u64>,
 }
 
@@ -30,14 +31,14 @@ impl AwaitingCode {
         self.due
     }
 
-    /// Each request is sent once. The next one has another random number, so no old answer fits it.
+    /// Each request is sent once. The next one has a new random value, so an old reply cannot match it.
     pub fn handle_timeout(mut self, core: &mut Core, world: &mut World<'_>) -> Phase {
         if self.due.is_some_and(|due| due <= world.now.monotonic_millis) {
             let request =
                 DeviceStatus::request(core.saved.device, core.settings.offered, world.rng.next_u64());
             let mut exchange = core.exchange(TransmitKind::Hello, request, 0, world.now);
             core.transmit(&mut exchange, world);
-            // Until an answer comes, the pause is not shorter than the time that it may take.
+            // Wait at least for the reply timeout, unless a reply arrives.
             let pause = pause(core, world).max(core.settings.reply_timeout);
             (self.asked, self.due) = (Some(exchange), Some(world.now.monotonic_millis + pause));
         }
@@ -62,7 +63,7 @@ impl AwaitingCode {
             (self.asked, self.due) = (None, Some(world.now.monotonic_millis + pause(core, world)));
             return Phase::AwaitingCode(self);
         }
-        // The cluster may refuse the re-key for a reason that the status does not know.
+        // The cluster may refuse the re-key for a reason that the status does not reflect.
         let delay = match core.rekeys_after_status {
             0 => 0,
             refused => full_jitter(&core.settings, refused, world.rng),
@@ -74,8 +75,9 @@ impl AwaitingCode {
 }
 
 impl Core {
-    /// The cluster knows none of the sessions on flash, and allows no re-key: another terminal has typed the code, or the license
-    /// has moved. The terminal then is like a new one, so that its screen asks for the code.
+    /// Resets the terminal to its unactivated state, so that its screen asks for the code. This is used when the
+    /// cluster knows none of the sessions on flash and allows no re-key: the code was entered on another terminal, or
+    /// the license has moved.
     pub fn await_code(&mut self) {
         (self.saved.current, self.saved.next, self.saved.next_spoken) = (None, None, false);
         (self.saved.restricted, self.saved.code_asked, self.rekey_tried_blank) = (false, false, true);

@@ -1,10 +1,10 @@
-//! Awaiting verdicts: one heartbeat at a time, at the granted interval.
+//! The phase that sends heartbeats and waits for verdicts: one heartbeat at a time, at the granted interval.
 //!
 //! Invariants:
-//! - `sequence` counts up by one per sealed heartbeat, in memory only. The epoch belongs to this start of the
-//!   agent, so no later start uses its keys (protocol.md rule 8).
-//! - The agent seals a heartbeat once, and sends the same bytes until a verdict on it verifies (rule 2). So `acked`
-//!   is always the sequence before it.
+//! - `sequence` increases by one per sealed heartbeat, and is kept only in memory. The epoch belongs to this boot, so
+//!   no later boot uses its keys (protocol.md rule 8).
+//! - The agent seals a heartbeat once, and resends the same bytes until it receives a valid verdict (rule 2). `acked`
+//!   is therefore always the previous sequence number.
 
 use super::backoff::{below, full_jitter};
 use super::core::{Core, World};
@@ -35,24 +35,23 @@ pub(super) struct Beating {
     interval: u64,
     next_beat: u64,
     awaited: Option<Heartbeat>,
-    /// The heartbeat that was answered last. A second node may answer it too, and the verdict with the newer index
-    /// counts.
+    /// The last acknowledged heartbeat. A second node may also reply to it, and the verdict with the higher index wins.
     answered: Option<Heartbeat>,
     stale_hints: u32,
 }
 
-/// A sealed heartbeat on its way.
+/// A sealed heartbeat in flight.
 struct Heartbeat {
     exchange: Exchange,
     digest: RequestDigest,
     body: HeartbeatBody,
-    /// It was made at this time or later.
+    /// A lower bound for its creation time.
     made: Timestamp,
     /// The spooled heartbeats that it contains.
     brought: Vec<SpooledBody>,
 }
 
-/// What a grant says about the session that begins.
+/// The parameters of a newly granted session.
 pub(super) struct SessionGrant {
     pub epoch: Epoch,
     pub keys: SessionKeys,
@@ -61,8 +60,8 @@ pub(super) struct SessionGrant {
 }
 
 impl Beating {
-    /// The first heartbeat leaves at a random moment of the first interval, so that the heartbeats of a region are
-    /// spread out after an outage.
+    /// The first heartbeat is sent at a random point in the first interval, to spread out a region's heartbeats after
+    /// an outage.
     pub fn start(granted: SessionGrant, world: &mut World<'_>) -> Self {
         let interval = bounded(granted.interval_millis);
         Beating {
@@ -119,7 +118,7 @@ impl Beating {
         };
         self.sequence = sequence;
         self.awaited = Some(self.seal(core, world));
-        // The next heartbeat is due one interval after this one first left, however long its answer takes.
+        // The next heartbeat is due one interval after this one was first sent, however long the reply takes.
         self.next_beat = world.now.monotonic_millis + self.interval;
         Phase::Beating(self)
     }
@@ -161,7 +160,7 @@ impl Beating {
         }
     }
 
-    /// None if the bytes do not open.
+    /// Returns `None` if the bytes cannot be decrypted.
     fn read_verdict(
         &self,
         request: &RequestDigest,
@@ -174,7 +173,7 @@ impl Beating {
             core.learn_words(notice, words);
         }
         if let Some(UnknownDirective { id, operation }) = unknown {
-            // It has the place of the notice, too.
+            // An unknown directive also takes the place of the notice, so keep the stored case.
             verdict.notice = core.saved.case;
             core.events.push_back(AgentEvent::DirectiveUnknown { id, operation });
         }
@@ -196,7 +195,7 @@ impl Beating {
         self.stale_hints = 0;
         if verdict.status == HeartbeatStatus::EpochStale {
             core.spool(&heartbeat.body, heartbeat.made);
-            // The epoch ended, but the sealed contents of the verdict still count.
+            // The epoch has ended, but the verdict's sealed contents still apply.
             return match take_over(&verdict, core, world.now) {
                 Consequence::Rekey => {
                     self.leave(Purpose::Rekey, "a directive demands a new key", core, world)
@@ -228,8 +227,8 @@ impl Beating {
         let interval = bounded(verdict.interval_millis);
         core.saved.spool.interval_millis = interval;
         if interval != self.interval {
-            // The interval starts when the last heartbeat left. After a much shorter interval was granted, the agent
-            // must not wait until the old one ends.
+            // The interval starts when the last heartbeat was sent. If the cluster grants a much shorter interval, the
+            // agent must not wait for the old one to end.
             self.next_beat = (self.next_beat + interval).saturating_sub(self.interval);
             self.interval = interval;
         }
@@ -242,8 +241,8 @@ impl Beating {
         match consequence {
             Consequence::Rekey => self.leave(Purpose::Rekey, "a directive demands a new key", core, world),
             Consequence::None if has_new_lease || lacks_token => {
-                // The answer to a resume contains the token. The agent asks once per lease, whatever the answer is, so it
-                // need not wait as after other short epochs.
+                // The reply to a resume contains the token. The agent asks only once per lease, whatever the reply, so
+                // it can skip the backoff for short-lived epochs.
                 core.lease_asked = lease;
                 core.events.push_back(AgentEvent::StartedOver { why: "a new license token waits" });
                 self.spool_unanswered(core, world.now);
@@ -265,9 +264,9 @@ impl Beating {
         self.leave(Purpose::Resume, why, core, world)
     }
 
-    /// Leaves this epoch for a new one. If several epochs in a row were short-lived, then another terminal uses the
-    /// same secret, or the cluster has a problem. The agent waits longer each time: a faster change would solve
-    /// neither, and would wear the flash.
+    /// Leaves this epoch for a new one. Several short-lived epochs in a row mean that another terminal uses the same
+    /// secret, or that the cluster has a problem. The agent then backs off, because changing epochs faster would fix
+    /// neither and would wear the flash.
     fn leave(
         self: Box<Self>,
         purpose: Purpose,
@@ -290,15 +289,15 @@ impl Beating {
         if let Some(unanswered) = &self.awaited {
             core.spool(&unanswered.body, unanswered.made);
             if !unanswered.brought.is_empty() {
-                // The network may drop long messages, or the node may not know them. The terminal must reach the
-                // cluster all the same.
+                // The network may drop long messages, or the node may not support spooled heartbeats. The terminal must
+                // still reach the cluster.
                 core.rest_spool(now);
             }
         }
     }
 
-    /// An unsealed refusal changes nothing by itself. After a few hints that the epoch is stale, the agent asks the
-    /// cluster by a resume.
+    /// An unsealed refusal changes nothing by itself. After a few hints that the epoch is stale, the agent resumes to
+    /// find out.
     fn count_hint(
         mut self: Box<Self>,
         hint: Option<RejectionReason>,
@@ -347,8 +346,8 @@ fn hints_at_dead_epoch(reason: RejectionReason) -> bool {
     }
 }
 
-/// Whether a node may refuse with this reason because of the spooled heartbeats: it does not know them, or they are
-/// too long for it.
+/// Whether the spooled heartbeats could have caused this refusal, because the node does not support them or they are
+/// too long.
 fn may_refuse_spool(reason: RejectionReason) -> bool {
     matches!(reason, RejectionReason::Malformed | RejectionReason::RateExceeded | RejectionReason::Oversized)
 }

@@ -1,10 +1,10 @@
-//! Test vectors of how a terminal behaves: `events/vectors/behaviour.json`. Each case begins with a state on flash.
-//! Its steps are the messages that the terminal sends, with the state on flash at that moment, and the messages that
-//! it receives.
+//! Test vectors for terminal behavior: `events/vectors/behaviour.json`. Each case starts from a state on flash. Its
+//! steps are the messages that the terminal receives, and those that it sends, each with the state on flash at that
+//! moment.
 //!
-//! They test agents in other languages. `MUSTER_WRITE_VECTORS=1 cargo nextest run -p muster-agent behaviour_vectors`
-//! writes the file if it is missing, and never changes an existing one: a terminal that behaves in another way needs
-//! a new version of the protocol.
+//! The vectors are for testing agents written in other languages. `MUSTER_WRITE_VECTORS=1 cargo nextest run -p
+//! muster-agent behaviour_vectors` writes the file if it is missing. It never changes an existing file, because
+//! different behavior requires a new protocol version.
 
 #![cfg(test)]
 
@@ -194,7 +194,7 @@ fn the_behaviour_vectors_are_what_this_agent_does() {
     assert_eq!(kept, computed);
 }
 
-/// The suites that the terminals of these cases offer. An agent need not know both.
+/// The cipher suites that the terminals in these cases offer. An agent does not have to support both.
 fn offered() -> SuiteSet {
     SuiteSet::of(&OFFERED)
 }

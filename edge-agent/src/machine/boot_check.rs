@@ -1,8 +1,8 @@
-//! The boot check: does this board have the record that was burned for it? A pure function of bytes.
+//! The boot check, a pure function that verifies that the OTP record was provisioned for this board.
 //!
-//! If the record does not open, the terminal has no key (protocol.md rule 25): it can only report a digest of the
-//! record, with a key of its lot. If the record opens but too much of the hardware changed, the terminal has its key
-//! and is restricted.
+//! If the record cannot be decrypted, the terminal has no key (protocol.md rule 25). It can then only report a digest
+//! of the record, using a key of its lot. If the record decrypts but too much of the hardware has changed, the terminal
+//! has its key but is restricted.
 
 use super::effects::Standing;
 use super::unread::HardwareSource;
@@ -18,7 +18,7 @@ use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::ComponentKind;
 use std::fmt;
 
-/// The terminal's identity, from an opened record. The seed itself is deleted at once.
+/// The terminal's identity, derived from a decrypted record. The seed itself is erased immediately.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub device: DeviceId,
@@ -29,23 +29,23 @@ pub struct Identity {
     pub(super) components: Vec<ComponentDigest>,
 }
 
-/// What the boot check found.
+/// The result of the boot check.
 #[derive(Clone, Debug)]
 pub struct BootCheck {
     pub standing: Standing,
     pub lot: LotId,
-    /// Digest of the bytes at the record's place, whatever they are.
+    /// Digest of the bytes at the record's location, whether or not they are a valid record.
     pub record: RecordDigest,
     /// Why the terminal is restricted.
     pub reason: Option<TamperReason>,
-    /// Components that differ or are missing; some may, if the lot's threshold allows.
+    /// Components that differ or are missing. The lot's threshold may tolerate some.
     pub mismatched: Vec<ComponentKind>,
-    /// None if the record does not open.
+    /// `None` if the record cannot be decrypted.
     pub(super) identity: Option<Identity>,
     /// The hardware that could not be read, see `unread.rs`.
     pub(super) unread: Vec<HardwareSource>,
     pub(super) awaits_hardware: bool,
-    /// The record has the profile `seed`, and the secret that opens it is missing.
+    /// The record uses the `seed` profile, and the secret that decrypts it is missing.
     pub(super) wants_fuse_secret: bool,
     tamper_key: TamperKey,
     pub(super) explained: String,
@@ -72,7 +72,7 @@ pub fn boot_check(
     }
 }
 
-/// The opened record, and the digests of the hardware as it is now.
+/// The decrypted record, and the digests of the current hardware.
 type OpenedIdentity = (OpenedRecord, Vec<ComponentDigest>);
 
 fn open(
@@ -82,7 +82,7 @@ fn open(
     components: Vec<Component>,
 ) -> Result<OpenedIdentity, OtpError> {
     let record = OtpRecord::parse(record.ok_or(OtpError::Blank)?)?;
-    // There is no component, or one kind twice, so the hardware that the record is bound to is not there.
+    // With no components, or a duplicate kind, the hardware that the record is bound to cannot be present.
     let fingerprint = Fingerprint::new(components).map_err(|_| OtpError::RequiredHardware)?;
     let opened = firmware.open_record(&record, fuse_secret, &fingerprint)?;
     let digests = fingerprint.digests(&opened.seed);
@@ -135,19 +135,19 @@ impl BootCheck {
         self.standing == Standing::Full
     }
 
-    /// The device, if its record opens.
+    /// The device ID, if the record could be decrypted.
     #[must_use]
     pub fn device(&self) -> Option<DeviceId> {
         self.identity.as_ref().map(|identity| identity.device)
     }
 
-    /// The key that the device signs with, if its record opens.
+    /// The device's public signing key, if the record could be decrypted.
     #[must_use]
     pub fn public_key(&self) -> Option<PublicKey> {
         self.identity.as_ref().map(|identity| identity.key.public())
     }
 
-    /// The key by which the device logs in to NATS, if its record opens.
+    /// The device's NATS login key, if the record could be decrypted.
     #[must_use]
     pub fn nats_key(&self) -> Option<&NatsKey> {
         self.identity.as_ref().map(|identity| &identity.nats_key)
@@ -165,7 +165,7 @@ impl BootCheck {
         report.seal(&self.tamper_key)
     }
 
-    /// The result for applications and people: no secrets.
+    /// A summary for applications and users. It contains no secrets.
     #[must_use]
     pub fn report(&self) -> BootCheckReport {
         BootCheckReport {
@@ -181,14 +181,14 @@ impl BootCheck {
     }
 }
 
-/// A record of 240 bytes is stored in a slot of 256. The digest covers only the record, so that the cluster can
-/// recognise it.
+/// A 240-byte record is stored in a 256-byte slot. The digest covers only the record, so that the cluster can recognize
+/// it.
 fn digest_of(record: Option<&[u8]>) -> RecordDigest {
     let bytes = record.unwrap_or_default();
     OtpRecord::parse(bytes).map_or_else(|_| record_digest(bytes), |record| record.digest())
 }
 
-/// What `boot-check.json` holds.
+/// The contents of `boot-check.json`.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct BootCheckReport {
     pub standing: Standing,

@@ -1,4 +1,4 @@
-//! What all states of the machine share: identity, saved state, counters and the queues to the shell.
+//! State shared by all phases of the machine: identity, persistent state, counters, and the output queues to the shell.
 
 use super::backoff::full_jitter;
 use super::boot_check::BootCheck;
@@ -25,7 +25,7 @@ use rand_core::CryptoRng;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Time and randomness of one call, as values from the shell.
+/// The time and randomness that the shell passes to one call.
 pub(super) struct World<'a> {
     pub now: Now,
     pub rng: &'a mut dyn CryptoRng,
@@ -46,7 +46,7 @@ pub(super) struct Core {
     pub time: KnownTime,
     /// The time of the last call from the shell.
     pub now: Now,
-    /// The terminal's clock is behind the known time, and this was reported.
+    /// Whether the agent has reported that the terminal's clock is behind the known time.
     pub clock_behind: bool,
     /// Resumes refused in a row, each with a fresh ticket.
     pub refusals: Refusals,
@@ -64,12 +64,12 @@ pub(super) struct Core {
     pub rekey_tried_blank: bool,
     /// The heartbeat interval in the last status answer.
     pub status_interval: Option<u64>,
-    /// Re-keys that a status answer has caused since the last grant.
+    /// The number of re-keys triggered by status replies since the last grant.
     pub rekeys_after_status: u32,
     pub restore: Option<PendingRestore>,
     pub proving: Proving,
     pub signing: Signing,
-    /// A request that has waited for the hardware key, and leaves next.
+    /// A request that waited for the hardware key, and is sent next.
     pub ready: Option<Transmit>,
     /// Consecutive short-lived epochs.
     pub young_deaths: u32,
@@ -93,11 +93,11 @@ pub(super) struct Refusals {
     pub count: u32,
     /// The sealed ones. Only the cluster can send them.
     pub sealed: u32,
-    /// The latest ones in a row that had a proof that the cluster does not know the epoch.
+    /// The most recent consecutive refusals with a proof that the cluster does not know the epoch.
     pub proven: u32,
     /// Since when the sessions are known to be lost, in monotonic milliseconds.
     pub lost_since: Option<u64>,
-    /// When the first of them came, in monotonic milliseconds.
+    /// When the first refusal arrived, in monotonic milliseconds.
     since: Option<u64>,
 }
 
@@ -113,15 +113,15 @@ impl Refusals {
         self.proven >= 2
     }
 
-    /// Whether the sessions are lost, and no re-key has replaced them in time. Many copies can keep a terminal out like this, and
-    /// only its activation code ends that.
+    /// Whether the sessions are lost, and no re-key has replaced them in time. Many clones can lock a terminal out this
+    /// way, and only its activation code ends the lockout.
     pub fn is_locked_out(&self, now: Now) -> bool {
         const PATIENCE_MILLIS: u64 = 30_000;
         self.lost_since.is_some_and(|since| now.monotonic_millis >= since + PATIENCE_MILLIS)
     }
 
-    /// Whether the sessions on flash seem to be useless. An attacker can send unsealed refusals, so many of them
-    /// within a moment do not count (protocol.md rule 9).
+    /// Whether the sessions on flash appear to be unusable. An attacker can forge unsealed refusals, so a short burst
+    /// of them does not count (protocol.md rule 9).
     pub fn are_enough(&self, now: Now, settings: &Settings) -> bool {
         let lasted = self.since.map_or(0, |since| now.monotonic_millis.saturating_sub(since));
         let enough = settings.resume_refusals_before_rekey;
@@ -179,7 +179,7 @@ impl Core {
         }
     }
 
-    /// What the terminal may do: the boot check and the cluster must both agree to `Full`.
+    /// The terminal's service mode. It is `Full` only if both the boot check and the cluster allow it.
     pub fn standing(&self) -> Standing {
         if self.saved.restricted { Standing::Restricted } else { self.check.standing }
     }
@@ -199,8 +199,8 @@ impl Core {
         sent
     }
 
-    /// The longest pause between two attempts is a quarter of the granted interval. So the terminals of a region are
-    /// back soon after the network is, and no terminal sends much more often than the cluster wants.
+    /// The longest pause between two attempts: a quarter of the granted interval. A region's terminals then reconnect
+    /// soon after the network recovers, and no terminal sends much more often than the cluster wants.
     fn rest_longest(&self) -> u64 {
         match self.saved.spool.interval_millis {
             0 => u64::MAX,
@@ -208,13 +208,13 @@ impl Core {
         }
     }
 
-    /// The longest pause after a refusal. A cluster that cannot decide is away like one that does not answer.
+    /// The longest pause after a refusal. A cluster that replies `Unavailable` is treated like one that does not reply.
     pub fn rest_after(&self, reason: RejectionReason) -> u64 {
         if reason == RejectionReason::Unavailable { self.rest_longest() } else { u64::MAX }
     }
 
-    /// Handles bytes that no key opens. An unsealed refusal is reported as an event, and delays the next attempt of
-    /// `exchange`. Anything else is ignored.
+    /// Handles a reply that no key decrypts. An unsealed refusal is reported as an event, and delays the next attempt
+    /// of `exchange`. Anything else is ignored.
     pub fn hint(
         &mut self,
         bytes: &[u8],
@@ -235,13 +235,14 @@ impl Core {
         Some(refusal.reason)
     }
 
-    /// The state changed, and must be durable before anything else leaves. A terminal whose record does not open
-    /// writes nothing, because flash may still have the state of its earlier identity.
+    /// Marks the state as changed, so that it is persisted before any other output. A terminal whose record cannot be
+    /// decrypted writes nothing, because flash may still have the state of its earlier identity.
     pub fn must_persist(&mut self) {
         self.gate.dirty = self.check.identity.is_some();
     }
 
-    /// Callers pass only sealed times (protocol.md rule 14). Flash wears, so a new floor alone is rarely written.
+    /// Callers must pass only authenticated times (protocol.md rule 14). To limit flash wear, a new floor alone rarely
+    /// triggers a write.
     pub fn raise_time_floor(&mut self, stamp: Timestamp, now: Now) {
         self.time.hear(stamp, now);
         self.saved.time_floor = self.saved.time_floor.max(stamp);
@@ -251,7 +252,8 @@ impl Core {
         }
     }
 
-    /// The first message in `epoch` is about to leave. From now on the cluster may have confirmed the epoch.
+    /// Records that the first message in `epoch` is about to be sent. From then on, the cluster may have confirmed the
+    /// epoch.
     pub fn mark_epoch_used(&mut self, epoch: Epoch) {
         if !self.saved.next_spoken && self.saved.next.as_ref().is_some_and(|next| next.epoch == epoch) {
             self.saved.next_spoken = true;
@@ -259,9 +261,9 @@ impl Core {
         }
     }
 
-    /// The agent is about to resume from the older epoch although it already used the newer one. It must never use
-    /// the newer one again: the cluster may now see a fork, and takes a terminal that uses the other branch of a fork
-    /// for a clone (protocol.md rule 4).
+    /// Prepares to resume from the older epoch after the newer one has been used. The agent must never use the newer
+    /// one again: the cluster may now see a fork, and treats a terminal that uses the other branch as a clone
+    /// (protocol.md rule 4).
     pub fn go_back(&mut self) {
         self.saved.next = None;
         self.saved.next_spoken = false;
@@ -269,14 +271,14 @@ impl Core {
         self.must_persist();
     }
 
-    /// A ticket was refused. Returns how long the next hello waits: an attacker can send unsealed refusals, and each
-    /// resume with a fresh ticket adds an entry to the log.
+    /// Counts a refused ticket, and returns the delay before the next hello. Backoff is needed because an attacker can
+    /// forge unsealed refusals, and each resume with a fresh ticket adds a log entry.
     pub fn back_off_tickets(&mut self, world: &mut World<'_>) -> u64 {
         self.ticket_refusals = self.ticket_refusals.saturating_add(1);
         full_jitter(&self.settings, self.ticket_refusals, world.rng)
     }
 
-    /// `directive` was obeyed. From now on the agent ignores it and all lower ones.
+    /// Records that a directive was applied. From now on, the agent ignores it and all lower IDs.
     pub fn count_obeyed(&mut self, id: DirectiveId, kind: OperationKind) {
         if id <= self.saved.obeyed {
             return;
@@ -292,7 +294,7 @@ impl Core {
         self.check.is_full()
     }
 
-    /// A verdict in `epoch` verified, so the epoch before it is no longer needed (protocol.md rule 5).
+    /// Records a valid verdict in `epoch`. The previous epoch is then no longer needed (protocol.md rule 5).
     pub fn prove(&mut self, epoch: Epoch) {
         if let Some(next) = self.saved.next.take_if(|next| next.epoch == epoch) {
             self.saved.keep(next);
@@ -301,8 +303,9 @@ impl Core {
         }
     }
 
-    /// Sealed legitimacy decides what the terminal may do; a directive only arrives sooner. So this also ends a
-    /// restriction that expired, or that a restored cluster does not know.
+    /// Applies the legitimacy from a sealed reply. Legitimacy determines the service mode, and a directive only
+    /// delivers the change sooner. This therefore also lifts a restriction that has expired, or that a restored cluster
+    /// does not know about.
     pub fn learn_legitimacy(&mut self, legitimacy: Legitimacy) {
         let restricted = matches!(legitimacy, Legitimacy::Restricted | Legitimacy::Revoked);
         if self.saved.restricted != restricted {
@@ -320,8 +323,8 @@ impl Core {
         }
     }
 
-    /// Takes the case for the screen from a verdict. A directive has the place of the notice: then the last case stays,
-    /// and an order that takes something says until when.
+    /// Updates the displayed case from a verdict. A verdict with a directive has no room for a case notice, so the
+    /// stored case is kept. A restrict, revoke or suspend directive sets its end time.
     pub fn learn_case(&mut self, verdict: &VerdictBody) {
         let case = match &verdict.directive {
             None => verdict.notice,
@@ -335,7 +338,7 @@ impl Core {
         self.show_case(case);
     }
 
-    /// Stores the case for the screen; none if nothing is taken from the terminal any more.
+    /// Stores the case to display, or `None` if the terminal and its license are no longer restricted.
     pub fn show_case(&mut self, case: Option<CaseNotice>) {
         if self.saved.case != case {
             self.saved.case = case;
@@ -343,7 +346,7 @@ impl Core {
         }
     }
 
-    /// Stores the words that came with the notice of a case. A verdict without words leaves them as they are.
+    /// Stores the reason text that came with a case notice. A verdict without text leaves the stored text unchanged.
     pub fn learn_words(&mut self, notice: CaseNotice, words: String) {
         let words = Some((notice.case, words));
         if self.saved.case_words != words {

@@ -1,5 +1,5 @@
-//! Obeys directives: only sealed ones, and only ones that are newer than all that were obeyed before (protocol.md
-//! rule 12).
+//! Applies commands (*directives*) from the cluster. The agent accepts only sealed directives that are newer than every
+//! one it has applied (protocol.md rule 12).
 
 use super::core::Core;
 use super::effects::AgentEvent;
@@ -13,16 +13,16 @@ use events::vocabulary::shared::OperationKind;
 #[must_use]
 pub(super) enum Consequence {
     None,
-    /// Leave the session for a new root.
+    /// Leave the session and start a new key chain.
     Rekey,
 }
 
-/// Obeys `directive` if it is newer than the highest obeyed, not expired at the sealed time `stamp`, and of a kind
-/// that this version knows how to obey. The agent writes to flash that it obeyed before anything else leaves. A
-/// re-key counts as obeyed when its sealed answer came.
+/// Applies `directive` if it is newer than the highest one applied, has not expired at the authenticated time `stamp`,
+/// and is of a kind that this version supports. The agent persists that it applied the directive before it sends
+/// anything else. A re-key counts as applied when its sealed reply arrives.
 pub(super) fn obey(directive: &Directive, stamp: Timestamp, core: &mut Core, now: Now) -> Consequence {
-    // The directive only says that there is an offer, which has its own order and signature. So rule 12 does not
-    // apply: otherwise a directive that was obeyed meanwhile would hide the offer.
+    // This directive only announces an offer, which has its own ordering and signature. Rule 12 does not apply, because
+    // a directive applied in the meantime would otherwise hide the offer.
     if directive.kind == OperationKind::OfferUpdate {
         if directive.expires == Timestamp::ZERO || directive.expires >= stamp {
             core.events.push_back(AgentEvent::UpdateOffered { id: directive.id });

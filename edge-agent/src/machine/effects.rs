@@ -37,7 +37,7 @@ impl TransmitKind {
     }
 }
 
-/// Publish this as a request; hand every answer that names `request` to `Machine::handle_reply`.
+/// A request to publish. Pass every reply for `request` to `Machine::handle_reply`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Transmit {
@@ -46,14 +46,15 @@ pub struct Transmit {
     pub payload: Bytes,
 }
 
-/// Make `bytes` durable, then call `Machine::handle_persisted(revision)`. Until then nothing else comes out.
+/// State to persist. Make `bytes` durable, then call `Machine::handle_persisted(revision)`. The machine produces no
+/// other output until then.
 #[must_use]
 pub struct Snapshot {
     pub revision: u64,
     pub bytes: Zeroizing<Vec<u8>>,
 }
 
-/// A command of the terminal's owner.
+/// A command from the terminal's owner.
 #[derive(Debug)]
 pub enum Command {
     Activate(ActivationCode),
@@ -68,7 +69,7 @@ pub enum SessionOrigin {
     Resume,
 }
 
-/// What the terminal may do.
+/// The terminal's service mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Standing {
@@ -77,7 +78,7 @@ pub enum Standing {
     Restricted,
 }
 
-/// Something happened that people, hooks or counters may want to know.
+/// An event for logs, hooks and metrics.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum AgentEvent {
@@ -88,9 +89,9 @@ pub enum AgentEvent {
     },
     /// The terminal has no license, so it needs an activation code.
     CodeNeeded,
-    /// Other terminals use this identity. The customer proves with the activation code that this one belongs to him.
+    /// Other terminals use this identity. The customer must enter the activation code to prove ownership of this one.
     CodeAsked,
-    /// The cluster has signed that it was restored from a backup.
+    /// The cluster sent a signed notice that it was restored from a backup.
     ClusterRestored {
         generation: Generation,
     },
@@ -117,7 +118,7 @@ pub enum AgentEvent {
     CommandRefused {
         why: &'static str,
     },
-    /// A verdict verified: the heartbeat is on the disks of a majority.
+    /// A valid verdict arrived, so the heartbeat is durable on a majority of nodes.
     Acknowledged {
         epoch: Epoch,
         sequence: Sequence,
@@ -133,7 +134,7 @@ pub enum AgentEvent {
         kind: OperationKind,
         standing: Standing,
     },
-    /// This version cannot obey the directive, or the directive expired.
+    /// This version does not support the directive, or it has expired.
     DirectiveIgnored {
         id: DirectiveId,
         kind: OperationKind,
@@ -150,7 +151,7 @@ pub enum AgentEvent {
     LicenseTokenRefused {
         why: String,
     },
-    /// The terminal's clock is behind the time in sealed answers: somebody set it back, or its battery is empty.
+    /// The terminal's clock is behind the authenticated time: it was set back, or its battery is dead.
     ClockBehind {
         wall: Timestamp,
         at_least: Timestamp,
@@ -164,8 +165,8 @@ pub enum AgentEvent {
     StartedOver {
         why: &'static str,
     },
-    /// A verdict names an update offer, which the shell must ask for. Every verdict names it until the cluster knows
-    /// the result.
+    /// A verdict announced an update offer, which the shell must fetch. Every verdict announces it until the cluster
+    /// knows the result.
     UpdateOffered {
         id: DirectiveId,
     },
@@ -174,7 +175,7 @@ pub enum AgentEvent {
     SpoolFull {
         bodies: usize,
     },
-    /// A verdict shows that the cluster received heartbeats of an outage.
+    /// A verdict confirmed that the cluster received spooled heartbeats.
     SpoolAcknowledged {
         bodies: usize,
         left: usize,

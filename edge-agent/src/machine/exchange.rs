@@ -1,4 +1,4 @@
-//! One request, which is sent with the same bytes until it ends.
+//! Retransmits one request, always with the same bytes.
 
 use super::backoff::full_jitter_below;
 use super::effects::{RequestId, Transmit, TransmitKind};
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use events::limits::TICKET_MILLIS_MAX;
 use rand_core::CryptoRng;
 
-/// Sealed bytes and when to send them again. Every attempt has the same bytes and id. So an answer to any attempt
-/// counts, and a nonce never seals two different messages.
+/// Sealed bytes and their retry schedule. Every attempt has the same bytes and ID, so a reply to any attempt is valid,
+/// and a nonce never seals two different messages.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub request: RequestId,
@@ -29,8 +29,7 @@ impl Exchange {
         self.due
     }
 
-    /// The attempt that is due now, if there is one. This schedules the next attempt, at most `longest` after the
-    /// time limit for an answer.
+    /// Returns the attempt that is due now, if any. Schedules the next one at most `longest` after the reply timeout.
     pub fn transmit(
         &mut self,
         now: Now,
@@ -48,8 +47,8 @@ impl Exchange {
         Some(Transmit { request: self.request, kind: self.kind, payload: self.bytes.clone() })
     }
 
-    /// An unsealed refusal came, perhaps from an attacker. It only delays the next attempt: by what the refusal asks for, and
-    /// at most `longest` more.
+    /// Handles an unsealed refusal, which may come from an attacker. It only delays the next attempt, by the delay that
+    /// it requests plus at most `longest`.
     pub fn back_off(
         &mut self,
         retry_after: u64,
@@ -63,12 +62,12 @@ impl Exchange {
         self.due = now.monotonic_millis + delay;
     }
 
-    /// Whether it was sent often enough without a verified answer, so that the agent should ask for a ticket again.
+    /// Whether enough attempts got no valid reply that the agent should request a new ticket.
     pub fn is_exhausted(&self, now: Now, settings: &Settings) -> bool {
         now.monotonic_millis >= self.due && self.attempts >= settings.attempts_before_hello
     }
 
-    /// The same for a request with a ticket, which is valid for 60 s of log time.
+    /// Like `is_exhausted`, for a request that carries a ticket. A ticket is valid for 60 s of log time.
     pub fn outlives_ticket(&self, now: Now, settings: &Settings) -> bool {
         let age = self.first_sent.map_or(0, |first| now.monotonic_millis.saturating_sub(first));
         let expired = now.monotonic_millis >= self.due && age >= TICKET_MILLIS_MAX;

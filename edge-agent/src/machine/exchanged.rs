@@ -1,5 +1,5 @@
-//! Tells the cluster of a component that was exchanged. Only an activation carries the fingerprint, so the agent re-keys
-//! once when other components differ from the record than at the last one.
+//! Reports replaced hardware components to the cluster. Only an activation carries the fingerprint, so the agent
+//! re-keys once if the set of components that differ from the record has changed since the last activation.
 
 use super::boot_check::BootCheck;
 use super::core::{Core, World};
@@ -8,7 +8,7 @@ use super::unread::HardwareSource;
 use events::vocabulary::shared::ComponentKind;
 
 impl Core {
-    /// Plans that re-key, if one is needed.
+    /// Schedules that re-key, if one is needed.
     pub fn plan_to_tell_of_parts(&mut self, world: &mut World<'_>) {
         if !self.rekey_owed && self.may_rekey() && self.differing_parts() != self.saved.told_differing {
             self.rekey_owed = true;
@@ -16,13 +16,13 @@ impl Core {
         }
     }
 
-    /// The cluster answered an activation or a re-key for good.
+    /// Records that the cluster gave a final reply to an activation or re-key.
     pub fn parts_were_told(&mut self) {
         self.saved.told_differing = self.differing_parts();
     }
 
-    /// Takes a check that nobody asked for, but only one that read everything and passed: a part that fails for a
-    /// moment must not restrict a running terminal.
+    /// Accepts the result of a periodic boot check, but only if it read everything and passed. A transient component
+    /// failure must not restrict a running terminal.
     pub fn take_routine_check(&mut self, check: BootCheck) {
         if self.check.is_full()
             && check.is_full()
@@ -33,7 +33,7 @@ impl Core {
         }
     }
 
-    /// A component that cannot be read counts as it was.
+    /// An unreadable component is treated as unchanged.
     fn differing_parts(&self) -> u16 {
         let bit = |kind: &ComponentKind| 1u16 << (*kind as u16);
         let differs = |kind: &&ComponentKind| {

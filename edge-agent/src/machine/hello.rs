@@ -1,5 +1,5 @@
-//! Awaiting a ticket (protocol.md rule 1). An agent cannot check a ticket, so it passes the ticket on and trusts
-//! nothing in it, unless a signed notice vouches for its generation.
+//! The phase that waits for a ticket (protocol.md rule 1). An agent cannot verify a ticket, so it passes the ticket on
+//! and trusts nothing in it, unless a signed notice confirms its generation.
 
 use super::activating::Activating;
 use super::core::{Core, World};

@@ -1,25 +1,25 @@
-//! What the agent knows about the time (protocol.md rule 14): only sealed answers set it, and the monotonic clock,
-//! which nobody can set, measures the time since.
+//! Tracks a trusted lower bound for the current time (protocol.md rule 14). Only sealed replies set it, and the
+//! monotonic clock, which cannot be set, measures the time since.
 //!
 //! Invariants:
-//! - `at_least` never decreases within a boot, and `reached` never decreases across boots. Neither is ahead of the
-//!   true time while the cluster's stamps are not.
-//! - The terminal's own clock counts only until the first sealed answer of a boot.
+//! - `at_least` never decreases within a boot, and `reached` never decreases across boots. Neither is ahead of the true
+//!   time, unless the cluster's timestamps are.
+//! - The terminal's wall clock is used only until the first sealed reply of a boot.
 
 use super::now::Now;
 use events::time::Timestamp;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KnownTime {
-    /// It was this time or later ...
+    /// A lower bound for the time at `at_millis`.
     base: Timestamp,
-    /// ... when the monotonic clock had this value.
+    /// The monotonic clock reading that corresponds to `base`.
     at_millis: u64,
-    /// A sealed answer named the time in this boot.
+    /// Whether a sealed reply has provided the time in this boot.
     heard: bool,
-    /// It was this time or later when the state on flash was written, and so also when the boot started ...
+    /// A lower bound for the time when the state on flash was written, and so also for the start of this boot.
     before: Timestamp,
-    /// ... at this value of the monotonic clock.
+    /// The monotonic clock reading at the start of this boot.
     started_millis: u64,
 }
 
@@ -30,7 +30,7 @@ impl KnownTime {
         KnownTime { base: floor, at_millis: started_millis, heard: false, before: reached, started_millis }
     }
 
-    /// A sealed answer with the time `stamp` came. An answer that arrives late does not set the known time back.
+    /// Records the timestamp of a sealed reply. A late reply does not move the known time back.
     pub fn hear(&mut self, stamp: Timestamp, now: Now) {
         self.heard = true;
         if stamp > self.at_least(now) {
@@ -39,25 +39,25 @@ impl KnownTime {
         }
     }
 
-    /// Whether a sealed answer named the time in this boot.
+    /// Whether a sealed reply has provided the time in this boot.
     pub fn is_heard(&self) -> bool {
         self.heard
     }
 
-    /// It is this time or later.
+    /// A lower bound for the current time.
     pub fn at_least(&self, now: Now) -> Timestamp {
         self.base.plus_millis(now.monotonic_millis.saturating_sub(self.at_millis))
     }
 
-    /// It is this time or later, too. This includes the time that earlier boots measured. So the agent does not
-    /// compare the terminal's clock with it, and does not report it.
+    /// A lower bound that also includes the time measured by earlier boots. For that reason, the agent neither reports
+    /// it nor compares the wall clock with it.
     pub fn reached(&self, now: Now) -> Timestamp {
         let uptime = now.monotonic_millis.saturating_sub(self.started_millis);
         self.at_least(now).max(self.before.plus_millis(uptime))
     }
 
-    /// The time against which leases are checked. After the first sealed answer a wrong wall clock has no effect.
-    /// Before it, a clock that somebody set back cannot go below the time that was reached, not even by a reboot.
+    /// The time against which leases are checked. After the first sealed reply, a wrong wall clock has no effect.
+    /// Before it, setting the clock back cannot move this time below `reached`, even with a reboot.
     pub fn for_leases(&self, now: Now) -> Timestamp {
         let reached = self.reached(now);
         if self.heard { reached } else { reached.max(now.wall) }

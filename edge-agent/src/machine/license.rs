@@ -37,7 +37,7 @@ pub(super) fn receive(token: &str, lease: u32, stamp: Timestamp, core: &mut Core
         Ok(_claims) => {
             core.saved.license_token = Some(token.to_owned());
             core.saved.lease = lease;
-            // Whose license is suspended gets no token.
+            // The cluster issues no token for a suspended license, so the case has ended.
             core.show_case(None);
             core.show_service(None);
             core.events.push_back(AgentEvent::LicenseRenewed);
@@ -59,8 +59,7 @@ pub(super) fn check(token: &str, at: Timestamp, core: &Core) -> Result<Claims, T
     if ours { Ok(claims) } else { Err(TokenRefusal::Foreign) }
 }
 
-/// Tries the key in the cluster file first, then the keys in the config, which are there while license keys are
-/// rotated.
+/// Tries the key in the cluster file first, then the keys that the config lists during key rotation.
 fn verify_with(core: &Core, token: &str, at: Timestamp) -> Result<Claims, TokenError> {
     let mut last = token::verify(&core.cluster.license_key, token, at);
     for key in &core.settings.license_keys {

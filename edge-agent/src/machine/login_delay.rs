@@ -1,20 +1,20 @@
-//! When a terminal logs in to NATS (protocol.md 5.15).
+//! Staggers NATS logins over a time window, the *spread* (protocol.md 5.15).
 //!
 //! ```text
-//!   start, or the connection is lost
-//!   ├── a random part of the spread ──▶ │ a few quick attempts │── the whole spread ──▶ │ a few quick attempts │ …
+//!  start, or the connection is lost
+//!  ├── a random part of the spread ──▶ │ a few quick attempts │── the whole spread ──▶ │ a few quick attempts │ …
 //! ```
 //!
-//! The pause between two rounds is not random. So each terminal keeps its place, and the logins of a region are even
-//! whenever its servers come back.
+//! The pause between two rounds is fixed. Each terminal therefore keeps its offset, and a region's logins are evenly
+//! distributed whenever its servers come back.
 
 use super::Machine;
 use super::now::Now;
 use super::phase::Phase;
 
-/// The mean of the longest back-off. It keeps a fleet with a shorter spread apart by itself.
+/// The mean of the longest backoff. With a shorter spread, the backoff alone staggers the fleet.
 const SHORT_SPREAD_MILLIS: u64 = 15_000;
-/// A round tries every server, and has so many attempts more: a server that sheds a login takes it a moment later.
+/// A round tries every server, plus this many extra attempts: a server that sheds a login accepts it a moment later.
 const MORE_ATTEMPTS: usize = 3;
 
 /// Milliseconds to wait before attempt number `attempt` (from 1) to log in at one of `servers`. With a spread of 0 this
@@ -32,7 +32,7 @@ pub fn login_delay(attempt: usize, spread_millis: u32, servers: usize, random: u
 }
 
 impl Machine {
-    /// The spread that applies to this terminal now. It is 0 if a person may be waiting: the terminal needs or has a
+    /// The spread that applies to this terminal now. It is 0 if a customer may be waiting: the terminal needs or has a
     /// code, is restricted, shows a case, or its lease would end before its turn.
     #[must_use]
     pub fn spread_millis(&self, now: Now) -> u32 {
@@ -51,7 +51,7 @@ impl Machine {
 mod tests {
     use super::*;
 
-    /// The delay is below this.
+    /// The exclusive upper bound of the delay.
     fn bound(attempt: usize, spread_millis: u32, servers: usize) -> u64 {
         (1..).find(|&random| login_delay(attempt, spread_millis, servers, random) != random).unwrap()
     }

@@ -1,27 +1,30 @@
-//! The protocol machine. It is pure: it uses no clock, entropy, file or network. The shell passes it what it needs
-//! and carries out its requests.
+//! The protocol state machine. It is pure (sans-I/O): it uses no clock, entropy, files or network. The shell passes in
+//! what it needs and carries out its requests.
 //!
 //! ```text
-//!            handle_started, handle_reply, handle_timeout, handle_command, handle_persisted
-//!  shell ──────────────────────────────────────────────────────────────────────────────────▶ Machine
-//!        ◀──────────────────────────────────────────────────────────────────────────────────
-//!            poll_persist (first!), poll_transmit, poll_event, poll_timeout
+//!           handle_started, handle_reply, handle_timeout, handle_command, handle_persisted
+//! shell ──────────────────────────────────────────────────────────────────────────────────▶ Machine
+//!       ◀──────────────────────────────────────────────────────────────────────────────────
+//!           poll_persist (first!), poll_transmit, poll_event, poll_timeout
 //!
-//!                     ┌──────────── Hello ◀───────────┐ refused, stale, silent
-//!                     ▼    (a ticket)     ▼           │
-//!                Activating            Resuming ──────┤
-//!                     │ granted            │ granted  │
-//!                     └───────▶ Beating ◀──┘──────────┘
+//!                    ┌──────────── Hello ◀───────────┐ refused, stale, no reply
+//!                    ▼    (a ticket)     ▼           │
+//!               Activating            Resuming ──────┤
+//!                    │ granted            │ granted  │
+//!                    └───────▶ Beating ◀──┘──────────┘
 //! ```
+//!
+//! A *sealed* message is encrypted and authenticated. Anyone can forge an *unsealed* one, so it is only a hint. Rule
+//! numbers refer to `docs/protocol.md`.
 //!
 //! Invariants:
 //! - Nothing is transmitted before the state that it depends on is durable.
-//! - Every start is a boot and takes a new epoch, so no key of an earlier boot seals again (rule 8).
-//! - Each (key, sequence) seals one heartbeat; a retry has the same bytes (rules 2 and 11).
-//! - A heartbeat that cannot be sealed is spooled, within bounds. A (boot, number) always means the same body (rule
-//!   8).
-//! - An unsealed message only changes when the next attempt is made. A few hints of a stale epoch lead to a resume,
-//!   and refused resumes lead to a re-key; the cluster must seal the answers to both (rules 6 and 9).
+//! - Every start is a boot and begins a new epoch, so keys from an earlier boot never seal another message (rule 8).
+//! - Each (key, sequence) pair seals one heartbeat, and a retry has the same bytes (rules 2 and 11).
+//! - A heartbeat that cannot be sealed goes to a bounded spool. A (boot, number) pair always identifies the same body
+//!   (rule 8).
+//! - An unsealed message only changes the time of the next attempt. A few hints of a stale epoch lead to a resume, and
+//!   refused resumes lead to a re-key. The cluster must seal its replies to both (rules 6 and 9).
 
 mod activating;
 mod awaiting_code;
@@ -141,14 +144,14 @@ impl Machine {
         self.phase = plan::next(core, 0, &mut World { now, rng });
     }
 
-    /// Bytes arrived as an answer to `request`. They may be anything.
+    /// Handles a reply to `request`. The bytes are untrusted.
     pub fn handle_reply(&mut self, request: RequestId, bytes: &[u8], now: Now, rng: &mut dyn CryptoRng) {
         self.core.now = now;
         let phase = std::mem::replace(&mut self.phase, Phase::Stopped);
         self.phase = phase.handle_reply(request, bytes, &mut self.core, &mut World { now, rng });
     }
 
-    /// Time passed. This does nothing if nothing is due.
+    /// Handles timers that are due, if any.
     pub fn handle_timeout(&mut self, now: Now, rng: &mut dyn CryptoRng) {
         self.core.now = now;
         if self.phase.is_offline() {
@@ -158,7 +161,7 @@ impl Machine {
         self.phase = phase.handle_timeout(&mut self.core, &mut World { now, rng });
     }
 
-    /// A command of the terminal's owner. The result comes as an event.
+    /// Handles a command from the terminal's owner. The result is reported as an event.
     pub fn handle_command(&mut self, command: Command, now: Now, rng: &mut dyn CryptoRng) {
         self.core.now = now;
         let Command::Activate(code) = command;
@@ -195,23 +198,23 @@ impl Machine {
         }
     }
 
-    /// The result of a boot check that the shell repeats now and then, to find parts that were exchanged meanwhile.
+    /// Handles the result of a periodic boot check, which the shell runs to detect replaced components.
     pub fn handle_routine_check(&mut self, check: BootCheck) {
         self.core.take_routine_check(check);
     }
 
-    /// The pause between two re-keys on the agent's own accord.
+    /// The minimum interval between two re-keys that the agent initiates.
     #[must_use]
     pub fn rekey_interval_millis(&self) -> u64 {
         self.core.settings.rekey_interval
     }
 
-    /// The snapshot of this revision is durable.
+    /// Confirms that the snapshot with this revision is durable.
     pub fn handle_persisted(&mut self, revision: u64) {
         self.core.handle_persisted(revision);
     }
 
-    /// The process is about to end in an orderly way. This writes what was only in memory, to reduce flash wear.
+    /// Prepares for a graceful shutdown. This persists state that was kept only in memory to reduce flash wear.
     pub fn handle_stopping(&mut self) {
         if let Phase::Beating(beating) = &self.phase
             && let Some((unanswered, made)) = beating.unanswered()
@@ -223,7 +226,7 @@ impl Machine {
         }
     }
 
-    /// What must be durable before anything else leaves.
+    /// The snapshot that must be durable before the machine produces other output.
     pub fn poll_persist(&mut self) -> Option<Snapshot> {
         self.core.poll_persist()
     }
@@ -238,7 +241,7 @@ impl Machine {
         self.core.poll_event()
     }
 
-    /// When [`Machine::handle_timeout`] wants to be called, in [`Now::monotonic_millis`].
+    /// When to call [`Machine::handle_timeout`] next, in [`Now::monotonic_millis`].
     #[must_use]
     pub fn poll_timeout(&self) -> Option<u64> {
         let spool = if self.phase.is_offline() { self.core.spool_due() } else { None };
@@ -266,7 +269,7 @@ impl Machine {
         self.core.time.for_leases(now)
     }
 
-    /// It is this time or later, by the newest sealed answer and the monotonic clock since.
+    /// A lower bound for the current time, from the latest sealed reply and the monotonic time since.
     #[must_use]
     pub fn time_reached(&self, now: Now) -> Timestamp {
         self.core.time.reached(now)

@@ -1,4 +1,4 @@
-//! The states of the machine, each named for what it awaits; handling consumes the state and returns the next.
+//! The phases of the state machine. Each handler consumes the current phase and returns the next.
 
 use super::activating::Activating;
 use super::awaiting_code::AwaitingCode;
@@ -22,7 +22,7 @@ pub(super) enum Phase {
     Beating(Box<Beating>),
     /// Awaits an activation code: there is no session and no license.
     AwaitingCode(AwaitingCode),
-    /// Awaits a boot check of readable hardware, and so another start.
+    /// Awaits readable hardware, after which the agent starts again and repeats the boot check.
     AwaitingHardware,
     /// Awaits nothing: without a key the agent can only report the failed boot check.
     Reporting(Reporting),
@@ -42,7 +42,7 @@ impl Phase {
             Phase::Resuming(resuming) => resuming.handle_reply(request, bytes, core, world),
             Phase::Beating(beating) => beating.handle_reply(request, bytes, core, world),
             Phase::AwaitingCode(awaiting) => awaiting.handle_reply(request, bytes, core, world),
-            // Nothing was asked, or the agent trusts no answer.
+            // No request is outstanding, or the agent cannot authenticate replies.
             Phase::Stopped | Phase::AwaitingHardware | Phase::Reporting(_) => self,
         }
     }
@@ -59,7 +59,7 @@ impl Phase {
         }
     }
 
-    /// When `handle_timeout` wants to be called, in monotonic milliseconds.
+    /// When to call `handle_timeout` next, in monotonic milliseconds.
     pub fn due(&self) -> Option<u64> {
         match self {
             Phase::Hello(hello) => Some(hello.due()),

@@ -1,10 +1,10 @@
-//! Decides the next step from the state on flash. Only this file chooses how a session begins.
+//! Chooses the next phase from the state on flash. This is the only module that decides how a session begins.
 //!
 //! ```text
-//! boot check without key ───────────▶ Reporting; AwaitingHardware if only because something could not be read
+//! boot check without key ───────────▶ Reporting; AwaitingHardware if the only cause is unreadable hardware
 //! sealed activation on flash ───────▶ Activating (the same bytes)
-//! a session on flash ───────────────▶ Hello → Resuming; refused again and again → Hello → Activating (re-key)
-//! neither, first time in this boot ─▶ Hello → Activating (re-key): a lost state heals if the device is licensed
+//! a session on flash ───────────────▶ Hello → Resuming; if repeatedly refused → Hello → Activating (re-key)
+//! neither, first time in this boot ─▶ Hello → Activating (re-key), which recovers a licensed device's lost state
 //! neither, after a restore ─────────▶ the screen asks for the code; a re-key every few minutes
 //! neither ──────────────────────────▶ AwaitingCode; a re-key if its status shows a license
 //! ```
@@ -22,7 +22,7 @@ use super::saved::SavedState;
 /// Few terminals lose their activation, and the cluster does not count these refusals against them.
 const LOST_ACTIVATION_RETRY_MILLIS: u64 = 120_000;
 
-/// The next phase. Its first request leaves `delay` milliseconds from now.
+/// Returns the next phase, whose first request is sent in `delay` milliseconds.
 pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase {
     let may_redeem = core.may_redeem();
     if core.check.identity.is_none() {
@@ -95,9 +95,9 @@ pub(super) fn after_refused_resume(
     Phase::Hello(Hello::start(Purpose::Rekey, core, 0, world))
 }
 
-/// A re-key was not answered, or came too early. The agent goes on with the session on flash and re-keys again in
-/// about an hour. The cluster may be unable to open the re-key, because its key was retired or its own secrets are
-/// damaged.
+/// Postpones a re-key that got no reply or came too early. The agent continues with the session on flash, and retries
+/// in about an hour. The cluster may be unable to decrypt the re-key, because its key was retired or its own secrets
+/// are damaged.
 pub(super) fn rekey_later(core: &mut Core, world: &mut World<'_>) -> Phase {
     core.saved.activation = None;
     core.must_persist();
@@ -115,14 +115,14 @@ pub(super) fn rekey_later(core: &mut Core, world: &mut World<'_>) -> Phase {
     next(core, 0, world)
 }
 
-/// When the agent may re-key on its own accord, in monotonic milliseconds.
+/// When the agent may next initiate a re-key, in monotonic milliseconds.
 pub(super) fn own_rekey_due(core: &Core, world: &mut World<'_>) -> u64 {
     let rest = rekey_rest(core.settings.rekey_interval, &core.saved, world);
     world.now.monotonic_millis + rest + below(core.settings.rekey_jitter, world.rng)
 }
 
-/// The rest of the pause after the last re-key. If the wall clock went back, its difference means nothing: there is
-/// no pause, but the jitter still applies.
+/// The remaining cooldown after the last re-key. If the wall clock went back, the elapsed time is unknown, so there is
+/// no cooldown, but the jitter still applies.
 fn rekey_rest(interval: u64, saved: &SavedState, world: &World<'_>) -> u64 {
     if world.now.wall < saved.rekeyed_at {
         return 0;

@@ -1,8 +1,8 @@
-//! Answers a verdict that asks for a proof: at once by an activation without a code, or by one with the code when the
-//! customer types it.
+//! Responds to challenges, which are verdicts that ask for a proof. The response is either an immediate re-key, or an
+//! activation once the customer enters the code.
 //!
-//! A challenge is not a directive: each verdict repeats which proof is missing, until none is. If an answer changes
-//! nothing, the agent answers again, with growing pauses.
+//! A challenge is not a directive: every verdict lists the missing proofs until there are none. If a response has no
+//! effect, the agent repeats it with backoff.
 
 use super::backoff::below;
 use super::boot_check::BootCheck;
@@ -15,7 +15,7 @@ use events::vocabulary::shared::{Factor, Factors};
 const REPEAT_MILLIS_FIRST: u64 = 60_000;
 const REPEAT_MILLIS_MAX: u64 = 3_600_000;
 
-/// How this start of the agent answers.
+/// The state of challenge responses in this boot.
 #[derive(Default)]
 pub(super) struct Proving {
     answers: u32,
@@ -40,8 +40,8 @@ impl Core {
         }
     }
 
-    /// The cluster took the code. The screen stops asking for it now, and not only with the next verdict, which may
-    /// ask again.
+    /// Records that the cluster accepted the code. The screen stops asking for it immediately, without waiting for the
+    /// next verdict, which may ask again.
     pub fn code_was_taken(&mut self) {
         if self.saved.code_asked && !self.saved.restricted {
             self.saved.code_asked = false;
@@ -49,7 +49,7 @@ impl Core {
         }
     }
 
-    /// Whether to leave the session now, to answer.
+    /// Whether to leave the session now to respond to a challenge.
     pub fn must_prove(&mut self, asks: Factors, now: Now) -> bool {
         if asks.without(Factors::CODE).is_empty() {
             self.proving = Proving::default();
@@ -62,7 +62,7 @@ impl Core {
         !self.proving.wants_hardware
     }
 
-    /// The agent is about to answer.
+    /// Records that the agent is about to respond to a challenge.
     pub fn begin_proof(&mut self, world: &mut World<'_>) {
         let again =
             REPEAT_MILLIS_FIRST.saturating_mul(1 << self.proving.answers.min(16)).min(REPEAT_MILLIS_MAX);
@@ -84,15 +84,16 @@ impl Core {
         if check.device() == self.check.device() {
             self.check = check;
         } else {
-            // If the record does not open, the agent keeps the keys in memory, so that it can report the restriction.
+            // If the record cannot be decrypted, the agent keeps the keys in memory, so that it can report the
+            // restriction.
             self.check.standing = Standing::Restricted;
             self.check.reason = check.reason;
         }
         self.may_rekey()
     }
 
-    /// A terminal that only the cluster restricts may redeem the code that the cluster asks for. Other restricted
-    /// terminals redeem no code.
+    /// A terminal that is restricted only by the cluster may redeem the code that the cluster asks for. Other
+    /// restricted terminals cannot redeem codes.
     pub fn may_redeem(&self) -> bool {
         self.check.standing == Standing::Full && (!self.saved.restricted || self.saved.code_asked)
     }

@@ -1,6 +1,6 @@
-//! Reports a failed boot check that left no key or no session, with a key of the lot (protocol.md rule 25). The agent
-//! trusts no answer, so the reports follow a schedule of their own: a few attempts with the same bytes, and after a
-//! long pause a fresh report.
+//! Reports a failed boot check that left the terminal without a key or a session, using a key of the lot (protocol.md
+//! rule 25). The agent trusts no reply, so reports follow a fixed schedule: a few attempts with the same bytes, then a
+//! new report after a long pause.
 
 use super::backoff::below;
 use super::core::{Core, World};
@@ -14,8 +14,7 @@ pub(super) struct Reporting {
 }
 
 impl Reporting {
-    /// The first attempt leaves at a random moment of the first back-off, because a whole lot may boot at one
-    /// instant.
+    /// The first attempt is sent at a random point in the first backoff, because a whole lot may boot at once.
     pub fn start(core: &mut Core, world: &mut World<'_>) -> Self {
         let delay = below(core.settings.backoff_first, world.rng);
         Reporting::after(delay, core, world)

@@ -1,12 +1,13 @@
-//! Returns to a cluster that was restored from a backup, and may have lost this terminal's sessions (protocol.md rule 7).
+//! Reconnects to a cluster that was restored from a backup and may have lost this terminal's sessions (protocol.md rule
+//! 7).
 //!
 //! ```text
-//!   signed notice ─▶ each session on flash is refused once ─▶ a random part of the spread ─▶ re-key
-//!                                                      granted ◀──┴──▶ no license: the screen asks for the code
+//!  signed notice ─▶ each session on flash is refused once ─▶ a random part of the spread ─▶ re-key
+//!                                                     granted ◀──┴──▶ no license: the screen asks for the code
 //! ```
 //!
-//! A notice counts only above the generation of the newest session, and until a sealed answer comes. So a replay of it
-//! causes at most one re-key for each real restore.
+//! A notice applies only if its generation is above that of the newest session, and only until a sealed reply arrives.
+//! Replaying it therefore causes at most one re-key per real restore.
 
 use super::backoff::below;
 use super::core::{Core, World};
@@ -68,7 +69,7 @@ impl Core {
         Some(restore.due.saturating_sub(world.now.monotonic_millis))
     }
 
-    /// A sealed answer came, so the notice is obeyed. Returns whether one was pending.
+    /// Marks the pending notice as handled after a sealed reply. Returns whether there was one.
     pub fn settle_restore(&mut self) -> bool {
         let Some(restore) = self.restore.take() else { return false };
         self.saved.restore_obeyed = restore.generation;

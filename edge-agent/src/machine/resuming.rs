@@ -1,17 +1,17 @@
-//! Awaiting the sealed answer to a resume. A resume uses only symmetric keys, and a power cut at any moment does no
-//! harm.
+//! The phase that waits for the sealed reply to a resume. A resume uses only symmetric keys, and is safe against a
+//! power cut at any point.
 //!
-//! Which epoch to resume from (protocol.md rules 4, 5 and 7): a resume from an epoch whose successor the cluster
-//! confirmed would look like a fork. So the agent resumes from
-//! - the newest epoch's parent, while nothing was sealed in the newest: the cluster certainly has the parent. If it
-//!   refuses that, then the newest, which a re-key may have created;
-//! - only the newest, once something was sealed in it;
-//! - both in turn, if the cluster has a newer generation: it was restored from a backup and may not know the
-//!   newest;
-//! - the older one, once, if all is refused and a failed boot check forbids the re-key: the cluster may suspect the
-//!   terminal then, but otherwise it would be lost. The agent deletes the newest epoch first. If it used both in
-//!   turn, an attacker on the network who drops answers and sends `NOT_AUTHENTIC` could make a legitimate terminal look
-//!   like both branches of a fork.
+//! Resuming from an epoch whose successor the cluster has confirmed would look like a fork. The agent therefore chooses
+//! the epoch as follows (protocol.md rules 4, 5 and 7):
+//! - While nothing has been sealed in the newest epoch, it uses the parent, which the cluster certainly has. If the
+//!   cluster refuses that, it uses the newest, which a re-key may have created.
+//! - Once something has been sealed in the newest epoch, it uses only that one.
+//! - If the cluster has a newer generation, it alternates between both, because the cluster was restored from a backup
+//!   and may not know the newest.
+//! - If everything is refused and a failed boot check rules out a re-key, it uses the older epoch, once. The cluster
+//!   may then suspect the terminal, but the terminal would otherwise be lost. The agent deletes the newest epoch first.
+//!   If it alternated, a network attacker who drops replies and sends `NOT_AUTHENTIC` could make a legitimate terminal
+//!   look like both branches of a fork.
 
 use super::beating::{Beating, SessionGrant};
 use super::core::{Core, World};
@@ -47,7 +47,7 @@ impl Resuming {
             });
         }
         let Some((from, secret)) = source(ticket, core) else {
-            // There is no usable session on flash, so the plan chooses another way.
+            // There is no usable session on flash, so `plan` must choose another way to start one.
             core.saved.current = None;
             core.saved.next = None;
             core.must_persist();

@@ -1,15 +1,15 @@
-//! The state on flash, from which a boot starts.
+//! The persistent state, which each boot loads from flash.
 //!
 //! Invariants:
-//! - `current` is the newest epoch that the cluster confirmed by a sealed answer. `next` was granted and is on
-//!   flash, but no verdict in it verified yet. `next` is used only after it was written (protocol.md rule 5).
-//! - While `next_spoken` is false, nothing was sealed in `next`. So the cluster cannot have confirmed it, and the
-//!   agent may resume from `current`. The agent sets it on flash before the first message in `next` leaves.
-//! - If the agent goes back to `current` although it used `next`, it deletes `next` from flash: using it again
-//!   would prove to the cluster that there are two terminals (rule 4). `went_back` prevents a second time for one
+//! - `current` is the newest epoch that the cluster confirmed with a sealed reply. `next` was granted and is on flash,
+//!   but has had no valid verdict yet. `next` is used only after it is durable (protocol.md rule 5).
+//! - While `next_spoken` is false, nothing has been sealed in `next`. The cluster cannot have confirmed it, so the
+//!   agent may resume from `current`. The agent persists the flag before it sends the first message in `next`.
+//! - If the agent falls back to `current` after using `next`, it deletes `next` from flash, because using it again
+//!   would prove to the cluster that there are two terminals (rule 4). `went_back` allows only one fallback per
 //!   `current`.
-//! - `activation` is written before its first transmission and has no plain code (rule 18).
-//! - `obeyed`, `time_floor`, `time_reached` and `epoch_highest` never decrease, unless the flash returned old data.
+//! - `activation` is persisted before its first transmission, and contains no plaintext code (rule 18).
+//! - `obeyed`, `time_floor`, `time_reached` and `epoch_highest` never decrease, unless the flash returns stale data.
 
 use super::service::ShownService;
 use super::spool::Spool;
@@ -24,8 +24,8 @@ use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, Suite};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// First byte of the payload. A layout that only adds fields at its end gets the next number. If a boot loader falls
-/// back to an older agent, that agent reads the fields that it knows.
+/// The layout version, which is the first byte of the payload. A layout that only appends fields gets the next number.
+/// If a boot loader falls back to an older agent, that agent reads the fields that it knows.
 const LAYOUT: u8 = 10;
 /// Earlier layouts, and how many fields each lacks at its end.
 const EARLIER_LAYOUTS: [(u8, usize); 5] = [(5, 7), (6, 5), (7, 4), (8, 3), (9, 2)];
@@ -57,7 +57,7 @@ pub(super) struct SavedSession {
 pub(super) struct SavedActivation {
     pub message: Vec<u8>,
     pub exporter: Zeroizing<Vec<u8>>,
-    /// The start of the agent that sealed it. Only this start may send heartbeats in the granted epoch (rule 8).
+    /// The boot that sealed it. Only that boot may send heartbeats in the granted epoch (rule 8).
     pub boot: BootId,
     /// False for a re-key.
     pub has_code: bool,
@@ -77,7 +77,7 @@ pub(super) struct SavedState {
     pub activation: Option<SavedActivation>,
     /// The highest directive obeyed (rule 12).
     pub obeyed: DirectiveId,
-    /// The cluster restricts this terminal. A directive begins this at once, and sealed legitimacy ends it.
+    /// The cluster restricts this terminal. A directive sets this immediately, and a sealed legitimacy clears it.
     pub restricted: bool,
     pub legitimacy: Legitimacy,
     /// The newest time in a sealed answer (rule 14).
@@ -91,19 +91,19 @@ pub(super) struct SavedState {
     pub spool: Spool,
     /// The agent resumed from `current` after it had used the successor.
     pub went_back: bool,
-    /// It was this time or later when the state was written, by the newest sealed time and the monotonic clock since.
-    /// After a boot, leases are checked from here on. The agent does not report it.
+    /// A lower bound for the time of the last write, from the latest sealed time and the monotonic time since. After a
+    /// boot, lease checks start from this time. The agent does not report it.
     pub time_reached: Timestamp,
     /// Why the cluster restricts the terminal or its license, for its screen.
     pub case: Option<CaseNotice>,
     /// The cluster asks for the activation code.
     pub code_asked: bool,
-    /// The reason of this case, if the cluster gave it in words.
+    /// The reason text for this case, if the cluster sent one.
     pub case_words: Option<(CaseNumber, String)>,
-    /// Over how long the terminals of this region spread their logins. It is on flash, since a power cut starts them
-    /// all at once.
+    /// The window over which this region's terminals spread their logins. It is persisted because a power cut restarts
+    /// them all at once.
     pub spread_millis: u32,
-    /// The components that differed from the record when the cluster saw the fingerprint last; bit n is kind n.
+    /// The components that differed from the record when the cluster last saw the fingerprint. Bit n is kind n.
     pub told_differing: u16,
     /// The generation of the last restore notice that a sealed answer followed.
     pub restore_obeyed: Generation,
@@ -160,7 +160,7 @@ impl SavedState {
             other => {
                 let earlier = EARLIER_LAYOUTS.into_iter().find(|(earlier, _)| *earlier == other);
                 let (_, missing) = earlier.ok_or(SavedError::Layout(other))?;
-                // Each missing field is none, false or 0, which is one zero.
+                // Each missing field defaults to `None`, `false` or 0, all of which encode as one zero byte.
                 whole = Zeroizing::new([body, &vec![0; missing]].concat());
                 &whole[..]
             }
@@ -170,7 +170,7 @@ impl SavedState {
         if rest.is_empty() || *layout > LAYOUT { Ok(saved) } else { Err(SavedError::Malformed) }
     }
 
-    /// Makes `session` the one that stays until a successor is proven. Flags of the earlier one do not apply to it.
+    /// Makes `session` the current one until a successor is confirmed, and resets the previous session's flags.
     pub fn keep(&mut self, session: SavedSession) {
         self.went_back &= self.current.as_ref().is_some_and(|current| current.epoch == session.epoch);
         self.current = Some(session);
@@ -199,9 +199,9 @@ impl SavedState {
 pub struct ShownCase {
     pub number: CaseNumber,
     pub reason: String,
-    /// The finding, for a screen in another language; none if only `reason` describes it.
+    /// The flag kind, for localizing the screen. `None` if only `reason` describes the case.
     pub kind: Option<FlagKind>,
-    /// When the restriction ends by itself; zero for never.
+    /// When the restriction expires; zero for never.
     pub until: Timestamp,
 }
 
@@ -222,7 +222,7 @@ pub struct StateSummary {
     pub time_floor: Timestamp,
     /// It has a license token, which may have expired.
     pub licensed: bool,
-    /// Why the cluster said last that the terminal may not play.
+    /// The cluster's last stated reason why the terminal may not play.
     pub service: Option<ShownService>,
     /// Spooled heartbeats on flash that the cluster does not have yet.
     pub spooled: usize,
@@ -233,7 +233,8 @@ pub struct StateSummary {
     pub code_asked: bool,
     /// The cluster was restored from a backup that is older than this terminal's activation. The code must be entered again.
     pub activation_lost: bool,
-    /// After a start or an outage the terminal waits for a random part of this before it logs in, unless a person waits.
+    /// After a start or an outage, the terminal delays its login by a random part of this, unless a customer is
+    /// waiting.
     pub spread_millis: u32,
     /// For `doctor`, which checks the lease against it.
     #[serde(skip)]

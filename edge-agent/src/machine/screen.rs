@@ -1,4 +1,4 @@
-//! What the terminal's screen needs to know: why the terminal may not play, and what becomes of the activation code.
+//! State for the terminal's screen: why the terminal may not play, and the progress of an activation code.
 
 use super::Machine;
 use super::effects::Standing;
@@ -26,17 +26,17 @@ pub enum WhyNot {
     NotAuthentic,
     /// The device is bound to a hardware key that this terminal cannot sign with.
     HardwareKey,
-    /// A reason of a newer agent. Only clients read it.
+    /// A reason added by a newer agent. Only clients produce this value, when they parse a response.
     #[serde(other)]
     Other,
 }
 
-/// Where an activation code is that the cluster has not answered yet.
+/// Where a pending activation code is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PendingCode {
-    /// It waits for a ticket, and is lost when the agent ends.
+    /// The code is waiting for a ticket, and is lost if the agent exits.
     InMemory,
-    /// It is sealed, and the next start goes on with it.
+    /// The code is sealed on flash, and the next start continues with it.
     OnFlash,
 }
 
@@ -50,7 +50,7 @@ impl Machine {
             _ if core.lacks_hardware_key() => WhyNot::HardwareKey,
             LicenseRefusal::Restricted if core.saved.legitimacy == Legitimacy::Revoked => WhyNot::Revoked,
             LicenseRefusal::Restricted => WhyNot::Restricted,
-            // Only a terminal without a session is revoked and not restricted.
+            // A revoked terminal gets here, without being restricted, only if it has no session.
             _ if matches!(reason, Some(ServiceReason::Revoked | ServiceReason::Stolen)) => WhyNot::Revoked,
             _ if reason == Some(ServiceReason::NoLicense) => WhyNot::NotActivated,
             LicenseRefusal::Expired => WhyNot::Expired,
@@ -62,7 +62,7 @@ impl Machine {
         }
     }
 
-    /// The cluster's reason why the terminal may not play. Without one, it is what the agent knows by itself.
+    /// The cluster's reason why the terminal may not play, or else the agent's own.
     #[must_use]
     pub fn service(&self, why_not: WhyNot) -> Option<ShownService> {
         let told = self.core.saved.service();
@@ -100,7 +100,7 @@ impl Machine {
         is_wanted && self.may_redeem() && self.pending_code().is_none()
     }
 
-    /// Whether the machine would take a code now.
+    /// Whether the machine would accept an activation code now.
     #[must_use]
     pub fn may_redeem(&self) -> bool {
         self.core.may_redeem()

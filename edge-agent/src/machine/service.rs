@@ -13,7 +13,7 @@ use serde::Serialize;
 pub struct ShownService {
     pub reason: ServiceReason,
     pub action: CustomerAction,
-    /// When the service returns by itself.
+    /// When service resumes automatically.
     pub resumes_at: Option<Timestamp>,
 }
 
@@ -30,7 +30,7 @@ impl SavedState {
 }
 
 impl Core {
-    /// Applies the notice of a verdict. A notice about the license ends the token, as a recall does.
+    /// Applies a verdict's service notice. A notice about the license deletes the token, as a recall does.
     pub fn learn_service(&mut self, notice: Option<ServiceNotice>) {
         let news = notice.filter(|_| self.saved.service() != notice);
         if news.is_some_and(|news| news.reason.concerns_license() && !self.holds_lost_token(news.reason)) {

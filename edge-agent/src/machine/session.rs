@@ -26,8 +26,8 @@ pub(super) fn binding(
     Ok(EpochBinding { device, epoch: grant.epoch, offered, suite: grant.suite })
 }
 
-/// Stores the granted epoch as `next`, and the rest of the grant. Nothing leaves before this is durable (protocol.md
-/// rule 5).
+/// Stores the granted epoch as `next`, along with the rest of the grant. Nothing is sent before this is durable
+/// (protocol.md rule 5).
 pub(super) fn take_grant(
     grant: &GrantBody,
     secret: &ResumptionSecret,
@@ -38,8 +38,8 @@ pub(super) fn take_grant(
     if origin != SessionOrigin::Resume
         && let Some(spoken) = core.saved.next.take_if(|_| core.saved.next_spoken)
     {
-        // The agent keeps the earlier session besides the new root. If the cluster confirmed that session, its parent
-        // is useless.
+        // The agent keeps the earlier session alongside the new key chain. If the cluster confirmed that session, its
+        // parent is no longer useful.
         core.saved.keep(spoken);
     }
     if core.lacks_hardware_key() {

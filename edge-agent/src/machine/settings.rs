@@ -12,11 +12,11 @@ use events::vocabulary::challenge::extensions::{
 pub struct Settings {
     /// Version of the terminal's firmware, as heartbeats report it.
     pub firmware: u32,
-    /// Cipher suites that this terminal offers, of which the cluster chooses one, and what this agent can do.
+    /// The agent's capabilities, and the cipher suites that it offers for the cluster to choose from.
     pub offered: SuiteSet,
     /// The shell can sign with a hardware key: see [`Machine::wants_signature`](super::Machine::wants_signature).
     pub has_hardware_key: bool,
-    /// License keys that are valid besides the one in the cluster file, while license keys are rotated.
+    /// License keys to accept in addition to the one in the cluster file, during key rotation.
     pub license_keys: Vec<PublicKey>,
     /// A request without an answer is sent again after this long, plus back-off.
     pub reply_timeout: u64,
@@ -26,18 +26,17 @@ pub struct Settings {
     pub backoff_max: u64,
     /// An agent re-keys by itself at most this often (protocol.md rule 6).
     pub rekey_interval: u64,
-    /// Such a re-key waits a random part of this, so that a fleet does not re-key all at once.
+    /// An agent-initiated re-key is delayed by a random part of this, so that a fleet does not re-key all at once.
     pub rekey_jitter: u64,
     /// How many resumes with fresh tickets must be refused before the agent re-keys.
     pub resume_refusals_before_rekey: u32,
     /// How long unsealed refusals must continue before the agent re-keys. An attacker can send them.
     pub unsealed_refusals_before_rekey: u64,
-    /// How many tickets a re-key may use without a sealed answer, if the agent could go on with a session.
+    /// How many tickets a re-key may use without a sealed reply, if the agent has a session to fall back to.
     pub tickets_per_rekey: u32,
     /// How many unsealed hints of a stale epoch must come before the agent resumes.
     pub stale_hints_before_resume: u32,
-    /// How many attempts at one request may stay without a verified answer before the agent begins again with
-    /// `hello`.
+    /// How many attempts at one request may get no valid reply before the agent starts over with `hello`.
     pub attempts_before_hello: u32,
     /// The time floor is written at least this often; each write wears the flash.
     pub time_floor_interval: u64,
@@ -86,7 +85,7 @@ impl Default for Settings {
     }
 }
 
-/// The granted interval is sealed and so authentic. These bounds only prevent that an operator's mistake stops a
+/// The granted interval is sealed and therefore authentic. These bounds only keep an operator's mistake from stopping a
 /// terminal.
 pub const INTERVAL_MILLIS_MIN: u64 = 50;
 pub const INTERVAL_MILLIS_MAX: u64 = 7 * 24 * 3_600_000;

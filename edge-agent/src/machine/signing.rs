@@ -1,7 +1,7 @@
-//! Signs activations and resumes with the hardware key. The shell talks to the chip; a request waits for it here.
+//! Signs activations and resumes with the hardware key. A request waits here while the shell talks to the chip.
 //!
-//! If the chip fails, the request leaves unsigned. So an unbound device is not affected, and a bound one learns from the cluster
-//! that it needs the key. Each further attempt tries the chip again.
+//! If the chip fails, the request is sent unsigned. An unbound device is therefore unaffected, and a bound one learns
+//! from the cluster that it needs the key. Every retry tries the chip again.
 
 use super::Machine;
 use super::core::{Core, World};
@@ -16,26 +16,26 @@ use events::service::{CustomerAction, ServiceNotice, ServiceReason};
 use events::time::Timestamp;
 use rand_core::CryptoRng;
 
-/// After a key refusal the next attempt waits between one and two of these, in milliseconds. So a terminal plays again within a
-/// minute after support has unbound it.
+/// After a hardware key refusal, the next attempt waits between one and two times this many milliseconds. A terminal
+/// therefore plays again within a minute after support unbinds it.
 const REFUSED_PAUSE_MILLIS: u64 = 20_000;
 
 #[derive(Default)]
 pub(super) struct Signing {
-    /// The answer to the last hello said that the cluster reads signed requests.
+    /// The reply to the last hello announced that the cluster accepts signed requests.
     pub is_announced: bool,
-    /// A key refusal proved it. An attacker can remove an announcement, but not this.
+    /// A key refusal proved that the cluster accepts them. An attacker can strip an announcement, but not this.
     is_demanded: bool,
     /// The request that waits for the chip.
     waiting: Option<Transmit>,
     /// The current request with its signature.
     signed: Option<Bytes>,
-    /// The chip has failed, and the cluster was asked since whether that matters.
+    /// The chip has failed, and the agent has since asked the cluster whether the device needs it.
     has_failed: bool,
 }
 
 impl Signing {
-    /// A new request replaces the last one.
+    /// Discards the last request when a new one replaces it.
     pub fn forget_request(&mut self) {
         (self.waiting, self.signed) = (None, None);
     }
@@ -119,7 +119,8 @@ impl Machine {
         core.ready = Some(transmit);
     }
 
-    /// The chip failed to sign for an app. A resume shows whether the device is bound, and if so it tells support and the screen.
+    /// Handles the chip's failure to sign for an app. The agent resumes to find out whether the device is bound. If it
+    /// is, the refusal makes the problem visible to support and on the screen.
     pub fn handle_key_failure(&mut self, now: Now, rng: &mut dyn CryptoRng) {
         self.core.now = now;
         self.phase = match std::mem::replace(&mut self.phase, Phase::Stopped) {

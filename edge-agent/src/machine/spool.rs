@@ -1,15 +1,14 @@
-//! Stores heartbeats that could not be sent when they were made. The spool is bounded, and later heartbeats contain
-//! the stored ones.
+//! The spool: a bounded buffer of heartbeats that could not be sent. Later heartbeats carry the stored ones.
 //!
 //! ```text
-//!   no epoch to seal in ─▶ make one per interval ─▶ spool (oldest first) ─▶ the next heartbeat contains the newest 32
-//!                                                     │ full                 └─ a verdict on it: deleted here
-//!                                                     └─▶ drop the oldest one without new evidence
+//!  no usable epoch ─▶ create one per interval ─▶ spool (oldest first) ─▶ the next heartbeat carries the newest 32
+//!                                                  │ full                 └─ its verdict deletes them here
+//!                                                  └─▶ drop the oldest one without new evidence
 //! ```
 //!
 //! Invariants:
-//! - Boot count and number identify a body for ever. It is never made again, so the cluster counts it once.
-//! - The first body of each run with the same evidence is dropped later than all bodies without new evidence.
+//! - Boot count and number identify a body permanently. A body is never created twice, so the cluster counts it once.
+//! - In each run of bodies with the same evidence, the first is dropped only after all bodies without new evidence.
 
 use events::limits::{SPOOL_BODIES_MAX, SPOOLED_BODIES_MAX};
 use events::vocabulary::heartbeat::{SpooledBody, condition};
@@ -23,7 +22,7 @@ pub(super) const EVIDENCE: u8 = condition::RESTRICTED | condition::CLOCK_ROLLBAC
 pub(super) struct Spool {
     /// Oldest first.
     bodies: Vec<SpooledBody>,
-    /// Some were dropped, and no verdict shows yet that the cluster knows.
+    /// Some bodies were dropped, and no verdict has acknowledged that yet.
     pub dropped: bool,
     /// The interval that was granted last, in milliseconds. An offline boot uses it. 0 before the first grant.
     pub interval_millis: u64,

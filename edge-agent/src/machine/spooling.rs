@@ -1,8 +1,8 @@
-//! Stores heartbeats in the spool while there is a session but no epoch that this boot may use.
+//! Spools heartbeats while there is a session, but no epoch that this boot may use.
 //!
-//! Within an epoch nothing is spooled, so that numbers and sequences count up together. When the agent leaves the
-//! epoch, its unanswered heartbeat goes to the spool. Flash wears, so the spool is written at most once an hour, at
-//! an orderly end, and at once for the first heartbeat of this boot with a new kind of evidence.
+//! Nothing is spooled within an epoch, so that heartbeat numbers and sequence numbers increase together. When the agent
+//! leaves the epoch, it spools the unacknowledged heartbeat. To limit flash wear, the spool is written at most once an
+//! hour, on graceful shutdown, and immediately for this boot's first heartbeat with a new kind of evidence.
 
 use super::core::{Core, World};
 use super::effects::AgentEvent;
@@ -16,14 +16,14 @@ use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
 /// The interval before the first grant.
 const INTERVAL_MILLIS: u64 = 60_000;
 
-/// What a boot remembers besides the spool.
+/// Spooling state that lasts for one boot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SpoolTimers {
     /// When the last heartbeat was made, sent or not; in monotonic milliseconds.
     pub made: u64,
     /// When the spool was last written although nothing else changed.
     written: u64,
-    /// Until then heartbeats contain no spooled ones, because one that did was refused or not answered.
+    /// Heartbeats carry no spooled ones until this time, because one that did was refused or got no reply.
     rest_until: u64,
     /// The kinds of evidence that this boot wrote to flash. Each is written at once only the first time, however
     /// often a clock is set back.
@@ -69,7 +69,7 @@ impl Core {
         if self.settings.spool_bodies == 0 {
             return;
         }
-        // The next heartbeat that is sent says what was obeyed.
+        // The next live heartbeat reports the applied directive.
         let HeartbeatBody { number, uptime_seconds, firmware, condition, obeyed: _ } = *body;
         let spooled = SpooledBody {
             boot_count: self.saved.boot_count,
@@ -96,7 +96,7 @@ impl Core {
         self.spooling.rest_until = now.monotonic_millis.saturating_add(self.settings.spool_rest);
     }
 
-    /// A verdict shows that the cluster has these heartbeats and knows `condition`.
+    /// Removes heartbeats that a verdict has acknowledged. `told` is the condition that the cluster received.
     pub fn forget_spooled(&mut self, brought: &[SpooledBody], told: u8, now: Now) {
         if told & condition::SPOOL_DROPPED != 0 {
             self.saved.spool.dropped = false;

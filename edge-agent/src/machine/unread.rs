@@ -1,6 +1,6 @@
-//! Separates hardware that the boot check could not read from hardware that differs. Only a difference is evidence: a
-//! driver may not be probed yet, udev may not have set the rights yet, or a memory may be busy. The terminal is
-//! restricted in both cases, so that nobody gains anything by unplugging a part.
+//! Distinguishes hardware that the boot check could not read from hardware that differs. Only a difference is evidence
+//! of tampering: a driver may not be probed yet, udev may not have set permissions yet, or a memory chip may be busy.
+//! The terminal is restricted in both cases, so unplugging a part gains an attacker nothing.
 
 use super::boot_check::BootCheck;
 use events::identity::fingerprint::ComponentPolicy;
@@ -38,7 +38,7 @@ impl BootCheck {
     pub fn with_unread(mut self, unread: Vec<HardwareSource>, policy: &ComponentPolicy) -> Self {
         self.awaits_hardware = !self.is_full() && could_pass(&self, &unread, policy);
         if self.awaits_hardware {
-            // What was read is right, so no other cause is known: memory that cannot be read is not blank.
+            // Everything that could be read matches, so there is no other known cause. Unreadable memory is not blank.
             let names: Vec<_> = unread.iter().map(|source| source.as_str()).collect();
             self.explained = format!("cannot read {}", names.join(", "));
         }
@@ -67,7 +67,7 @@ fn could_pass(check: &BootCheck, unread: &[HardwareSource], policy: &ComponentPo
         None => true,
         Some(TamperReason::RecordMissing) => unread.contains(&HardwareSource::Record),
         Some(TamperReason::RecordInvalid) => check.wants_fuse_secret && lacks_secret,
-        // The other components can only be checked after the required ones open the record.
+        // The other components can be checked only after the required ones have decrypted the record.
         Some(TamperReason::RequiredHardware) => lacks_secret || policy.required().iter().any(is_unread),
         Some(TamperReason::ComponentMismatch) => {
             let differs = |kind: &ComponentKind| check.mismatched.contains(kind) && !is_unread(kind);

@@ -1,4 +1,4 @@
-//! The events of an update, for people and logs.
+//! Software update events, for command output and logs.
 
 use events::ids::RolloutId;
 use events::update::{UpdateFailure, UpdateRefusal};
@@ -14,11 +14,11 @@ pub enum UpdateEvent {
         rollout: RolloutId,
         firmware: u32,
     },
-    /// Size and digest are right.
+    /// The artifact has the expected size and digest.
     Verified {
         rollout: RolloutId,
     },
-    /// The cluster no longer offers it, or not now. It stays on flash and is not installed.
+    /// The cluster withdrew or paused the offer. The artifact stays on flash, and is not installed.
     Held {
         rollout: RolloutId,
     },
@@ -32,7 +32,7 @@ pub enum UpdateEvent {
         rollout: RolloutId,
         firmware: u32,
     },
-    /// The new version runs, and this is the new floor.
+    /// The new version is running, and is now the anti-rollback floor.
     Running {
         firmware: u32,
         floor: u32,

@@ -1,5 +1,5 @@
-//! The authorities that servers are checked against. They are read for each connection, so that a renewed file needs
-//! no restart.
+//! The CA certificates used to verify servers. They are reloaded for each connection, so renewing the file needs no
+//! restart.
 
 use super::certificate_clock::CertificateClock;
 use fileio::text_file::read_pem;
@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The authorities in `file`, or else those of the system. Certificates that this version cannot use are left out.
+/// Loads the CA certificates in `file`, or the system's. Certificates that this version cannot use are skipped.
 pub fn read(file: Option<&Path>) -> io::Result<RootCertStore> {
     let certificates = match file {
         Some(file) => {
@@ -28,7 +28,7 @@ pub fn read(file: Option<&Path>) -> io::Result<RootCertStore> {
     Ok(roots)
 }
 
-/// TLS that checks each server against [`read`] of that moment, at the time that the agent knows.
+/// A TLS configuration that calls [`read`] for each connection, and checks validity periods against `clock`.
 pub fn client_config(file: Option<&Path>, clock: &CertificateClock) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier =
@@ -38,12 +38,12 @@ pub fn client_config(file: Option<&Path>, clock: &CertificateClock) -> Result<Cl
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    // A resumed session shows no certificate, so an authority that was removed would still count.
+    // A resumed session presents no certificate, so a removed CA would still be trusted.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-/// The checks of rustls, with roots that are read each time.
+/// Wraps the rustls verifier, and reloads the root certificates each time.
 #[derive(Debug)]
 struct Verifier {
     file: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! A clock that all processes share, that nobody can set, and that also counts while the terminal is suspended.
+//! A clock that is shared by all processes, cannot be set, and keeps counting during suspend.
 
 use std::fs::read_to_string;
 use std::io;

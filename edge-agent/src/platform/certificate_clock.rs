@@ -1,14 +1,14 @@
-//! The time against which servers' certificates are checked. A terminal without a battery starts in 1970, when no
-//! certificate is valid yet. But flash has the newest sealed time, and it is later than that.
+//! The clock used to validate server certificates. A terminal without a clock battery boots in 1970, when no
+//! certificate is valid yet. However, the last authenticated time on flash is a lower bound for the real time.
 //!
-//! ```text
-//!   the terminal's clock, if it is later than what is known and not absurdly so
-//!   else what is known: the sealed floor, and what a clock that nobody can set counted on from there
-//!   else, on a terminal that never heard anybody and whose clock was never set: when its pinned files were written
-//! ```
+//! In order of preference, this clock uses:
 //!
-//! The later of both times counts, so an old floor cannot make an expired certificate valid on a terminal whose clock
-//! is right.
+//! 1. The terminal's clock, if it is later than the known time, but not implausibly so.
+//! 2. The known time: the authenticated time floor, plus the monotonic time since.
+//! 3. The modification time of the pinned files, if the terminal has never reached the cluster and its clock was never
+//!    set.
+//!
+//! The later time wins, so an old floor cannot make an expired certificate valid on a terminal with a correct clock.
 
 use crate::machine::StateSummary;
 use events::time::Timestamp;
@@ -24,7 +24,7 @@ const ABSURDLY_LATE_MILLIS: u64 = 10 * 365 * 86_400_000;
 /// A clock before 2024-01-01 was never set.
 const EARLIEST_SET_CLOCK: Timestamp = Timestamp::from_millis(1_704_067_200_000);
 
-/// The agent, which learns the time, shares it with everything that connects.
+/// A shared handle: the agent updates the known time, and all TLS clients read it.
 #[derive(Clone, Debug)]
 pub struct CertificateClock {
     started: Instant,
@@ -33,7 +33,7 @@ pub struct CertificateClock {
 }
 
 impl CertificateClock {
-    /// It is `known` or later; zero for a terminal that knows no time.
+    /// Creates a clock with the lower bound `known`, which is zero if the time is unknown.
     #[must_use]
     pub fn knowing(known: Timestamp) -> Self {
         let clock = CertificateClock { started: Instant::now(), known: Arc::default() };
@@ -41,8 +41,8 @@ impl CertificateClock {
         clock
     }
 
-    /// The time that a boot knows before its first sealed answer: the time on flash, or else the time when files of
-    /// the image were written.
+    /// Creates the clock for a boot that has no authenticated reply yet. It starts from the time on flash, or else from
+    /// the modification time of the image's files.
     #[must_use]
     pub fn of_boot(image: [&Path; 2], state: Option<&StateSummary>) -> Self {
         let reached = state.map_or(Timestamp::ZERO, |state| state.time_floor.max(state.time_reached));
@@ -52,9 +52,9 @@ impl CertificateClock {
         CertificateClock::knowing(image.into_iter().filter_map(written).max().unwrap_or(reached))
     }
 
-    /// The agent knows that it is this time or later.
+    /// Raises the lower bound to `at_least`.
     pub fn learn(&self, at_least: Timestamp) {
-        // Before the first sealed answer an agent without a saved time counts from zero.
+        // An agent with no saved time counts from zero until its first authenticated reply.
         if at_least < EARLIEST_SET_CLOCK {
             return;
         }

@@ -1,10 +1,10 @@
-//! The only place of the agent that reads a clock.
+//! Reads the monotonic and wall clocks for the agent.
 
 use crate::machine::Now;
 use events::time::Timestamp;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Monotonic time since this process started, and wall time as the terminal believes it.
+/// Monotonic time since this process started, and the terminal's wall time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     started: Instant,

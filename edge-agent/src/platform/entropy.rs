@@ -1,4 +1,4 @@
-//! Randomness from the operating system, as the pure crates expect it.
+//! Adapts the operating system's random source for the pure crates.
 
 use rand_core::{Rng, TryCryptoRng, TryRng};
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! The disk as the state file needs it: five operations, so that a test can cut the power between any two of them.
+//! The storage interface of the state file. It has five operations, so that a test can cut the power between any two.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -13,7 +13,7 @@ pub trait Flash {
     fn write(&mut self, name: &str, bytes: &[u8]) -> io::Result<()>;
     /// Makes the file's content durable.
     fn sync_file(&mut self, name: &str) -> io::Result<()>;
-    /// Replaces `to` by `from` atomically. This is not durable yet.
+    /// Atomically replaces `to` with `from`. This is not durable yet.
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
     /// Makes the file names in the folder durable.
     fn sync_names(&mut self) -> io::Result<()>;
@@ -41,7 +41,7 @@ impl Flash for Box<dyn Flash + Send> {
     }
 }
 
-/// A real folder, mode 0700; its files are 0600, since they hold session secrets.
+/// A directory on disk, with mode 0700. Its files have mode 0600, because they contain session secrets.
 pub struct FolderFlash {
     folder: PathBuf,
 }

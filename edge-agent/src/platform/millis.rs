@@ -1,9 +1,9 @@
-//! A time in the configuration.
+//! Durations in the configuration.
 
 use serde::de::{Deserialize, Deserializer, Error as _};
 use std::time::Duration;
 
-/// Milliseconds, from one to thirty days. A file has a number of them, or a span such as `"5s"`.
+/// A duration from one millisecond to thirty days, written as a number of milliseconds or a string such as `"5s"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Millis(u64);
 

@@ -1,4 +1,4 @@
-//! Access to the terminal's clocks, randomness and flash. Each has a file of its own.
+//! Access to the terminal's clocks, randomness and flash storage.
 
 pub mod authorities;
 pub mod boot_clock;

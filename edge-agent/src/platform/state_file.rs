@@ -35,7 +35,7 @@ pub enum StateFileError {
     TooLarge(usize),
 }
 
-/// What was found at start.
+/// The state that was read at startup.
 pub struct StoredState {
     /// The payload of the newest intact copy.
     pub payload: Option<Zeroizing<Vec<u8>>>,
@@ -92,7 +92,7 @@ impl<F: Flash> StateFile<F> {
     }
 }
 
-/// Reads without writing or locking: for `status`, beside a running agent.
+/// Reads without writing or locking, so that `status` can run alongside an agent.
 pub fn read_only<F: Flash>(flash: &F) -> Result<StoredState, StateFileError> {
     read_copies(flash).map(|copies| copies.found)
 }
@@ -115,7 +115,8 @@ fn read_copies<F: Flash>(flash: &F) -> Result<Copies, StateFileError> {
         let bytes = match flash.read(name) {
             Ok(None) => continue,
             Ok(Some(bytes)) => Zeroizing::new(bytes),
-            // A terminal with one bad sector must go on with the other copy. The next save writes to other sectors.
+            // With one bad sector, the terminal must continue from the other copy. The next save writes to different
+            // sectors.
             Err(error) if is_damage(&error) => {
                 copies.found.damaged.push(name);
                 continue;
@@ -135,8 +136,7 @@ fn read_copies<F: Flash>(flash: &F) -> Result<Copies, StateFileError> {
     Ok(copies)
 }
 
-/// Whether the error means a damaged sector or inode, and not a problem that somebody can correct, such as missing
-/// rights.
+/// Whether the error indicates a damaged sector or inode, rather than a fixable problem such as missing permissions.
 fn is_damage(error: &io::Error) -> bool {
     let damage = [Errno::IO, Errno::UCLEAN, Errno::BADMSG, Errno::NODATA, Errno::ILSEQ];
     damage.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))

@@ -1,5 +1,5 @@
-//! `muster-agent activate`: redeems a code. If an agent is running, it gets the code. Otherwise this process boots,
-//! activates and ends, and the next `run` resumes from the state on flash.
+//! `muster-agent activate`: redeems a code. If an agent is running, the code is passed to it. Otherwise this process
+//! boots, activates and exits, and the next `run` resumes from the state on flash.
 
 use super::agent::{Agent, AgentError};
 use super::boot;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-/// An agent that has its lock listens on its socket within this time.
+/// The longest expected time between an agent taking its lock and listening on its socket.
 const STARTS_WITHIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -63,7 +63,7 @@ pub async fn activate(
         if control::is_listening(&config.state_dir) {
             return Ok(control::hand_over(&config.state_dir, &code, time_limit).await?);
         }
-        // An agent that starts takes its lock a moment before it listens.
+        // A starting agent takes its lock shortly before it listens.
         if matches!(error, AgentError::Owner(_)) && !InstanceLock::is_held(&config.state_dir)
             || Instant::now() >= until
         {
@@ -90,7 +90,7 @@ async fn redeem_within(
 }
 
 async fn redeem(agent: &mut Agent, code: ActivationCode) -> Result<ActivationOutcome, AgentError> {
-    // The events of the start do not concern this code.
+    // Startup events are unrelated to this activation code.
     drop(agent.start().await?);
     let mut told = agent.command(Command::Activate(code)).await?;
     loop {

@@ -1,4 +1,4 @@
-//! The shell around one machine. It carries out the machine's requests in the machine's order.
+//! The I/O driver for one state machine. It carries out the machine's requests in order.
 
 use super::boot::{self, BootError};
 use super::bus::{Address, Bus, BusError};
@@ -82,8 +82,8 @@ impl Agent {
         Agent::boot_on(config, Box::new(flash)).await
     }
 
-    /// The same with another flash, for a port or for a test that cuts the power. The folder must exist, because the
-    /// lock and the result of the boot check are written to it.
+    /// Like `boot`, with a custom flash implementation, for a port or a power-cut test. The state directory must exist,
+    /// because the lock and the boot check result are written to it.
     pub async fn boot_on(config: &Config, flash: Box<dyn Flash + Send>) -> Result<Self, AgentError> {
         let dir_error = |source| AgentError::StateDir { folder: config.state_dir.clone(), source };
         owner::check(&config.state_dir)?;
@@ -141,7 +141,7 @@ impl Agent {
         let machine = machine_from(config, boot::cluster(config)?, check, persisted);
         let known = persisted.and_then(|state| StateSummary::parse(state).ok());
         let certificates = CertificateClock::of_boot(config.files_of_image(), known.as_ref());
-        // The first `settle` ends the wait if the terminal may not wait.
+        // The first `settle` cancels the login delay if this terminal must not wait.
         let spread = known.map_or(0, |known| known.spread_millis);
         let bus = Bus::open(config, address, &certificates, &login, spread).await?;
         let clock = Clock::start();
@@ -177,8 +177,8 @@ impl Agent {
         self.settle().await
     }
 
-    /// Waits for the next answer or timeout and passes it to the machine. Call [`Agent::settle`] after it. Safe to
-    /// cancel while it waits.
+    /// Waits for the next reply or timeout, and passes it to the machine. Call [`Agent::settle`] afterward. Cancel safe
+    /// while it waits.
     pub async fn wait(&mut self) -> Result<(), AgentError> {
         let due = self.machine.poll_timeout().map(|millis| self.clock.instant_at(millis));
         let timeout = async {
@@ -191,7 +191,7 @@ impl Agent {
             answer = self.bus.next_answer() => {
                 let (request, answer) = answer?;
                 let Some(bytes) = answer else {
-                    // The machine repeats its requests by itself.
+                    // Only update requests need this: the machine retries its own requests.
                     self.update_unheard |= request == self.update_requests;
                     return Ok(());
                 };
@@ -213,7 +213,7 @@ impl Agent {
             let check = boot::check(&self.config)?;
             self.machine.handle_hardware(check, self.clock.now(), &mut Entropy);
         }
-        // The agent could tell of an exchanged part no more often than it may re-key.
+        // Reporting a replaced component takes a re-key, so checking more often than the re-key interval gains nothing.
         if self.hardware_read.elapsed()
             >= Duration::from_millis(self.machine.rekey_interval_millis().max(1_000))
         {
@@ -222,7 +222,7 @@ impl Agent {
                 self.machine.handle_routine_check(check);
             }
         }
-        // The spread depends on the license token, whose check is too costly for every heartbeat.
+        // The spread depends on the license token, which is too expensive to verify on every heartbeat.
         let mut needs_spread = !self.bus.is_connected();
         while let Some(snapshot) = self.machine.poll_persist() {
             self.state.iter_mut().try_for_each(|state| state.save(&snapshot.bytes))?;
@@ -259,7 +259,7 @@ impl Agent {
         self.signer.device().cloned()
     }
 
-    /// The hardware key failed to sign for an app. Call [`Agent::settle`] after it.
+    /// Reports that the hardware key failed to sign for an app. Call [`Agent::settle`] afterward.
     pub fn handle_key_failure(&mut self) {
         self.machine.handle_key_failure(self.clock.now(), &mut Entropy);
     }
@@ -303,8 +303,7 @@ impl Agent {
         self.machine.tell_update_failure(failure);
     }
 
-    /// The time against which offers are checked. Before [`Agent::start`] it does not even include the floor on
-    /// flash.
+    /// The time against which offers are checked. Before [`Agent::start`], it does not include the time floor on flash.
     #[must_use]
     pub fn offer_time(&self) -> OfferTime {
         let now = self.clock.now();
@@ -334,7 +333,7 @@ impl Agent {
         self.machine.boot_check()
     }
 
-    /// What the terminal may do now, and why.
+    /// The terminal's current service mode, and the reason for it.
     #[must_use]
     pub fn standing(&self) -> TerminalStanding {
         TerminalStanding {
@@ -371,7 +370,7 @@ impl Agent {
         self.machine.hand_out_license(app, nonce, self.clock.now())
     }
 
-    /// Stops in an orderly way.
+    /// Shuts down gracefully.
     pub async fn stop(mut self) -> Result<(), AgentError> {
         self.machine.handle_stopping();
         let _told = self.settle().await?;

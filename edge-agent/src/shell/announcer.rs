@@ -1,4 +1,4 @@
-//! Reports what the terminal may do to the standing file and the vendor's hooks, once per change.
+//! Publishes each change of the terminal's service mode to `standing_file` and the vendor's hooks.
 
 use super::config::Config;
 use crate::hooks::{HookQueue, Notice, Occasion, TerminalStanding};
@@ -15,11 +15,11 @@ pub struct Announcer {
     /// All programs of the terminal may read it.
     standing_file: Option<PathBuf>,
     told: Option<TerminalStanding>,
-    /// The file does not have the standing yet.
+    /// The file does not have the current service mode yet.
     is_file_behind: bool,
     offered: Option<DirectiveId>,
     has_update_hook: bool,
-    /// The version that runs.
+    /// The running firmware version.
     firmware: u32,
     case: Option<ShownCase>,
     wants_code: bool,
@@ -42,7 +42,7 @@ impl Announcer {
         }
     }
 
-    /// Reports what the terminal may do now. The first call after a start always reports.
+    /// Publishes the service mode if it has changed. The first call after a start always publishes.
     pub fn standing(&mut self, standing: TerminalStanding) {
         let is_new = self.told.as_ref() != Some(&standing);
         if let Some(file) = self.standing_file.as_ref().filter(|_| is_new || self.is_file_behind) {
@@ -73,10 +73,10 @@ impl Announcer {
         self.hooks.tell(Occasion::Update(id, variables.unwrap_or_default()));
     }
 
-    /// Runs the vendor's hook for an event that has one. For an offer, `updates` first asks what it is.
+    /// Runs the vendor's hook for `event`, if there is one. For an update offer, `updates` first fetches its details.
     pub fn event(&mut self, event: &AgentEvent, updates: &Updater) {
         match event {
-            // Every verdict names the offer until the cluster knows the result, but the hook runs only once.
+            // Every verdict announces the offer until the cluster knows the result, but the hook runs only once.
             AgentEvent::UpdateOffered { id } if self.has_update_hook && self.offered != Some(*id) => {
                 self.offered = Some(*id);
                 if !updates.describe(*id) {

@@ -1,4 +1,4 @@
-//! Answers the terminal's other programs, inside the agent's loop.
+//! Handles license socket requests inside the agent's loop.
 
 use super::agent::Agent;
 use crate::license::TerminalState;
@@ -6,11 +6,12 @@ use crate::machine::{AgentEvent, SessionOrigin, Standing};
 use events::license::{Claims, LicenseRefusal};
 use events::time::Timestamp;
 
-/// What the answers need besides the machine.
+/// State needed for the responses, in addition to the machine.
 #[derive(Default)]
 pub(super) struct AppAnswers {
     code_refused: Option<String>,
-    /// The last valid token, and its claims. A screen asks every second, and a signature is slow on a small processor.
+    /// Caches the last valid token and its claims. A screen polls every second, and verifying a signature is slow on a
+    /// small processor.
     valid: Option<(String, Claims)>,
 }
 

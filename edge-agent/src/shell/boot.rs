@@ -14,10 +14,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-/// What the check found, for `status` and `doctor`: `state_dir/boot-check.json`. Other programs read the standing file.
+/// The boot check result, for `status` and `doctor`: `state_dir/boot-check.json`. Other programs read `standing_file`.
 const RESULT: &str = "boot-check.json";
 
-/// How often the agent reads the hardware again while it waits at the start.
+/// How often the agent rereads the hardware while it waits at startup.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, thiserror::Error)]
@@ -68,8 +68,8 @@ pub async fn await_hardware(config: &Config, waiting: impl FnOnce(Duration)) {
     }
 }
 
-/// Returns when the unreadable hardware of `check` can be read; never if there was none. Safe to cancel, but the next
-/// call starts again.
+/// Returns once the unreadable hardware in `check` becomes readable, and never if there was none. Cancel safe, but the
+/// next call starts over.
 pub async fn wait_for_hardware(config: &Config, check: BootCheck) {
     if !check.awaits_hardware() {
         return std::future::pending().await;

@@ -48,7 +48,7 @@ pub enum BusError {
     Spans { file: PathBuf, source: std::io::Error },
 }
 
-/// This terminal's address on NATS. Without a device it has only its lot.
+/// This terminal's address on NATS. A terminal without a device ID uses its lot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address {
     pub device: Option<DeviceId>,
@@ -67,23 +67,23 @@ pub struct Bus {
     answers: Subscriber,
     subject_prefix: String,
     address: Address,
-    /// The server lets this terminal use only its own subjects.
+    /// The terminal logs in through the NATS auth callout, so it may use only its own subjects.
     at_gate: bool,
     token: String,
     traces: bool,
     spans: Option<Spans<RequestId>>,
     connected: Arc<Notify>,
-    /// The newest request that could not be sent. It leaves as soon as there is a connection.
+    /// The newest request that could not be sent. It is sent as soon as there is a connection.
     held: Option<Transmit>,
-    /// The last answer was the server's word that no node listens, or that it refuses this terminal's requests.
+    /// The server last replied that there are no responders, or that it rejects this terminal's requests.
     unheard: Arc<AtomicBool>,
     order: Arc<ServerOrder>,
     _home: Option<HomeServer>,
 }
 
 impl Bus {
-    /// Connects in the background, at a random moment of the spread and without a limit of attempts. It returns before
-    /// the server is reached.
+    /// Connects in the background, at a random point in the login spread, and retries indefinitely. Returns before the
+    /// connection is established.
     pub async fn open(
         config: &Config,
         address: Address,
@@ -150,7 +150,7 @@ impl Bus {
         self.client.connection_state() == State::Connected
     }
 
-    /// Sets over how long the next logins are spread. 0 also ends a wait that has begun.
+    /// Sets the window over which future logins are spread. 0 also cancels a wait in progress.
     pub fn set_spread(&self, spread_millis: u32) {
         self.order.set_spread(spread_millis);
     }
@@ -161,8 +161,8 @@ impl Bus {
         self.order.waits()
     }
 
-    /// Publishes a request. Without a connection only the newest one is kept, because a queue of old attempts would
-    /// leave as a burst.
+    /// Publishes a request. While disconnected, only the newest one is kept, because a queue of old attempts would be
+    /// sent as a burst.
     pub async fn publish(&mut self, transmit: Transmit) {
         if !self.is_connected() {
             self.held = Some(transmit);
@@ -197,9 +197,9 @@ impl Bus {
         self.hand_over(subject, reply, None, payload.into()).await
     }
 
-    /// Passes a request to the client if it can leave now, and returns whether the client accepted it. Without a
-    /// connection the client would queue requests, and block when its queue is full. Old requests would then leave as
-    /// a burst, and the agent's loop would stop until then.
+    /// Passes a request to the client if it can be sent now, and returns whether the client accepted it. While
+    /// disconnected, the client would queue requests and block once its queue is full. That would stall the agent's
+    /// loop until it reconnects, and then send old requests in a burst.
     async fn hand_over(
         &self,
         subject: String,
@@ -229,8 +229,8 @@ impl Bus {
         false
     }
 
-    /// The next answer. It has no bytes if the server reports that no node listens. This also sends the request that
-    /// waited for a connection. Safe to cancel.
+    /// Returns the next reply, which has no bytes if the server reports no responders. Also sends the request that was
+    /// waiting for a connection. Cancel safe.
     pub async fn next_answer(&mut self) -> Result<(RequestId, Option<Bytes>), BusError> {
         loop {
             let message = tokio::select! {
@@ -279,14 +279,14 @@ fn handle_events(
 ) -> impl Fn(Event) -> Ready<()> + Send + Sync + 'static {
     move |event| {
         match event {
-            // It has no cause; `ServerOrder` logs that.
+            // This event does not include the cause, which `ServerOrder` logs.
             Event::ClientError(_) => tracing::debug!(%event, "NATS"),
             _ => tracing::info!(%event, "NATS"),
         }
         let says = |error: &ServerError, words| error.to_string().to_ascii_lowercase().contains(words);
         match &event {
             Event::Connected => connected.notify_one(),
-            // The auth callout lets each login end at a time of its own.
+            // The auth callout gives each login its own expiry time, so there is no need to stagger the reconnect.
             Event::ServerError(error) if says(error, "authentication expired") => order.skip_wait(),
             Event::ServerError(error) if says(error, "permissions violation") => {
                 unheard.store(true, Ordering::Relaxed)

@@ -34,8 +34,8 @@ pub enum ConfigError {
     Parse { file: PathBuf, explained: String },
 }
 
-/// The config is not for everybody, and people log in to a terminal as somebody else than the agent. On another machine it lies
-/// elsewhere.
+/// Advice for a config that cannot be read. The file is not world-readable, and users rarely log in to a terminal as
+/// the agent's user. On other machines, the file is at a different path.
 fn advice(error: &std::io::Error) -> &'static str {
     match error.kind() {
         ErrorKind::PermissionDenied => "; run this as the agent's user (sudo -u muster muster-agent ...)",
@@ -50,8 +50,8 @@ fn advice(error: &std::io::Error) -> &'static str {
 pub struct Config {
     /// Region whose nodes this terminal uses first.
     pub region: RegionName,
-    /// The source to which the NATS server confines this connection; none for a terminal that logs in with the key
-    /// that the factory burned.
+    /// The NATS user (*source*) to which the server confines this connection. `None` for a terminal that logs in with
+    /// its factory-provisioned key.
     pub source: Option<SourceName>,
     /// Version of the terminal's firmware.
     pub firmware: u32,
@@ -75,8 +75,7 @@ pub struct Config {
     pub traces: bool,
     /// The file to which the agent writes a span per request, as a line of OTLP JSON. This also turns the headers on.
     pub traces_file: Option<PathBuf>,
-    /// The file in which the terminal's other programs read what the terminal may do (JSON, mode 0644). Not written
-    /// if absent.
+    /// The file from which other programs read the terminal's service mode (JSON, mode 0644). Not written if unset.
     pub standing_file: Option<PathBuf>,
     #[serde(default)]
     pub license: LicenseConfig,
@@ -153,7 +152,7 @@ impl Config {
         Ok(config)
     }
 
-    /// Checks that concern several fields.
+    /// Validates constraints that involve several fields.
     fn check(&self) -> Result<(), &'static str> {
         if self.suites.is_empty() {
             return Err("field `suites`: expected at least one cipher suite");
@@ -208,7 +207,7 @@ impl Config {
         self.hardware_key.as_ref()?.device()
     }
 
-    /// The source in this terminal's subjects.
+    /// The NATS user (*source*) token in this terminal's subjects.
     #[must_use]
     pub fn source_name(&self) -> &str {
         self.source.as_ref().map_or(GATE, SourceName::as_str)
@@ -248,7 +247,7 @@ impl Config {
     }
 }
 
-/// After a power cut some file systems have a file without its contents, or with zero bytes in their place.
+/// After a power cut, some file systems leave a file empty or filled with zeros.
 const EMPTY: &str =
     "the file is empty, possibly because of a power loss or a full disk while it was being written";
 

@@ -1,5 +1,5 @@
-//! The options of a connection to NATS, which the agent and `doctor` share. The password and the authorities are read
-//! again at each attempt.
+//! NATS connection options, shared by the agent and `doctor`. The password and the CA certificates are reloaded for
+//! each attempt.
 
 use super::bus::BusError;
 use super::config::NatsConfig;
@@ -14,7 +14,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
-/// A server waits 2 s for a node's decision, and then refuses the login in the same words as a node does at once.
+/// A server waits 2 s for a node's auth callout decision. It then rejects the login with the same error as for a node's
+/// immediate refusal, so only the delay distinguishes the two.
 const UNDECIDED_AFTER: Duration = Duration::from_millis(1_900);
 
 pub(crate) struct Connector {
@@ -34,13 +35,13 @@ impl LastLogin {
     }
 }
 
-/// Whether a login that was refused after this time was refused because the server reaches no node.
+/// Whether a login that was rejected after `waited` failed because the server could not reach a node.
 pub(crate) fn no_node_decided(waited: Option<Duration>) -> bool {
     waited.is_some_and(|waited| waited >= UNDECIDED_AFTER)
 }
 
 impl Connector {
-    /// Fails if the password cannot be read now, or if the file of the authorities is too large: the client reads it whole.
+    /// Fails if the password cannot be read now, or if the CA file is too large, because the client reads all of it.
     pub fn new(
         nats: &NatsConfig,
         clock: &CertificateClock,
@@ -68,7 +69,7 @@ impl Connector {
             .name("muster-agent")
             // A server announces every address of its cluster's hosts, also those that terminals cannot reach.
             .ignore_discovered_servers()
-            // For each address of a name.
+            // This timeout applies to each address of a host name.
             .connection_timeout(Duration::from_secs(10));
         if let Some(file) = &self.nats.ca_file {
             options = options.add_root_certificates(file.clone()).require_tls(true);
@@ -95,7 +96,7 @@ fn tls_by(clock: &CertificateClock, nats: &NatsConfig) -> Option<ClientConfig> {
     {
         return None;
     }
-    // The client reads them, too, and refuses this configuration if it cannot read one of them.
+    // The client also loads the system certificates, and rejects this configuration if one of them is unreadable.
     let errors = rustls_native_certs::load_native_certs().errors;
     if !errors.is_empty() {
         tracing::warn!(

@@ -28,7 +28,7 @@ const NAME: &str = "control.sock";
 const LINE_BYTES_MAX: u64 = 256;
 /// The time limit for a client that connects and sends nothing.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A loop that does not answer within this time hangs. Health checks must wait longer than this.
+/// A loop that does not respond within this time is considered hung. Health checks must wait longer than this.
 pub const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// An agent listens within this time after its start.
 const STARTS_WITHIN: Duration = Duration::from_secs(10);
@@ -69,7 +69,7 @@ enum Liveness {
     Alive,
 }
 
-/// How the running agent stands with the cluster.
+/// The state of the running agent's connection to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkState {
     /// It has a connection to a NATS server.
@@ -177,7 +177,7 @@ async fn ask_the_loop(ask: ControlRequest, handed: &mpsc::Sender<LoopRequest>) -
     }
 }
 
-/// Asks for something that a loop which works knows at once.
+/// Sends a request that a healthy loop answers immediately.
 async fn ask_soon<T>(
     question: impl FnOnce(oneshot::Sender<T>) -> LoopRequest,
     handed: &mpsc::Sender<LoopRequest>,
@@ -187,7 +187,7 @@ async fn ask_soon<T>(
         handed.send(question(sender)).await.ok()?;
         answer.await.ok()
     };
-    // The client is gone by then. A loop that hangs must not accumulate requests.
+    // The client has given up by then. A hung loop must not accumulate requests.
     tokio::time::timeout(TIMEOUT, asked).await.ok()?
 }
 
@@ -222,7 +222,7 @@ fn ask_now<T: DeserializeOwned>(state_dir: &Path, ask: &ControlRequest) -> io::R
     Ok(serde_json::from_str(&answer)?)
 }
 
-/// An agent that has its lock and does not listen yet has just started, so this waits for it.
+/// Waits for an agent that holds its lock but is not listening yet, because it has just started.
 async fn connect(path: &Path, time_limit: Duration) -> io::Result<UnixStream> {
     let until = Instant::now() + time_limit.min(STARTS_WITHIN);
     loop {

@@ -1,15 +1,16 @@
-//! Logs a terminal in to NATS with its device id and the key that the factory burned, which signs the server's nonce.
+//! Logs a terminal in through the NATS auth callout (`gate`). The user is the device ID, and the factory-provisioned
+//! key signs the server's nonce.
 
 use crate::machine::BootCheck;
 use async_nats::{Auth, AuthError, ConnectOptions};
 use events::identity::nkey::NatsKey;
 
-/// The agent keeps it while it runs, because each connection has a nonce of its own.
+/// The login credentials. The agent keeps them while it runs, because each connection has a new nonce to sign.
 #[derive(Clone, Debug, Default)]
 pub struct GateLogin {
-    /// The device, or the lot if the terminal's record does not open. If empty, the agent sends no login.
+    /// The device ID, or the lot if the terminal's record cannot be decrypted. If empty, the agent sends no login.
     user: String,
-    /// None if the record does not open. Such a terminal may only report that, and ask for updates.
+    /// `None` if the record cannot be decrypted. Such a terminal may only report the failure and request updates.
     key: Option<NatsKey>,
 }
 
@@ -29,7 +30,7 @@ impl GateLogin {
         })
     }
 
-    /// A server without a nonce has no gate, and accepts clients without a login.
+    /// A server that sends no nonce has no auth callout, and accepts clients without a login.
     pub(super) fn auth(&self, nonce: &[u8]) -> Auth {
         let mut auth = Auth::new();
         if !nonce.is_empty() && !self.user.is_empty() {

@@ -66,7 +66,7 @@ impl Hardware {
     }
 }
 
-/// The raw record as it lies in OTP.
+/// Reads the raw record from OTP memory.
 pub fn try_read_record(config: &Config) -> io::Result<Vec<u8>> {
     let OtpConfig { record, offset, .. } = &config.otp;
     let bytes = read_at(record, *offset, SLOT_BYTES)?;

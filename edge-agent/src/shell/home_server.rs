@@ -1,11 +1,11 @@
-//! Moves a connected terminal to a better NATS server:
+//! Moves a connected terminal to a better NATS server. There are two cases:
 //!
-//! - from a server behind which no node listens, or which refuses its requests, to another one;
-//! - from another region's server back to its own. A distant server takes longer to answer, and the terminal would lose
-//!   its connection when that other region fails.
+//! - No node is reachable through the current server, or the server rejects the terminal's requests.
+//! - The current server is in another region. A distant server has higher latency, and the terminal would lose its
+//!   connection if that region failed.
 //!
-//! The terminal leaves its server only after a node answered through the other one. While no node works, no terminal
-//! can log in, so one that left could not come back.
+//! The terminal switches only after a node has replied through the other server. While all nodes are down, no terminal
+//! can log in, so one that disconnected could not reconnect.
 
 use super::connector::{Connector, LastLogin};
 use super::server_order::ServerOrder;
@@ -21,9 +21,9 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-/// The longest pause between two looks. The shortest is half of it, so that the terminals do not all move at once.
+/// The longest pause between two probes. The shortest is half of this, so that terminals do not all move at once.
 const LOOK_EVERY_MILLIS: u64 = 120_000;
-/// The pause doubles at most so often while other servers are tried in vain, because each try costs them a login.
+/// How many times the pause doubles while probes of other servers fail. Each probe costs that server a login.
 const DOUBLINGS_MAX: u32 = 2;
 
 /// The task ends with its connection.
@@ -34,15 +34,15 @@ pub(super) struct HomeSearch {
     pub client: Client,
     pub connector: Arc<Connector>,
     pub order: Arc<ServerOrder>,
-    /// The first one is of the own region.
+    /// The first server is in the terminal's own region.
     pub servers: Vec<ServerAddr>,
     pub region: RegionName,
-    /// Up to the device id.
+    /// The subject, up to the device ID.
     pub subject_prefix: String,
     pub device: Option<DeviceId>,
-    /// The last answer was the server's word that no node listens.
+    /// The server last replied that there are no responders.
     pub unheard: Arc<AtomicBool>,
-    /// A terminal with a shorter back-off than the usual pause looks more often.
+    /// A terminal whose maximum backoff is shorter than the default pause probes more often.
     pub backoff_max_millis: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Gets the machine's signatures from the hardware key, one at a time and beside the agent's loop.
+//! Signs the machine's requests with the hardware key, one at a time and concurrently with the agent's loop.
 
 use crate::hardware_key::{KeyDevice, KeyError};
 use events::identity::hardware_key::{HardwareKey, HardwareSignature, MessageDigest};

@@ -1,4 +1,4 @@
-//! Allows one agent per state directory. The cluster would take two processes with one state for a clone.
+//! Allows only one agent per state directory. The cluster would detect two processes that share a state as a clone.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -14,7 +14,7 @@ pub enum LockError {
     Io { file: PathBuf, source: io::Error },
 }
 
-/// Held until it is dropped or the process ends, in whatever way.
+/// Held until it is dropped or the process exits for any reason.
 #[derive(Debug)]
 pub struct InstanceLock {
     _file: File,

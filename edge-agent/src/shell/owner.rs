@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 pub struct NotOwner {
     folder: PathBuf,
     owner: String,
-    /// Another way out.
+    /// An alternative fix, appended to the message.
     or: String,
 }
 

@@ -31,7 +31,7 @@ pub enum RunError {
     Signals(std::io::Error),
 }
 
-/// The signals that end the process in an orderly way.
+/// The signals that trigger a graceful shutdown.
 struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
@@ -55,7 +55,7 @@ enum StopReason {
     Recovered(&'static str),
 }
 
-/// The time that a start needs besides waiting for hardware.
+/// The startup time allowed in addition to waiting for hardware.
 const START: Duration = Duration::from_secs(60);
 const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
@@ -63,7 +63,7 @@ const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(2);
 pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result<(), RunError> {
     let terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
     let interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
-    // Tools send SIGHUP after they rotated a log. Its handler stays after the listener is dropped.
+    // Ignore SIGHUP, which log rotation tools send. The handler stays installed after the listener is dropped.
     drop(signal(SignalKind::hangup()).map_err(RunError::Signals)?);
     let mut ending = StopSignals { terminate, interrupt };
     if let Err(why) = crate::update::time_zone() {
@@ -107,7 +107,8 @@ async fn live(
     let writable = unwritable::until_writable(&config.state_dir);
     tokio::pin!(hardware, writable);
     let (mut waiting, mut apps) = (None, AppAnswers::default());
-    // The time floor is known only now. Before, an offer on flash would be checked against a clock without a battery.
+    // The time floor is known only now. Any earlier, an offer on flash would be checked against a clock that may have
+    // no battery.
     let mut updates = open_updates(config, &agent)?;
     supervisor.ready();
     let over = loop {
@@ -199,8 +200,8 @@ async fn start(
     Ok((agent, told))
 }
 
-/// Makes the folders of the standing file and the socket, as `/run/muster`, if no service manager did. Whoever uses them
-/// reports that one is missing.
+/// Creates the directories for `standing_file` and the socket, such as `/run/muster`, unless a service manager has. If
+/// one is still missing, the code that uses it reports the error.
 fn make_folders(config: &Config) {
     let socket = config.license.is_used().then_some(&config.license.socket);
     for folder in config.standing_file.iter().chain(socket).map(|file| folder_of(file)) {
@@ -209,7 +210,7 @@ fn make_folders(config: &Config) {
     }
 }
 
-/// Without its socket the terminal still beats, obeys and updates.
+/// If the socket cannot be created, the terminal still sends heartbeats, applies commands and installs updates.
 fn listen_for_apps(config: &Config, agent: &Agent) -> Option<LicenseSocket> {
     let listening = LicenseSocket::listen(&config.license, agent.key_device());
     listening
@@ -236,7 +237,7 @@ async fn next_request(control: &mut Option<ControlSocket>) -> Option<LoopRequest
 
 type PendingOutcome = Option<oneshot::Sender<ActivationOutcome>>;
 
-/// Refuses an invalid code here. A newer client replaces one that still waits.
+/// Rejects an invalid code immediately. A new client replaces one that is still waiting.
 fn accept(handed: CodeRequest, waiting: &mut PendingOutcome) -> Option<Command> {
     match handed.code.parse::<ActivationCode>() {
         Ok(code) => {

@@ -1,5 +1,5 @@
-//! When NATS servers are tried and in which order, and the log of why an attempt failed. The client by itself would
-//! begin with the first server again after each refused login, and so never reach another region.
+//! Decides when and in which order NATS servers are tried, and logs why an attempt failed. By default, the client would
+//! restart from the first server after each rejected login, and so never reach another region.
 
 use super::connector::{LastLogin, no_node_decided};
 use crate::machine::login_delay;
@@ -11,15 +11,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// A connection that ends sooner after the login counts as refused. The client takes any word of the server for
-/// consent, also a ping that comes before the refusal.
+/// A connection that closes sooner than this after the login counts as rejected. The client treats any message from the
+/// server as success, even a ping that precedes the rejection.
 const LASTS_MIN: Duration = Duration::from_secs(5);
 
 /// After a lost connection the first server is tried, and after each failure the next one.
 #[derive(Default)]
 pub(super) struct ServerOrder {
     pub sent: LastLogin,
-    /// The terminal logs in by the key that the factory burned.
+    /// The terminal logs in with its factory-provisioned key.
     by_own_key: bool,
     turn: Mutex<Rotation>,
     pace: watch::Sender<Pace>,
@@ -31,16 +31,16 @@ struct Rotation {
     last: Option<(usize, usize)>,
     /// The index of the server that is tried next, out of order.
     wanted: Option<usize>,
-    /// Since the last connection.
+    /// Attempts since the last connection.
     attempts: usize,
-    /// The terminal waits until then, as the cluster told it.
+    /// The end of the login delay that the cluster's spread requires.
     waits_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Pace {
     spread_millis: u32,
-    /// The connection ends for a reason that concerns no other terminal.
+    /// The disconnect affects only this terminal, so the reconnect need not be staggered.
     is_alone: bool,
 }
 
@@ -78,7 +78,7 @@ impl ServerOrder {
         self.pace.borrow().spread_millis
     }
 
-    /// 0 also ends a wait that has begun.
+    /// Sets the login spread. 0 also cancels a wait in progress.
     pub fn set_spread(&self, spread_millis: u32) {
         self.pace.send_modify(|pace| pace.spread_millis = spread_millis);
     }

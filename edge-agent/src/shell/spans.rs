@@ -57,7 +57,7 @@ impl<K: Ord + Copy> Spans<K> {
         })
     }
 
-    /// A request leaves. An earlier request with this key that was not answered ends here.
+    /// Starts a span for a request. This ends the span of an earlier unanswered request with the same key.
     pub fn begin(&mut self, key: K, context: TraceContext, name: &'static str, sender: &str) {
         self.end(key, STATUS_ERROR);
         if self.open.len() >= OPEN_MAX {

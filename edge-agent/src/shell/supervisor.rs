@@ -31,7 +31,7 @@ impl Supervisor {
         self.say("READY=1");
     }
 
-    /// The start takes this much longer than usual.
+    /// Extends the startup timeout by `by`.
     pub fn extend_start(&self, by: Duration) {
         self.say(&format!("EXTEND_TIMEOUT_USEC={}", by.as_micros()));
     }
@@ -57,7 +57,7 @@ impl Supervisor {
         self.say("WATCHDOG=1");
     }
 
-    /// The terminal goes on if the service manager does not listen.
+    /// Ignores errors, so that the agent keeps running if the service manager is not listening.
     fn say(&self, what: &str) {
         if let Some(socket) = &self.socket
             && let Err(error) = socket.send(what.as_bytes())
@@ -67,7 +67,7 @@ impl Supervisor {
     }
 }
 
-/// Twice within the time that the service manager allows, as `sd_watchdog_enabled(3)` advises.
+/// Ticks twice per watchdog timeout, as `sd_watchdog_enabled(3)` advises.
 fn ticks(watchdog_usec: u64) -> tokio::time::Interval {
     let period = Duration::from_micros((watchdog_usec / 2).max(1_000));
     let mut ticks = interval_at(Instant::now() + period, period);

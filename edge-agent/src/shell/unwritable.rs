@@ -1,6 +1,6 @@
-//! Flash that is full, or that the kernel made read-only after an error. The agent then goes on as if it were offline: hooks run,
-//! and apps get the license until its lease ends. It sends nothing, because the cluster takes a terminal that forgets what it said
-//! for a clone.
+//! Handles flash that is full, or that the kernel remounted read-only after an error. The agent then behaves as if it
+//! were offline: hooks run, and apps get the license token until its lease ends. It sends nothing, because a terminal
+//! that forgets what it has sent looks like a clone to the cluster.
 
 use fileio::atomic_file::NewFile;
 use rustix::io::Errno;
@@ -10,10 +10,10 @@ use std::path::Path;
 use std::time::Duration;
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(15);
-/// More than all that a start writes.
+/// More than the agent writes during startup.
 const PROBE_BYTES: usize = 32 * 1024;
 
-/// Whether such flash is the cause of `error`.
+/// Whether `error` was caused by full or read-only flash.
 pub fn is_cause_of(error: &(dyn Error + 'static)) -> bool {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     let mut numbers = causes.filter_map(|cause| Errno::from_io_error(cause.downcast_ref::<io::Error>()?));

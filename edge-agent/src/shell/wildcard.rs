@@ -1,4 +1,4 @@
-//! Finds a file of the kernel whose path has a number that changes from boot to boot, as `mmc_host/mmc*/mmc*/cid`.
+//! Resolves wildcards in kernel file paths whose numbers change between boots, such as `mmc_host/mmc*/mmc*/cid`.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

@@ -19,7 +19,7 @@ pub struct UpdateConfig {
     pub keys: Vec<PublicKey>,
     /// Kind of artifact → the vendor's program that installs it, as a list of absolute path and arguments.
     pub install: BTreeMap<String, HookCommand>,
-    /// Kind of artifact → how its program gets it [default: as a file].
+    /// For each artifact kind, how its installer receives it [default: as a file].
     pub delivery: BTreeMap<String, Delivery>,
     /// The agent kills a hook that takes longer, with every process that it started [default: 30 minutes].
     pub install_timeout_ms: Option<Millis>,
@@ -36,7 +36,7 @@ pub struct UpdateConfig {
     pub retry_first_ms: Option<Millis>,
     /// The HTTP proxy for offers and artifacts.
     pub proxy: Option<Proxy>,
-    /// Instead of `proxy`: a file that holds it.
+    /// A file that contains the proxy URL, as an alternative to `proxy`.
     pub proxy_file: Option<PathBuf>,
 }
 
@@ -44,17 +44,17 @@ pub struct UpdateConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Delivery {
-    /// A checked file in the state folder.
+    /// A verified file in the state directory.
     #[default]
     File,
-    /// Checked bytes through a named pipe.
+    /// Verified bytes through a named pipe.
     Stream,
-    /// The program downloads and checks it by itself.
+    /// The program downloads and verifies the artifact itself.
     Url,
 }
 
 impl UpdateConfig {
-    /// Checks that concern several fields.
+    /// Validates constraints that involve several fields.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         if self.proxy.is_some() && self.proxy_file.is_some() {
             return Err("table `[update]`: expected `proxy` or `proxy_file`, got both");

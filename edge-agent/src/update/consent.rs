@@ -1,22 +1,22 @@
-//! Decides whether the artifact on flash may be installed. The agent asks the cluster again, because an operator may
-//! have aborted, paused or replaced the rollout during the download. Pure.
+//! A pure state machine that decides whether the downloaded artifact may be installed. The agent asks the cluster again
+//! first, because an operator may have aborted, paused or replaced the rollout during the download.
 //!
 //! ```text
-//!   Unasked ──▶ Awaited ── this rollout is offered, or nobody answers ──▶ Given
-//!                  │
-//!                  └───── nothing is offered ──▶ Withheld ── this rollout is offered again ──▶ Given
+//!  Unasked ──▶ Awaited ── this rollout is offered, or no reply ──▶ Given
+//!                 │
+//!                 └───── nothing is offered ──▶ Withheld ── this rollout is offered again ──▶ Given
 //! ```
 //!
-//! An answer is not required, because the offer is signed. But silence only counts as consent if the question was
-//! sent to a node: not without a connection, and not if no node listens behind the NATS server. The job on flash
-//! stores that the offer was withheld, so a restart does not lose it.
+//! A reply is not required, because the offer is signed. However, a missing reply counts as consent only if the request
+//! was sent to a node, and not if the agent was disconnected or the NATS server had no responders. The job on flash
+//! records a withheld offer, so that this survives a restart.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The agent waits at most this long for an answer ...
+/// How long the agent waits for a reply before it asks again.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
-/// ... before it asks again, this many times in all.
+/// The total number of requests.
 const QUESTIONS_MAX: u8 = 3;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub(super) enum Consent {
     #[default]
     Unasked,
     Awaited {
-        /// Questions that were sent and not answered.
+        /// The number of requests that were sent and got no reply.
         asks: u8,
-        /// Whether the last one was sent.
+        /// Whether the last request was actually sent.
         left: bool,
         until: Instant,
     },
@@ -35,7 +35,7 @@ pub(super) enum Consent {
 }
 
 impl Consent {
-    /// The question must be sent now, and its answer must come within `timeout`.
+    /// Starts a request, whose reply must arrive within `timeout`.
     #[must_use]
     pub fn asked(self, now: Instant, timeout: Duration) -> Self {
         let asks = match self {
@@ -50,7 +50,7 @@ impl Consent {
         }
     }
 
-    /// The question was sent over a working connection.
+    /// Records that the request was sent over a working connection.
     #[must_use]
     pub fn question_left(self) -> Self {
         match self {
@@ -59,7 +59,7 @@ impl Consent {
         }
     }
 
-    /// The last question reached the NATS server, but no node listens there, so it does not count.
+    /// Records that the last request reached a NATS server with no responders, so it does not count.
     #[must_use]
     pub fn unheard(self) -> Self {
         match self {
@@ -68,7 +68,7 @@ impl Consent {
         }
     }
 
-    /// An answer came. `offered` is whether it offers this rollout.
+    /// Handles a reply. `offered` is whether it offers this rollout.
     #[must_use]
     pub fn answered(self, offered: bool) -> Self {
         match (self, offered) {
@@ -78,7 +78,7 @@ impl Consent {
         }
     }
 
-    /// When the question is due.
+    /// When the next request is due.
     #[must_use]
     pub fn due(self, now: Instant) -> Option<Instant> {
         match self {
@@ -117,7 +117,7 @@ mod tests {
             unheard = unheard.asked(now, TIMEOUT);
             assert!(matches!(unheard, Consent::Awaited { .. }));
         }
-        // With a connection it counts from the first question.
+        // Once connected, the count starts from the first request.
         for _ask in 0..QUESTIONS_MAX {
             assert!(matches!(unheard, Consent::Awaited { .. }));
             unheard = unheard.question_left().question_left().asked(now, TIMEOUT);

@@ -1,12 +1,11 @@
-//! Downloads an artifact into a store. It resumes an interrupted download, writes at most the offer's size, and checks
-//! the whole file at the end. It does not trust the server.
+//! Downloads an artifact into a store, without trusting the server. It resumes an interrupted download, writes no more
+//! than the offer's size, and verifies the whole file at the end.
 //!
 //! Invariants:
-//! - Each byte is written at most once per round, whatever a server sends again: flash wears, and an attacker on
-//!   the network controls what a server sends.
-//! - The bytes received for one job are at most a small multiple of the artifact.
-//! - The download waits while a server is overloaded or the disk is full. Such a failure is not a verdict on the
-//!   image.
+//! - Each byte is written at most once per round, even if a server resends it. Flash wears out, and a network attacker
+//!   controls what a server sends.
+//! - The bytes received for one job are at most a small multiple of the artifact's size.
+//! - The download waits while a server is overloaded or the disk is full. Such failures do not count against the image.
 
 use super::free_space::{FreeSpace, delete_artifact_if_full};
 use super::http::{HttpClient, HttpError, Response, host_of};
@@ -21,14 +20,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// How often a whole download starts again because a resumed one did not match, besides one for each URL.
+/// How many times a download restarts because a resumed file failed verification, in addition to once per URL.
 const ROUNDS_MAX: usize = 2;
 /// How often a full disk is checked again, for about an hour.
 const FULL_TRIES_MAX: u32 = 24;
 /// The most bytes that are received for one job, as a multiple of the artifact, with an allowance for small ones.
 const RECEIVED_MAX: u64 = 8;
 const RECEIVED_EXTRA_BYTES: u64 = 1024 * 1024;
-/// The pause grows up to this many times the first one, and at most to the next value.
+/// The backoff grows to this multiple of the first pause, capped by the next constant.
 const BACKOFF_GROWS: u32 = 300;
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
@@ -55,7 +54,7 @@ enum AttemptEnd {
     /// The file has all bytes.
     Complete,
     Incomplete(AttemptResult),
-    /// More bytes came than an honest server sends.
+    /// The server sent more bytes than a well-behaved one would.
     TooMuch,
     Disk(io::Error),
 }
@@ -74,7 +73,7 @@ impl<'a> Download<'a> {
         Download { offer, folder, retry_first, fault: watch::Sender::new(None) }
     }
 
-    /// Why the download does not get on, in words that follow "cannot download"; none while bytes come.
+    /// Why the download is stalled, as text to follow "cannot download". `None` while data is arriving.
     #[must_use]
     pub fn fault(&self) -> watch::Receiver<Option<String>> {
         self.fault.subscribe()
@@ -209,7 +208,7 @@ impl<'a> Download<'a> {
         AttemptEnd::Incomplete(match error {
             // A server or proxy that restarts accepts connections and closes them without an answer.
             HttpError::Connect(_) | HttpError::Silence | HttpError::Transfer(_) => AttemptResult::Away(None),
-            // A proxy that refuses says nothing about the image.
+            // A proxy's refusal is not a fault of the image.
             HttpError::Proxy(_) => AttemptResult::Away(None),
             HttpError::Later { after, .. } => AttemptResult::Away(after),
             _ => AttemptResult::Nothing,

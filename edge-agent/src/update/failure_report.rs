@@ -10,7 +10,7 @@ const VERDICTS_BETWEEN: u8 = 2;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FailureReport {
     failure: Option<(RolloutId, UpdateFailure)>,
-    /// Verdicts that must come before `failure` is reported.
+    /// The number of verdicts to wait for before `failure` is reported.
     silent_for: u8,
 }
 
@@ -37,7 +37,7 @@ impl FailureReport {
         self.failure = Some((rollout, failure));
     }
 
-    /// A verdict verified.
+    /// Records a valid verdict.
     pub fn acknowledged(&mut self) {
         self.silent_for = self.silent_for.saturating_sub(1);
     }
@@ -47,7 +47,7 @@ impl FailureReport {
     }
 }
 
-/// The end of an offer is not a fault of its image, and must not count as a failure of the rollout.
+/// An expired offer is not a fault of its image, and must not count as a failure of the rollout.
 fn is_told(failure: UpdateFailure) -> bool {
     failure != UpdateFailure::Expired
 }

@@ -38,7 +38,7 @@ use tokio_rustls::TlsConnector;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Each address of a name is tried this long after the one before it.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-/// Web firewalls refuse requests that name no program.
+/// Web application firewalls reject requests without a `User-Agent`.
 const AGENT: &str = concat!("muster-agent/", env!("CARGO_PKG_VERSION"));
 /// The most redirects for one answer.
 const REDIRECTS_MAX: usize = 5;
@@ -63,7 +63,7 @@ pub enum HttpError {
     Silence,
     #[error("the server answered {0}")]
     Status(u16),
-    /// The server is overloaded, restarts or limits requests (RFC 9110). This says nothing about its file.
+    /// The server is overloaded, restarting or rate limiting (RFC 9110). This is not a fault of the file.
     #[error("the server answered {status}: not now")]
     Later { status: u16, after: Option<Duration> },
     #[error("a redirect to `{0}` is not followed")]
@@ -126,7 +126,7 @@ impl HttpClient {
         HttpClient { proxy, ..self }
     }
 
-    /// The proxy of this moment.
+    /// The current proxy.
     pub fn proxy(&self) -> Result<Option<Proxy>, HttpError> {
         self.proxy.as_ref().map_or(Ok(None), ProxySetting::current).map_err(HttpError::Proxy)
     }
@@ -183,7 +183,7 @@ impl HttpClient {
     fn answer(&self, sent: Sent, from: u64) -> Result<ResponseHead, HttpError> {
         let Sent { response, connection, proxy } = sent;
         let headers = response.headers();
-        // In the server's place, a proxy answers 403 for a forbidden host, and some answer 401 for a wrong login.
+        // A proxy may respond instead of the server: 403 for a forbidden host, and sometimes 401 for a wrong login.
         if let (Some(proxy), status @ (401 | 403 | 407)) = (&proxy, response.status().as_u16()) {
             return Err(of_proxy(proxy, refusal(status)));
         }
@@ -263,7 +263,7 @@ impl Response {
     }
 }
 
-/// `proxy` is who reads the request, if that is not the server.
+/// `proxy` is the proxy that reads the request, if it does not go straight to the server.
 async fn exchange<S>(
     stream: S,
     uri: &Uri,
@@ -324,8 +324,8 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(timeout(TIMEOUT, lookup_host((host, port))).await??.collect())
 }
 
-/// The first connection to one of the addresses. No attempt waits for the end of another, so that a dead address does
-/// not delay the others.
+/// Returns the first successful connection to one of the addresses. Attempts overlap, so that a dead address does not
+/// delay the others.
 async fn connect_to_any(addresses: Vec<SocketAddr>, time_limit: Duration) -> io::Result<TcpStream> {
     if addresses.is_empty() {
         return Err(io::ErrorKind::AddrNotAvailable.into());

@@ -1,4 +1,4 @@
-//! One update: its steps, and what a start of the agent makes of them. Pure.
+//! The steps of one update, and how the agent evaluates them at startup. Pure.
 
 use events::update::{Offer, SignedOffer, TerminalPlan, UpdateFailure};
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// How often the hook may start without finishing, because of a power cut or a reboot by the hook itself.
 const HOOK_TRIES_MAX: u8 = 3;
 
-/// The steps of an update. Each is on flash before it begins.
+/// The steps of an update. Each is persisted before it begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     Downloading,
@@ -16,7 +16,7 @@ pub enum Step {
     Installing {
         tries: u8,
     },
-    /// The hook ended with 0 during this boot of the kernel.
+    /// The hook exited with status 0 during this kernel boot.
     Installed {
         kernel_boot: String,
     },
@@ -25,10 +25,10 @@ pub enum Step {
 /// Where an offer came from, which decides who can withdraw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
-    /// The agent asks it again before it installs anything.
+    /// The agent asks the cluster again before it installs anything.
     Cluster,
     Url,
-    /// A person at the terminal.
+    /// A user at the terminal, with `muster-agent update --offer`.
     Hand,
 }
 
@@ -39,16 +39,16 @@ pub struct Job {
     pub(super) signed: Vec<u8>,
     pub step: Step,
     pub source: Source,
-    /// The cluster did not offer it when the agent asked last.
+    /// The cluster no longer offered it when the agent last asked.
     pub withheld: bool,
     /// The operator's plan, if the cluster sent one.
     pub plan: Option<TerminalPlan>,
 }
 
-/// What a start of the agent concludes from the job.
+/// The result of evaluating the job at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartOutcome {
-    /// The offered version runs, and is the new floor.
+    /// The offered version is running, and becomes the anti-rollback floor.
     Installed {
         floor: u32,
     },
@@ -63,14 +63,14 @@ impl Job {
         Job { signed: signed.to_vec(), step: Step::Downloading, source, withheld: false, plan }
     }
 
-    /// None only if the flash returned other bytes than were written.
+    /// `None` only if the flash returned corrupted data.
     #[must_use]
     pub fn offer(&self) -> Option<Offer> {
         SignedOffer::parse(&self.signed).ok().map(|signed| signed.unverified().clone())
     }
 
-    /// Evaluates the job by the version that runs now. It ignores the time, because at a start there is no sealed
-    /// time yet.
+    /// Evaluates the job against the running version. It ignores the time, because no authenticated time is available
+    /// at startup.
     #[must_use]
     pub fn settle(&self, running: u32, kernel_boot: &str) -> StartOutcome {
         let Some(offer) = self.offer() else { return StartOutcome::Failed(UpdateFailure::Storage) };

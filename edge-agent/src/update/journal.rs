@@ -1,4 +1,4 @@
-//! The journal on flash: the floor, the job, and the result of the last rollout that this terminal accepted.
+//! The update journal on flash: the anti-rollback floor, the current job, and the result of the last accepted rollout.
 
 use super::job::{Job, Source, Step};
 use crate::platform::flash::Flash;
@@ -29,7 +29,7 @@ pub enum JournalError {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpdateState {
-    /// The agent refuses every lower version.
+    /// The anti-rollback floor. The agent refuses every lower version.
     pub floor: u32,
     pub job: Option<Job>,
     /// The last failed rollout, and the number of its `UpdateFailure`.
@@ -56,8 +56,8 @@ pub struct InstalledVersion {
     pub firmware: u32,
 }
 
-/// A version whose hook started and failed. It may still boot, if the hook only failed at its end. The floor then
-/// rises as after a success.
+/// A version whose hook started and failed. It may still boot, if the hook failed only at the very end. The floor then
+/// rises as it does after a success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnsettledVersion {
     pub rollout: RolloutId,
@@ -108,7 +108,7 @@ impl<F: Flash> Journal<F> {
         self.save(UpdateState { job: Some(job), ..self.kept.clone() })
     }
 
-    /// A person at the terminal confirms the current job.
+    /// Records that a user at the terminal confirmed the current job.
     pub fn hand_over(&mut self) -> Result<(), JournalError> {
         let job = self.kept.job.clone().map(|job| Job { source: Source::Hand, withheld: false, ..job });
         self.save(UpdateState { job, ..self.kept.clone() })
@@ -154,8 +154,8 @@ impl<F: Flash> Journal<F> {
         self.save(UpdateState { floor: self.kept.floor.max(floor), installed, ..UpdateState::default() })
     }
 
-    /// The boot loader left a version that had run, so its rollout failed here. The current job stays. If the version
-    /// runs again later, the failure is deleted.
+    /// Records that the boot loader fell back from a version that had run, so its rollout failed on this terminal. The
+    /// current job is kept. If the version runs again later, the failure is cleared.
     pub fn fell_back(&mut self, from: InstalledVersion) -> Result<(), JournalError> {
         let InstalledVersion { rollout, firmware } = from;
         let failed = Some((rollout, UpdateFailure::NotBooted as u8));
@@ -167,7 +167,8 @@ impl<F: Flash> Journal<F> {
         self.save(UpdateState { failed, unsettled, said, installed: None, ..self.kept.clone() })
     }
 
-    /// The running version was offered once and counted as failed. The floor rises, and the current job stays.
+    /// Handles a running version whose installation was recorded as failed. Raises the floor, and keeps the current
+    /// job.
     pub fn settle_unsettled(&mut self, unsettled: UnsettledVersion) -> Result<(), JournalError> {
         let floor = self.kept.floor.max(unsettled.floor);
         let failed = self.kept.failed.filter(|(rollout, _)| *rollout != unsettled.rollout);
@@ -213,7 +214,7 @@ fn decode(payload: &[u8]) -> Option<UpdateState> {
     let (layout, body) = payload.split_first().filter(|(layout, _)| **layout >= LAYOUT_WITHOUT_PLANS)?;
     let (StoredUpdateState { floor, failed, unsettled, installed, job }, rest) =
         postcard::take_from_bytes(body).ok()?;
-    // A job of the earlier layout ends before its plan. No plan is one zero.
+    // A job in the earlier layout has no plan field. `None` encodes as one zero byte.
     let missing: &[u8] = if *layout == LAYOUT_WITHOUT_PLANS { &[0] } else { &[] };
     let job = job.and_then(|job| postcard::from_bytes(&[&job, missing].concat()).ok());
     let said = postcard::take_from_bytes(rest).map(|(said, _)| said).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Decides whether the terminal accepts an offer: a pure function of the offer's bytes and the terminal's state. The
-//! order is that of docs/protocol.md section 5.11: it reads nothing of an offer before it verified the signature.
+//! Decides whether the terminal accepts an offer, as a pure function of the offer's bytes and the terminal's state. The
+//! checks follow the order in docs/protocol.md section 5.11, so no field is read before the signature is verified.
 
 use events::identity::key::PublicKey;
 use events::ids::LotId;
@@ -12,7 +12,7 @@ pub struct Target<'a> {
     pub keys: &'a [PublicKey],
     pub lot: LotId,
     pub sku: &'a str,
-    /// The version that runs.
+    /// The running version.
     pub running: u32,
     pub floor: u32,
     /// The time that the agent knows.

@@ -1,10 +1,10 @@
-//! Chooses the next of an offer's URLs, and decides when a download fails. Pure.
+//! Chooses which of an offer's URLs to try next, and decides when a download has failed. Pure.
 //!
 //! ```text
-//!   sent new bytes                  ─▶ the same URL again, all counts at zero
-//!   sent nothing new                ─▶ the next one; a number of these in a row fails the download
-//!   unreachable, or answers "later" ─▶ the next one; not a fault of the image, so it may last for days
-//!   sent wrong bytes by itself      ─▶ not used again; the download fails when that is true of all
+//!  sent new bytes                  ─▶ retry the same URL, and reset all counters
+//!  sent nothing new                ─▶ try the next; too many of these in a row fail the download
+//!  unreachable, or replies "later" ─▶ try the next; not a fault of the image, so this may last for days
+//!  sent a complete but wrong file  ─▶ never use it again; the download fails when no URL is left
 //! ```
 
 use events::update::UpdateFailure;
@@ -64,7 +64,7 @@ impl Mirrors {
         Some((place, until))
     }
 
-    /// Why the download fails; none if it goes on.
+    /// Records an attempt. Returns why the download has failed, or `None` if it continues.
     pub fn judge(&mut self, met: AttemptResult, now: Instant) -> Option<UpdateFailure> {
         match met {
             AttemptResult::Something => (self.empty, self.other_size, self.unreachable) = (0, 0, 0),
@@ -83,7 +83,7 @@ impl Mirrors {
         if self.empty < EMPTY_TRIES_MAX && self.unreachable < UNREACHABLE_TRIES_MAX {
             return None;
         }
-        // One portal page or stale mirror does not prove that the offer is wrong, but the same result from all
+        // One captive portal page or stale mirror does not prove that the offer is wrong, but the same result from all
         // servers does.
         let nothing_else = self.other_size == self.empty && !self.some_are_away;
         Some(if nothing_else { UpdateFailure::Size } else { UpdateFailure::Download })
@@ -94,7 +94,7 @@ impl Mirrors {
         self.places[place].is_wrong = true;
     }
 
-    /// Begins with the next URL.
+    /// Moves on to the next URL.
     pub fn turn(&mut self) {
         self.at = (self.at + 1) % self.places.len().max(1);
     }

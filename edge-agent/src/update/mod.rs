@@ -1,23 +1,24 @@
-//! Software update, which a restricted terminal may do, too.
+//! Software updates, which also work while the terminal is restricted.
 //!
 //! ```text
-//!   verdict, timer ─▶ updater.rs ─▶ NATS: the offer ────▶ judge.rs ─▶ job.rs: Downloading ─▶ Verified ─▶ Installing ─▶ Installed
-//!                        ▲                                   │             │ download.rs ◀─ http.rs     │ the vendor's hook
-//!                        │                                   ▼             └────── journal.rs: each step on flash first
-//!         failure_report.rs: for heartbeats             refused: not reported           consent.rs: is it still offered?
+//!  verdict, timer ─▶ updater.rs ─▶ NATS: the offer ────▶ judge.rs ─▶ job.rs: Downloading ─▶ Verified ─▶ Installing ─▶ Installed
+//!                       ▲                                   │             │ download.rs ◀─ http.rs     │ the vendor's hook
+//!                       │                                   ▼             └────── journal.rs: each step on flash first
+//!        failure_report.rs: for heartbeats             refused: not reported           consent.rs: is it still offered?
 //! ```
 //!
 //! A download goes into a file (`store.rs`, `sink.rs`), or through a pipe to the hook (`stream.rs`). If the agent's
 //! state needs the disk space, `free_space.rs` deletes the file.
 //!
 //! Invariants:
-//! - The hook only gets bytes of an artifact with the size and digest of an offer that a pinned key signed. A hook
-//!   that downloads by itself gets that size and digest, and must compare them.
-//! - An update that the cluster withdrew before the hook began is not installed until the cluster offers it again,
-//!   provided that the terminal could ask.
-//! - The agent drops no job because of a clock that no sealed time of this boot confirmed.
-//! - The floor rises only after the offered version has booted, and it never decreases.
-//! - Each step is durable before the next begins. After a power cut the work continues from the last one.
+//! - The hook receives only bytes of an artifact whose size and digest match an offer signed by a pinned key. A hook
+//!   that downloads the artifact itself receives that size and digest, and must verify them.
+//! - An update that the cluster withdrew before the hook started is not installed until the cluster offers it again,
+//!   provided that the terminal could reach the cluster.
+//! - The agent never drops a job because of a clock that no authenticated time has confirmed in this boot.
+//! - The anti-rollback floor (the minimum version) rises only after the offered version has booted, and never
+//!   decreases.
+//! - Each step is durable before the next begins. After a power cut, the update continues from the last step.
 
 mod config;
 mod consent;

@@ -6,13 +6,13 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OfferTime {
     pub at: Timestamp,
-    /// A sealed answer of this boot confirms the time. Otherwise it may be wrong, for example without a battery: the
-    /// agent refuses an offer that has ended by it, but keeps a job that it accepted before.
+    /// Whether a sealed reply in this boot confirmed the time. If not, it may be wrong, for example without a clock
+    /// battery. The agent then refuses a new offer that appears expired, but keeps a job that it has already accepted.
     pub is_sealed: bool,
 }
 
 impl OfferTime {
-    /// The same time, `passed` later.
+    /// This time, advanced by `passed`.
     #[must_use]
     pub fn after(self, passed: Duration) -> Self {
         OfferTime { at: self.at.plus_millis(passed.as_millis() as u64), ..self }

@@ -1,9 +1,9 @@
-//! Decides whether a connection is fast enough. Otherwise a server that sends a byte now and then could keep a
-//! terminal busy with one download until its offer ends. Pure.
+//! Enforces a minimum download speed. Otherwise a server that trickles bytes could keep a terminal busy with one
+//! download until the offer expires. Pure.
 
 use std::time::Duration;
 
-/// The least number of bytes within [`PACE_WINDOW`]. A connection with fewer new bytes in all counts as empty.
+/// The minimum number of bytes per [`PACE_WINDOW`]. A connection with fewer new bytes in total counts as empty.
 pub(super) const PACE_BYTES_MIN: u64 = 4 * 1024;
 const PACE_WINDOW: Duration = Duration::from_secs(60);
 

@@ -1,4 +1,4 @@
-//! The HTTP proxy of a network that allows no direct connection.
+//! HTTP proxy support, for networks that allow no direct connections.
 
 use data_encoding::BASE64;
 use events::text::is_blank;
@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 /// The longest answer to `CONNECT`.
 const HEAD_BYTES_MAX: usize = 8192;
-/// It does not repeat the text, which may hold a password.
+/// This error does not quote the input, which may contain a password.
 const EXPECTED: &str =
     "expected a proxy such as http://proxy.example.net:3128 or http://user:password@10.0.0.1:8080";
 
@@ -24,11 +24,11 @@ pub struct Proxy {
     pub(super) port: u16,
     /// The value of `Proxy-Authorization`.
     pub(super) login: Option<Zeroizing<String>>,
-    /// With its login, for a hook that downloads by itself.
+    /// The proxy URL including its credentials, for a hook that downloads the artifact itself.
     pub(super) url: Zeroizing<String>,
 }
 
-/// Where the proxy is named.
+/// Where the proxy is configured.
 #[derive(Clone, Debug)]
 pub enum ProxySetting {
     Fixed(Proxy),
@@ -37,7 +37,7 @@ pub enum ProxySetting {
 }
 
 impl ProxySetting {
-    /// The proxy of this moment.
+    /// The current proxy.
     pub(super) fn current(&self) -> Result<Option<Proxy>, String> {
         match self {
             ProxySetting::Fixed(proxy) => Ok(Some(proxy.clone())),
@@ -72,7 +72,7 @@ impl TryFrom<Zeroizing<String>> for Proxy {
         }
         let (login, address) = rest.rsplit_once('@').map_or((None, rest), |(login, to)| (Some(login), to));
         let uri: Uri = format!("http://{address}").parse().map_err(|_| EXPECTED)?;
-        // Programs do not agree on the port of a proxy that names none.
+        // The port is required, because programs disagree on the default.
         let (Some(host), Some(port @ 1..), "/") = (uri.host(), uri.port_u16(), uri.path()) else {
             return Err(EXPECTED);
         };
@@ -91,7 +91,7 @@ impl TryFrom<Zeroizing<String>> for Proxy {
     }
 }
 
-/// The login as a URL must have it. What is percent-encoded already stays.
+/// Percent-encodes the credentials for a URL. Existing escapes are left unchanged.
 fn escaped(login: &str) -> Zeroizing<String> {
     let (mut text, colon) = (Zeroizing::new(String::with_capacity(3 * login.len())), login.find(':'));
     for (at, byte) in login.bytes().enumerate() {

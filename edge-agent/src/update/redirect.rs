@@ -18,7 +18,7 @@ pub(super) enum Reach {
 }
 
 impl Reach {
-    /// What a host's name alone says. Behind a proxy the terminal does not learn its address.
+    /// Classifies a host by its name alone. Behind a proxy, the terminal does not learn the host's address.
     pub fn of_name(host: &str) -> Self {
         let name = host.trim_end_matches('.').to_ascii_lowercase();
         let last = name.rsplit('.').next().unwrap_or_default();
@@ -56,7 +56,7 @@ impl Reach {
     }
 }
 
-/// The URL of a redirect from `from` to `to`; none if it has a login.
+/// Resolves the redirect target `to` against `from`. Returns `None` if it contains credentials.
 pub(super) fn place_beside(from: &Uri, to: &str) -> Option<String> {
     let to = to.split('#').next().unwrap_or(to);
     let (scheme, authority) = (from.scheme_str()?, from.authority()?.as_str());

@@ -1,4 +1,5 @@
-//! Where a download puts its bytes, and the usual place: a file in the folder of updates.
+//! The `Store` trait, which receives a download's bytes, and its default implementation: a file in the update
+//! directory.
 
 use super::free_space::{FreeSpace, room_for};
 use super::sink::{Sink, run_blocking};
@@ -13,9 +14,9 @@ const ARTIFACT: &str = "artifact";
 pub(super) const DIGESTS: &str = "digests";
 pub(super) const PIPE: &str = "pipe";
 
-/// Takes the bytes of an artifact in their order. Each attempt calls `begin`, `write` and `finish`.
+/// Receives an artifact's bytes in order. Each attempt calls `begin`, `write` and `finish`.
 pub(super) trait Store {
-    /// The number of bytes that it has.
+    /// The number of bytes stored so far.
     fn have(&self) -> io::Result<u64>;
 
     fn room_for(&self, _missing: u64) -> io::Result<FreeSpace> {
@@ -33,10 +34,10 @@ pub(super) trait Store {
         Ok(())
     }
 
-    /// Whether all that it has is the offered artifact.
+    /// Whether the stored bytes are the offered artifact.
     async fn verify(&mut self) -> io::Result<bool>;
 
-    /// Drops what it has.
+    /// Discards the stored bytes.
     async fn remove(&mut self) -> io::Result<()>;
 }
 

@@ -1,12 +1,12 @@
-//! Updates for small flash. The artifact is downloaded twice and never stored.
+//! Streaming updates, for terminals with little flash. The artifact is downloaded twice and never stored.
 //!
 //! ```text
-//!   first download  ─▶ Digester: a digest after each block; the last one must be that of the signed offer
-//!   second download ─▶ Feeder: compares each block ─▶ a named pipe ─▶ the vendor's hook
+//!  first download  ─▶ Digester: a digest after each block; the last one must match the signed offer
+//!  second download ─▶ Feeder: compares each block ─▶ a named pipe ─▶ the vendor's hook
 //! ```
 //!
-//! One download would not be enough: an installer acts on bytes as they come, and may have switched the boot slot
-//! before the offer's digest can be checked. This way the hook gets no byte that was not checked.
+//! One download would not be enough: an installer acts on bytes as they arrive, and may have switched the boot slot
+//! before the offer's digest can be checked. With two, the hook receives only verified bytes.
 
 use super::store::{DIGESTS, PIPE, Store, remove_if_present};
 use events::update::Offer;
@@ -24,7 +24,7 @@ const BLOCK_BYTES_MIN: u64 = 256 * 1024;
 /// A larger artifact has larger blocks, so that the digests take at most 192 KiB.
 const BLOCKS_MAX: u64 = 4096;
 const DIGEST_BYTES: usize = 48;
-/// How often the agent looks whether the hook has opened the pipe.
+/// How often the agent checks whether the hook has opened the pipe.
 const OPEN_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 /// The first download.
@@ -41,7 +41,7 @@ pub(super) struct Digester<'a> {
 pub(super) struct Feeder<'a> {
     offer: &'a Offer,
     digests: Vec<u8>,
-    /// Of the bytes that the hook got.
+    /// The running hash of the bytes passed to the hook.
     hash: Sha384,
     passed: u64,
     block: Vec<u8>,
@@ -53,7 +53,7 @@ fn block_bytes(offer: &Offer) -> u64 {
     offer.size.div_ceil(BLOCKS_MAX).max(BLOCK_BYTES_MIN)
 }
 
-/// Splits `bytes`, which follow `have` others, at the end of the current block. True if they reach it.
+/// Splits `bytes`, which start at offset `have`, at the end of the current block. The flag is true if they reach it.
 fn split_at_block<'b>(offer: &Offer, have: u64, bytes: &'b [u8]) -> (&'b [u8], &'b [u8], bool) {
     let missing = (block_bytes(offer) - have % block_bytes(offer)).min(offer.size - have);
     match usize::try_from(missing).ok().and_then(|missing| bytes.split_at_checked(missing)) {
@@ -129,7 +129,7 @@ impl<'a> Feeder<'a> {
         &self.path
     }
 
-    /// Gives the hook the complete block, if it is the one of the first download.
+    /// Passes the complete block to the hook, if it matches the first download.
     async fn pass_block(&mut self) -> io::Result<()> {
         let hash = self.hash.clone().chain_update(&self.block);
         let number = (self.passed / block_bytes(self.offer)) as usize;
@@ -142,7 +142,7 @@ impl<'a> Feeder<'a> {
         }
         let pipe = self.pipe.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         if pipe.write_all(&self.block).await.is_err() {
-            // The hook closed the pipe. Its exit code decides.
+            // The hook closed the pipe. Its exit code determines the result.
             return std::future::pending().await;
         }
         (self.hash, self.passed) = (hash, self.passed + self.block.len() as u64);
@@ -179,13 +179,13 @@ impl Store for Feeder<'_> {
         Ok(())
     }
 
-    /// The hook reads the end of the file only now.
+    /// The hook sees end-of-file only at this point.
     async fn verify(&mut self) -> io::Result<bool> {
         self.pipe = None;
         Ok(true)
     }
 
-    /// The pipe stays open. A hook that read the end of the file could take a part for the whole.
+    /// The pipe stays open, because a hook that saw end-of-file could mistake a partial image for a complete one.
     async fn remove(&mut self) -> io::Result<()> {
         Ok(())
     }

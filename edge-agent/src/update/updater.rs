@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 /// The most inputs that wait for the worker. Others are dropped, because verdicts repeat an offer.
 const WAITING_MAX: usize = 64;
-/// Two clocks with no greater difference count as equal.
+/// Times that differ by at most this much count as equal.
 const TIME_SLACK_MILLIS: u64 = 1_000;
 /// The folder of the journal and the artifact, in the state folder.
 const FOLDER: &str = "update";
@@ -29,12 +29,12 @@ const FOLDER: &str = "update";
 /// This terminal's identity for offers.
 #[derive(Clone, Debug)]
 pub struct UpdateIdentity {
-    /// None if its record does not open.
+    /// `None` if the OTP record cannot be decrypted.
     pub device: Option<DeviceId>,
     pub record: RecordDigest,
     pub lot: LotId,
     pub sku: String,
-    /// The version that runs.
+    /// The running firmware version.
     pub firmware: u32,
 }
 
@@ -93,7 +93,7 @@ impl Updater {
         Ok(Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) })
     }
 
-    /// One that does nothing, for an agent that cannot write a journal.
+    /// An updater that does nothing, for an agent that cannot write a journal.
     #[must_use]
     pub fn idle(time: OfferTime) -> Self {
         let (inputs, wanted, failure) = (mpsc::channel(1).0, mpsc::channel(1).1, watch::channel(None).1);
@@ -101,8 +101,8 @@ impl Updater {
         Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) }
     }
 
-    /// The time that is known now. It is passed on only if it is not the expected one: a sealed time came, or
-    /// somebody set the clock of an offline terminal.
+    /// Updates the known time. The worker is told only if the time has jumped: an authenticated time arrived, or the
+    /// clock of an offline terminal was set.
     pub fn time(&mut self, time: OfferTime) {
         let expected = self.time.0.after(self.time.1.elapsed());
         let apart = time.at.millis_since(expected.at).max(expected.at.millis_since(time.at));
@@ -123,18 +123,18 @@ impl Updater {
         let _full = self.inputs.try_send(input);
     }
 
-    /// Asks which signed offer a directive means. False if the worker is too busy to answer.
+    /// Looks up the signed offer that a directive refers to. Returns false if the worker is too busy.
     #[must_use]
     pub fn describe(&self, id: DirectiveId) -> bool {
         self.inputs.try_send(Input::Describe(id)).is_ok()
     }
 
-    /// An answer to an update request came. It may be anything.
+    /// Handles the reply to an update request. The bytes are untrusted.
     pub fn answered(&self, bytes: Bytes, time: OfferTime) {
         let _full = self.inputs.try_send(Input::Answer { bytes, time });
     }
 
-    /// The last question was sent over a working connection, so silence after it counts.
+    /// Reports that the last request was sent over a working connection, so a missing reply counts as consent.
     pub fn question_left(&self) {
         let _full = self.inputs.try_send(Input::QuestionLeft);
     }
@@ -144,7 +144,7 @@ impl Updater {
         let _full = self.inputs.try_send(Input::Unheard);
     }
 
-    /// Somebody at the terminal passes in a signed offer. The result is always reported, also if the offer was
+    /// Submits a signed offer from a user at the terminal. The result is always reported, even if the offer was
     /// accepted before.
     pub fn handed(&self, offer: Vec<u8>) {
         let _full = self.inputs.try_send(Input::Handed(offer));

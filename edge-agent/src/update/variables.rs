@@ -1,9 +1,9 @@
-//! What a hook is told about an offer. The names never change.
+//! The environment variables that describe an offer to a hook. Their names are stable.
 
 use data_encoding::HEXLOWER;
 use events::update::Offer;
 
-/// `running` is the version that runs.
+/// `running` is the running firmware version.
 #[must_use]
 pub fn offer_variables(offer: &Offer, running: u32) -> Vec<(&'static str, String)> {
     vec![
@@ -14,7 +14,7 @@ pub fn offer_variables(offer: &Offer, running: u32) -> Vec<(&'static str, String
         ("MUSTER_UPDATE_SIZE", offer.size.to_string()),
         ("MUSTER_UPDATE_SHA384", HEXLOWER.encode(&offer.digest)),
         ("MUSTER_UPDATE_URL", offer.urls.first().cloned().unwrap_or_default()),
-        // A URL of an offer has no blank.
+        // An offer's URLs contain no spaces.
         ("MUSTER_UPDATE_URLS", offer.urls.join(" ")),
     ]
 }

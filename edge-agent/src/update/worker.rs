@@ -1,4 +1,4 @@
-//! Runs an update in a task beside the agent's loop, one step after the other. Each step is on flash before the next
+//! Runs an update step by step, in a task separate from the agent's loop. Each step is persisted before the next
 //! begins.
 
 use super::config::{Delivery, UpdateConfig};
@@ -40,22 +40,23 @@ mod offers;
 mod reporting;
 mod starting;
 
-/// A terminal without verdicts asks within this time after its start, and again until an answer comes.
+/// A terminal that receives no verdicts asks for an offer within this time after startup, and retries until it gets a
+/// reply.
 const UNANSWERED: Duration = Duration::from_secs(300);
-/// An offer that verdicts name again is asked for after this pause.
+/// The pause before requesting an offer that verdicts keep announcing.
 const REPEATED_OFFER_PAUSE: Duration = Duration::from_secs(60);
 /// The time limit for an offer from a URL.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most bytes of an offer as text, with its description.
 const OFFER_FILE_BYTES_MAX: usize = 4 * UPDATE_OFFER_BYTES_MAX;
-/// The longest time of a timer.
+/// The maximum duration of a timer.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const KERNEL_BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The worker's input.
 #[derive(Debug)]
 pub(super) enum Input {
-    /// A verdict named an offer.
+    /// A verdict announced an offer.
     Named(DirectiveId),
     /// The hook `update` needs the offer of this directive.
     Describe(DirectiveId),
@@ -63,17 +64,17 @@ pub(super) enum Input {
         bytes: Bytes,
         time: OfferTime,
     },
-    /// A verdict verified.
+    /// A valid verdict arrived.
     Acknowledged {
         time: OfferTime,
     },
     /// A better known time, or a changed clock.
     Time(OfferTime),
-    /// A signed offer from a person at the terminal.
+    /// A signed offer from a user at the terminal.
     Handed(Vec<u8>),
-    /// The last question was sent over a working connection.
+    /// The last request was sent over a working connection.
     QuestionLeft,
-    /// No node listens behind the NATS server.
+    /// The NATS server reported no responders.
     Unheard,
 }
 
@@ -102,7 +103,7 @@ pub(super) struct Worker {
     time: (OfferTime, Instant),
     /// The consent to the job on flash.
     consent: Consent,
-    /// Rollouts that another one replaced, and when.
+    /// Rollouts that were replaced by another, and when.
     left: VecDeque<(RolloutId, Instant)>,
     /// The hook answered "not now", and must not run again before this time.
     not_before: Option<Instant>,
@@ -123,7 +124,7 @@ impl Worker {
         (inputs, wants): (mpsc::Receiver<Input>, mpsc::Sender<UpdateEffect>),
     ) -> (Self, watch::Receiver<Option<UpdateFailure>>) {
         let kept = journal.kept();
-        // During another rollout, the cluster would take this failure for one of that rollout.
+        // During a different rollout, the cluster would attribute this failure to that rollout.
         let shown = FailureReport::after_start(journal.failure().filter(|_| kept.job.is_none()));
         let withheld = kept.job.as_ref().is_some_and(|job| job.withheld);
         let consent = if withheld { Consent::Withheld } else { Consent::default() };
@@ -239,7 +240,7 @@ impl Worker {
         job.offer().is_none_or(|offer| self.now().is_past(offer.not_after))
     }
 
-    /// When the job's offer ends; none if it has ended.
+    /// When the job's offer expires, or `None` if it already has.
     fn ends(&self) -> Option<Instant> {
         let job =
             self.journal.kept().job.as_ref().filter(|job| !matches!(job.step, Step::Installed { .. }))?;
@@ -332,7 +333,7 @@ impl Worker {
         self.time = (time, Instant::now());
     }
 
-    /// Postpones the next question, because verdicts name every offer. A question that is already due stays due.
+    /// Postpones the next poll, because verdicts announce every offer. A poll that is already due stays due.
     fn ask_later(&mut self) {
         if self.ask_at > Instant::now() {
             let interval = self.config.ask_interval();
@@ -450,7 +451,7 @@ fn kernel_boot() -> String {
     std::fs::read_to_string(KERNEL_BOOT).map(|id| id.trim().to_owned()).unwrap_or_default()
 }
 
-/// Fetches an offer from a URL, as text or bytes, with at most the length of its text.
+/// Fetches an offer from a URL, in text or binary form. The size limit is that of the text form.
 async fn fetch_offer(http: &mut HttpClient, url: &str) -> Option<Vec<u8>> {
     let mut offer = Vec::new();
     let mut response = http

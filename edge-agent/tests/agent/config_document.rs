@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DOCUMENT: &str = include_str!("../../../docs/agent-configuration.md");
 
-/// First cells of the first table below a heading → all cells, without backticks.
+/// Parses the first table below `heading`. Maps each row's first cell to all its cells, without backticks.
 fn table(heading: &str) -> BTreeMap<String, Vec<String>> {
     let below = DOCUMENT.lines().skip_while(|line| *line != format!("## {heading}")).skip(1);
     let rows =
@@ -33,7 +33,7 @@ fn load(toml: &str) -> Result<Config, String> {
     Config::load(&file).map_err(|error| error.to_string())
 }
 
-/// The fields that the code expects, as it says when it refuses one.
+/// The accepted fields, taken from the parser's error for an unknown field.
 fn expected(said: &str) -> BTreeSet<String> {
     let list = said.split("expected").nth(1).unwrap_or_else(|| panic!("no list of fields in: {said}"));
     list.split('`').skip(1).step_by(2).map(str::to_owned).collect()

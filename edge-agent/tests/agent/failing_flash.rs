@@ -1,5 +1,5 @@
-//! Flash whose power fails at one step, and takes the whole process with it: a signal that nothing can catch, and a
-//! folder that then has lost what was never synced.
+//! Flash that simulates a power cut at a chosen step. It kills the process with an uncatchable signal, and discards
+//! unsynced data from the directory.
 
 use edge_agent::platform::flash::{Flash, FolderFlash};
 use std::io;
@@ -9,7 +9,7 @@ use tokio::process::Command;
 const STEPS: &str = "LIFE_STEPS";
 const LOSS: &str = "LIFE_LOSS";
 
-/// Makes the power of the process fail at a step.
+/// Configures the child process to lose power at a step.
 pub fn fail_at(life: &mut Command, cut: Option<(u64, Loss)>) {
     let Some((step, loss)) = cut else { return };
     life.env(STEPS, step.to_string());
@@ -18,16 +18,16 @@ pub fn fail_at(life: &mut Command, cut: Option<(u64, Loss)>) {
     }
 }
 
-/// What the cut leaves of the step that it hits.
+/// How much of the interrupted step survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// The step had no effect.
     Nothing,
-    /// The step began and what was not durable is gone: half a file, the old name.
+    /// The step started, and unsynced data is lost: half of a file remains, or the old name.
     Unsynced,
 }
 
-/// A folder whose power fails at one step; each verb that changes something is one.
+/// A directory that loses power at one step. Each mutating operation is a step.
 pub struct FailingFlash {
     folder: PathBuf,
     flash: FolderFlash,
@@ -38,7 +38,7 @@ pub struct FailingFlash {
 }
 
 impl FailingFlash {
-    /// The folder as the process that [`fail_at`] prepared shall meet it.
+    /// Opens the directory in a child process, with the power cut that [`fail_at`] configured.
     pub fn of_this_life(folder: &Path) -> Self {
         let said = |name: &str| std::env::var(name).ok();
         FailingFlash {

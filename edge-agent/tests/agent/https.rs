@@ -1,5 +1,5 @@
-//! Artifacts over HTTPS: the server must show a certificate of the configured roots for its own name, before it learns what
-//! is wanted of it.
+//! Tests artifact downloads over HTTPS. The agent sends no request until the server presents a certificate for its own
+//! name from a configured CA.
 
 use edge_agent::platform::certificate_clock::CertificateClock;
 use edge_agent::update::{HttpClient, HttpError};
@@ -28,12 +28,12 @@ pub struct Server {
     asked: Arc<AtomicUsize>,
 }
 
-/// Serves `artifact` from the byte that is asked for on, under a certificate of `authority` for `name`.
+/// Serves `artifact` from the requested offset, with a certificate for `name` issued by `authority`.
 pub fn serve(authority: &Authority, name: &str, artifact: Vec<u8>) -> Server {
     serve_since(1975, authority, name, artifact)
 }
 
-/// The same under a certificate that is valid from that year on.
+/// Like `serve`, with a certificate that is valid from `year`.
 fn serve_since(year: i32, authority: &Authority, name: &str, artifact: Vec<u8>) -> Server {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
@@ -55,7 +55,7 @@ fn serve_since(year: i32, authority: &Authority, name: &str, artifact: Vec<u8>) 
     std::thread::spawn(move || {
         for tcp in listener.incoming() {
             let tls = ServerConnection::new(config.clone()).unwrap();
-            // A client that does not believe the certificate ends here.
+            // A client that rejects the certificate disconnects here.
             let _gone = answer(StreamOwned::new(tls, tcp.unwrap()), &artifact, &requests);
         }
     });
@@ -140,7 +140,8 @@ async fn a_server_of_another_authority_or_of_another_name_is_not_asked_for_anyth
     }
 }
 
-/// The clock of this machine stands to a certificate of 2040 as one that lost its battery stands to one of today.
+/// A certificate from 2040 is not yet valid on this machine, just like a current one on a terminal with a dead clock
+/// battery.
 #[tokio::test]
 async fn a_terminal_whose_clock_lost_its_battery_judges_certificates_by_the_sealed_time_on_its_flash() {
     let authority = authority();

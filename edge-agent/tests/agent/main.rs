@@ -1,4 +1,4 @@
-//! The agent from outside: its protocol machine, its process, its updates and the files that come with it.
+//! Integration tests for the agent: its state machine, its process, its updates, and the files that ship with it.
 
 #![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
 

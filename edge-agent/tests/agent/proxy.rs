@@ -9,7 +9,7 @@ use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Wants the login `shop:p@ss`. It makes tunnels to `server`, and answers plain requests by itself.
+/// Starts a proxy that requires the login `shop:p@ss`. It tunnels to `server`, and answers plain HTTP requests itself.
 async fn proxy(server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -1,8 +1,8 @@
-//! The protocol machine is pure: time and randomness come in as values, and nothing is touched.
+//! Checks that the state machine is pure: it receives time and randomness as arguments, and does no I/O.
 
 use std::path::{Path, PathBuf};
 
-/// What only the shell may name.
+/// Names that only the I/O layer may use.
 const FORBIDDEN: [&str; 12] = [
     "std::time",
     "Instant::",
@@ -23,7 +23,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] }).collect()
 }
 
-/// The lines of `text` before its tests that name something forbidden.
+/// The lines of `text`, excluding its tests, that use a forbidden name.
 fn offences(text: &str) -> Vec<String> {
     let code = text.split("[cfg(test)]").next().unwrap_or_default();
     let touches = |line: &&str| FORBIDDEN.iter().any(|word| line.contains(word));

@@ -1,4 +1,4 @@
-//! The files for systemd say what the agent needs, and systemd understands them where it is installed.
+//! Checks that the systemd files provide what the agent needs, and that systemd accepts them, if it is installed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ fn text(name: &str) -> String {
     std::fs::read_to_string(file(name)).unwrap()
 }
 
-/// Section and key → value, the last one of several; every other line is a comment or blank.
+/// Maps each section and key to its last value. All other lines must be comments or blank.
 fn parsed(unit: &str) -> BTreeMap<(String, String), String> {
     let (mut section, mut settings) = (String::new(), BTreeMap::new());
     for line in unit.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -38,7 +38,7 @@ fn the_unit_watches_the_agent_and_shuts_it_in() {
         ("Restart", "always"),
         ("User", "muster"),
         ("StateDirectoryMode", "0700"),
-        // The standing file tells how the terminal stood while the agent is away.
+        // `standing_file` keeps the last service mode available while the agent is stopped.
         ("RuntimeDirectoryPreserve", "yes"),
         ("NoNewPrivileges", "yes"),
         ("ProtectSystem", "strict"),
@@ -87,7 +87,7 @@ fn example(hook: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/update").join(hook)
 }
 
-/// Runs a hook with nothing in its environment but what the agent tells it, and its installer in the place of the real one.
+/// Runs a hook with only the environment that the agent provides, and with a mock installer.
 fn run(hook: &str, installer: &str) -> std::process::ExitStatus {
     use std::os::unix::fs::PermissionsExt;
     let folder = tempfile::tempdir().unwrap();
@@ -153,7 +153,7 @@ fn the_mender_example_of_the_docs_commits_only_after_the_reboot() {
     assert!(run("full", "2").0 && !run("full", "1").0);
 }
 
-/// RAUC makes the bundle root's and keeps what the group may.
+/// RAUC changes the bundle's owner to root, and keeps its group permissions.
 #[test]
 fn the_agent_can_read_a_bundle_that_rauc_took_once_more() {
     assert!(run("rauc.sh", r#"[ "$1" = install ] && [ "$(stat -L -c %a "$2")" = 640 ]"#).success());
@@ -171,7 +171,7 @@ fn systemd_itself_finds_no_fault_with_the_unit() {
         eprintln!("SKIPPED: systemd-analyze is not installed; the unit was parsed only");
         return;
     }
-    // The program lies elsewhere here than on a terminal.
+    // The binary has a different path here than on a terminal.
     let unit =
         text("muster-agent.service").replace("/usr/bin/muster-agent", env!("CARGO_BIN_EXE_muster-agent"));
     let folder = tempfile::tempdir().unwrap();

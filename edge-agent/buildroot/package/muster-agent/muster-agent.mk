@@ -9,10 +9,10 @@ MUSTER_AGENT_SITE = $(BR2_EXTERNAL_MUSTER_PATH)/../../..
 MUSTER_AGENT_SITE_METHOD = local
 MUSTER_AGENT_LICENSE = Apache-2.0, MIT, ISC, BSD-3-Clause, Unicode-3.0
 MUSTER_AGENT_LICENSE_FILES = share/doc/muster-agent/copyright
-# The program is static and ready.
+# The binary is prebuilt and statically linked.
 MUSTER_AGENT_ADD_TOOLCHAIN_DEPENDENCY = NO
 
-# A fixed id, because the state outlives the image, and an automatic id changes with the other packages.
+# The user ID is fixed, because the state outlives the image, and an automatic ID depends on the other packages.
 define MUSTER_AGENT_USERS
 	muster 873 muster 873 * - - - muster agent
 endef

@@ -1,4 +1,4 @@
-//! One terminal, and a cluster whose answers the script chooses.
+//! Runs one terminal against a cluster with scripted replies.
 
 use super::super::Machine;
 use super::super::boot_check::{BootCheck, boot_check};
@@ -119,7 +119,7 @@ impl World {
     }
 }
 
-/// The boot check of a terminal whose record was burned for it.
+/// The boot check of a correctly provisioned terminal.
 fn burned(seed: &DeviceSeed, factory: &FactoryKey, station: &SigningKey) -> BootCheck {
     let lot = LotId::from_bytes([1, 2, 3, 4]);
     let policy = ComponentPolicy::new(vec![ComponentKind::SocSerial], vec![], 0).unwrap();
@@ -150,7 +150,7 @@ pub(super) struct Script<'a> {
     machine: Machine,
     now: Now,
     draws: Draws,
-    /// The state on flash after a power cut now.
+    /// The state that would survive a power cut now.
     flash: Value,
     /// The request that waits for an answer.
     sent: Option<Transmit>,
@@ -167,7 +167,7 @@ impl<'a> Script<'a> {
         Self::begin_offering(offered(), world, says, parts, saved)
     }
 
-    /// The case of a terminal that offers something else than the others.
+    /// Begins a case whose terminal offers non-default suites or abilities.
     pub fn begin_offering(
         offered: SuiteSet,
         world: &'a World,
@@ -207,7 +207,7 @@ impl<'a> Script<'a> {
         self.case
     }
 
-    /// The next message, however long it takes.
+    /// Waits for the next message, with no time limit.
     fn sends(&mut self, kind: TransmitKind) -> &mut Self {
         let sent = loop {
             while let Some(snapshot) = self.machine.poll_persist() {
@@ -366,7 +366,7 @@ impl<'a> Script<'a> {
         self.hears(said, &message);
     }
 
-    /// A verdict that asks for proofs.
+    /// Delivers a verdict that asks for proofs.
     pub fn hears_question(&mut self, asks: Factors) {
         let (request, (index, nonce)) = (RequestDigest::of(&self.bytes()), self.place());
         let committed = self.verdict(index, HeartbeatStatus::Committed, Legitimacy::Suspect, None);
@@ -375,7 +375,7 @@ impl<'a> Script<'a> {
         self.hears(format_args!("committed, suspect, asks for {}", asked.join(" and ")), &message);
     }
 
-    /// A directive with a new number.
+    /// Delivers a directive with an operation number that this version does not know.
     pub fn hears_later_directive(&mut self, directive: Directive, operation: u8) {
         let (request, (index, nonce)) = (RequestDigest::of(&self.bytes()), self.place());
         let body = self.verdict(index, HeartbeatStatus::Committed, Legitimacy::Restricted, Some(directive));

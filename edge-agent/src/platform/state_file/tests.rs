@@ -29,7 +29,7 @@ impl FragileFlash {
         }
     }
 
-    /// What the next boot finds. A file system may make names and bytes durable before anybody syncs them: `kept`
+    /// The flash as the next boot sees it. A file system may persist names and data before they are synced, and `kept`
     /// says whether it did. `torn` truncates content that was never synced.
     fn after_power_cut(&self, kept: bool, torn: usize) -> Self {
         let mut durable = self.durable.clone();

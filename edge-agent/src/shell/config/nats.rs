@@ -13,18 +13,18 @@ use zeroize::Zeroizing;
 #[serde(deny_unknown_fields)]
 pub struct NatsConfig {
     pub url: NatsServers,
-    /// So many of the first servers share the terminals of this region.
+    /// The number of servers at the start of the list that belong to this region and share its terminals.
     pub own_servers: Option<usize>,
     pub user: Option<String>,
     #[serde(default, deserialize_with = "quoted_password")]
     pub password: Option<Zeroizing<String>>,
-    /// Instead of `password`: a file that holds it.
+    /// A file that contains the password, as an alternative to `password`.
     pub password_file: Option<PathBuf>,
     /// Certificates against which a TLS server is checked (PEM).
     pub ca_file: Option<PathBuf>,
 }
 
-/// Serde's message repeats the value that it found, and people easily write a password of digits without quotes.
+/// Serde's error would quote the value, and a numeric password is easily written without quotes.
 fn quoted_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Zeroizing<String>>, D::Error> {
     let text =
         Zeroizing::deserialize(from).map_err(|_| D::Error::custom("expected the password in quotes"))?;
@@ -41,7 +41,7 @@ impl NatsConfig {
         servers
     }
 
-    /// Checks that concern several fields.
+    /// Validates constraints that involve several fields.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         if self.own_servers.is_some_and(|own| !(1..=self.url.0.len()).contains(&own)) {
             return Err("`[nats] own_servers`: expected 1 to the number of servers in `url`");

@@ -1,4 +1,4 @@
-//! Heartbeats kept through an outage.
+//! `[spool]`: settings for buffering heartbeats during an outage.
 
 use crate::machine::Settings;
 use crate::platform::Millis;
@@ -21,7 +21,7 @@ impl Default for SpoolConfig {
     }
 }
 
-/// None, or enough to keep every kind of evidence.
+/// Accepts either zero, or enough to keep every kind of evidence.
 fn bodies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
     const MIN: usize = 8;
     let bodies = usize::deserialize(deserializer)?;

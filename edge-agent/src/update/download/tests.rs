@@ -172,7 +172,7 @@ async fn a_download_that_does_not_get_on_names_the_host_the_share_that_came_and_
     }
 }
 
-/// Tests may run as root, who may read everything, so the test passes in the kernel's error.
+/// Tests may run as root, which can read every file, so this test injects the kernel's error.
 #[test]
 fn an_artifact_that_an_updater_made_its_own_is_fetched_anew_and_a_disk_that_fails_is_told() {
     assert!(is_lost(io::ErrorKind::NotFound) && is_lost(io::ErrorKind::PermissionDenied));
@@ -292,8 +292,8 @@ async fn flash_that_takes_its_time_does_not_stop_the_agents_loop() {
         while rustix::io::ioctl_fionread(&pipe).unwrap() == 0 {
             std::thread::yield_now();
         }
-        // One write is larger than a pipe's buffer, so from here on the writer waits for this test. Earlier signs of
-        // the loop do not count.
+        // One write is larger than a pipe's buffer, so from here on the writer blocks on this test. Discard earlier
+        // ticks of the loop.
         while signs.try_recv().is_ok() {}
         let lives = signs.recv_timeout(Duration::from_secs(10)).is_ok();
         io::copy(&mut pipe, &mut io::sink()).unwrap();

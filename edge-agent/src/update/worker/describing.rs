@@ -1,5 +1,5 @@
-//! Finds the offer that a verdict names, for the hook `update`. That hook starts the vendor's own updater, which needs
-//! version and URL. Only an offer that a pinned key signed may give them.
+//! Looks up the offer that a verdict announces, for the `update` hook. That hook starts the vendor's own updater, which
+//! needs the version and URL. They may come only from an offer signed by a pinned key.
 
 use super::Worker;
 use crate::update::judge::{Target, judge};
@@ -9,7 +9,7 @@ use events::vocabulary::shared::DirectiveId;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// After so many questions without a valid offer, the hook runs without one.
+/// After this many requests without a valid offer, the hook runs without one.
 const QUESTIONS_MAX: u8 = 3;
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
@@ -31,7 +31,7 @@ impl Worker {
         }
     }
 
-    /// The next question is due.
+    /// Sends the next request when it is due.
     pub(super) fn ask_description(&mut self) {
         let Some(wanted) = self.undescribed.as_mut().filter(|wanted| wanted.questions < QUESTIONS_MAX) else {
             return self.described(None);
@@ -40,7 +40,7 @@ impl Worker {
         self.ask_cluster();
     }
 
-    /// The cluster answered with these bytes. They are checked like every offer, but may be of any kind.
+    /// Handles the cluster's reply. It is verified like any offer, but may have any artifact kind.
     pub(super) fn find_description(&mut self, bytes: &[u8]) {
         let Some(signed) = self.undescribed.and_then(|_| SignedOffer::parse(bytes).ok()) else { return };
         let target = Target { kinds: vec![&signed.unverified().kind], ..self.target() };

@@ -1,5 +1,5 @@
-//! Tells the cluster why a download does not get on, and when it works again. Such a note is a report without a
-//! failure, so it stops no rollout. It is not written to flash, and it is sent a few times only.
+//! Reports to the cluster why a download is stalled, and when it recovers. Such a *note* is a report without a failure,
+//! so it does not stop a rollout. It is not persisted, and is sent only a few times.
 
 use super::Worker;
 use crate::update::updater::UpdateEffect;
@@ -9,29 +9,29 @@ use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A fault is noted after it lasted this many first pauses of a download, and at most after the next value. Each
-/// further note waits twice as long, so that a link that comes and goes causes few.
+/// A fault is reported once it has lasted this multiple of the first retry pause, capped by the next constant. Each
+/// further note waits twice as long, so that a flapping link causes few notes.
 const FIRST_AFTER_PAUSES: u32 = 10;
 const FIRST_AFTER_MAX: Duration = Duration::from_secs(10);
-/// A note is sent again with so many verdicts, because it may be lost.
+/// A note may be lost, so it is resent on this many verdicts.
 const REPEATS: u8 = 3;
 /// The acknowledgement of a note comes within this time.
 const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct DownloadNotes {
-    /// The fault that the cluster was told last.
+    /// The fault that was last reported to the cluster.
     noted: Option<String>,
     count: u32,
     /// When the next note is made.
     pub due: Option<Instant>,
-    /// The last note, and how often it is still sent.
+    /// The last note, and its remaining retransmissions.
     repeated: Option<(UpdateReport, u8)>,
     sent: Option<Instant>,
 }
 
 impl DownloadNotes {
-    /// For a download that began before this start, when the cluster may have been told any fault.
+    /// The state for a download that began before this start, when any fault may already have been reported.
     pub fn after_restart() -> Self {
         DownloadNotes { noted: Some(String::new()), ..DownloadNotes::default() }
     }
@@ -41,21 +41,21 @@ impl DownloadNotes {
         self.repeated = None;
     }
 
-    /// Whether an acknowledgement may be that of a note. It does not name its report.
+    /// Whether an acknowledgment could be for a note. Acknowledgments do not identify their report.
     pub fn may_be_acknowledged(&self) -> bool {
         self.sent.is_some_and(|sent| sent.elapsed() < ACKNOWLEDGED_WITHIN)
     }
 }
 
 impl Worker {
-    /// The download has another fault now, or none.
+    /// Handles a change of the download's fault. `None` means that it has recovered.
     pub(super) fn fault_changed(&mut self, fault: Option<String>) {
         let first = self.config.retry_first().saturating_mul(FIRST_AFTER_PAUSES).min(FIRST_AFTER_MAX);
         let due = self.notes.due.unwrap_or_else(|| Instant::now() + first * (1 << self.notes.count.min(12)));
         self.notes.due = (fault != self.notes.noted).then_some(due);
     }
 
-    /// Tells the cluster the present fault, unless it knows it.
+    /// Reports the current fault, unless the cluster already knows it.
     pub(super) fn note(&mut self, fault: Option<String>) {
         self.notes.due = None;
         if fault == self.notes.noted {
@@ -76,7 +76,7 @@ impl Worker {
     }
 }
 
-/// The words of a report about a fault. Of a long text the beginning is kept.
+/// The report text for a fault. Long text is truncated at the end.
 pub(super) fn words_of(fault: &str) -> String {
     let mut words = format!("{CANNOT_DOWNLOAD} {fault}");
     words.truncate(words.floor_char_boundary(UPDATE_WORDS_BYTES_MAX));

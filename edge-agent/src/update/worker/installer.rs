@@ -1,5 +1,5 @@
-//! Allows one installer at a time. The hook of an agent that crashed goes on running, and two hooks would destroy a
-//! slot.
+//! Allows only one installer at a time. A hook keeps running after its agent crashes, and two concurrent hooks would
+//! corrupt a slot.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -8,11 +8,11 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// An empty file in the folder of updates. It is the hook's standard input, so the hook has its lock until it ends.
+/// An empty file in the update directory. It is the hook's standard input, so the hook holds the lock until it exits.
 const LOCK: &str = "installer";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Takes the lock when no hook of an earlier start has it. This may take as long as a hook may run.
+/// Takes the lock once no hook from an earlier start holds it. This may take as long as a hook may run.
 pub(super) async fn lock_installer(folder: &Path, time_limit: Duration) -> io::Result<File> {
     let (file, until) = (folder.join(LOCK), Instant::now() + time_limit);
     let mut is_told = false;

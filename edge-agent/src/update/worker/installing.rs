@@ -34,7 +34,7 @@ impl Worker {
     /// When the hook may run, if an operator set time windows or the hook answered "not now". None for at once.
     pub(super) fn may_install_at(&self) -> Option<Instant> {
         let now = Instant::now();
-        // A person at the terminal waits for no window.
+        // A manual update ignores installation windows.
         let job = self.journal.kept().job.as_ref().filter(|job| job.source != Source::Hand);
         let plan = job.and_then(|job| job.plan.as_ref());
         let windows = plan.map(|plan| &plan.windows[..]).filter(|windows| !windows.is_empty());
@@ -113,7 +113,7 @@ impl Worker {
         let fault = download.fault().borrow().as_deref().map(words_of);
         match (ended, fault) {
             (Err(failure), fault) => self.fail(failure, &fault.unwrap_or_default()),
-            // The hook waited in vain for the network. That is no verdict on the image.
+            // The hook failed while the download was stalled, which does not count against the image.
             (Ok(outcome), Some(fault)) if outcome.end != HookEnd::Done => self.install_later(offer, fault),
             (Ok(outcome), _) => self.judge_hook(offer, outcome),
         }
@@ -171,7 +171,7 @@ impl Worker {
         variables
     }
 
-    /// `words` has details besides the reason.
+    /// `words` is detail text to go with the reason.
     pub(super) fn fail(&mut self, reason: UpdateFailure, words: &str) -> Result<(), JournalError> {
         let offer = self.journal.kept().job.as_ref().and_then(Job::offer);
         let rollout = offer.map_or(RolloutId::from_bytes([0; 16]), |offer| offer.rollout);

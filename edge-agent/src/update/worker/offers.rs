@@ -10,7 +10,7 @@ use events::update::{Offer, TerminalPlan, UpdateFailure, UpdateRefusal};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A rollout that another one replaced is not accepted again before this.
+/// How long a replaced rollout must wait before it can be accepted again.
 const GO_BACK_AFTER: Duration = Duration::from_secs(300);
 /// A failed rollout is accepted again at most this often.
 const RETRY_AFTER: Duration = Duration::from_secs(600);
@@ -33,7 +33,7 @@ impl Worker {
             }
         };
         if source == Source::Hand && self.is_under_way(bytes) {
-            // A person at the terminal need not wait for the cluster's consent. The download so far stays.
+            // A manual update does not wait for the cluster's consent. The partial download is kept.
             self.journal.hand_over()?;
             self.not_before = None;
             self.tell(UpdateEvent::Taken { rollout: offer.rollout, firmware: offer.firmware });
@@ -41,7 +41,7 @@ impl Worker {
         }
         let attempt = plan.as_ref().map_or(1, |plan| plan.attempt);
         if let Some(reason) = self.knows_already(&offer, source, attempt) {
-            // The cluster repeats an offer until it knows the result. Only a person at the terminal needs an answer.
+            // The cluster repeats an offer until it knows the result. Only a manual update needs a response.
             if source == Source::Hand {
                 self.refuse(reason);
             }
@@ -69,7 +69,7 @@ impl Worker {
     fn knows_already(&self, offer: &Offer, source: Source, attempt: u16) -> Option<UpdateRefusal> {
         let kept = self.journal.kept();
         let failed_before = self.journal.failure().is_some_and(|(rollout, failure)| {
-            // The offer had ended by an uncertain clock, but has not ended by the time that is known now.
+            // The offer had expired according to an unconfirmed clock, but is still valid at the time known now.
             rollout == offer.rollout && failure != UpdateFailure::Expired && !self.may_retry(attempt)
         });
         if failed_before {
@@ -87,15 +87,15 @@ impl Worker {
         is_taken.then_some(UpdateRefusal::AlreadyTaken)
     }
 
-    /// An operator may ask failed terminals to try again. This is not signed, so an attacker who forges it only
-    /// causes an attempt now and then.
+    /// An operator may ask failed terminals to retry. The request is unsigned, so retries are rate limited: an attacker
+    /// who forges it causes only an occasional attempt.
     fn may_retry(&self, attempt: u16) -> bool {
         attempt > self.journal.kept().said.failed_attempt
             && self.retried.is_none_or(|retried| retried.elapsed() >= RETRY_AFTER)
     }
 
-    /// A lot has one active rollout, so another offer replaces the current one. But the answers are not sealed, and
-    /// nodes may be behind: so a terminal does not change back and forth between two.
+    /// A lot has one active rollout, so a different offer replaces the current one. However, replies are not sealed and
+    /// nodes may lag, so the terminal must not flap between two rollouts.
     fn is_replaced(&self, job: &Job, offer: &Offer, source: Source) -> bool {
         let mut left = self.left.iter().filter(|(_, at)| at.elapsed() < GO_BACK_AFTER);
         (job.source, source) == (Source::Cluster, Source::Cluster)

@@ -1,12 +1,12 @@
-//! Reports an update to the cluster, besides heartbeats: the rollout, the attempt, and the last line of the hook's
-//! output. The report stays on flash until the cluster acknowledged it.
+//! Sends update reports to the cluster, separately from heartbeats. A report has the rollout, the attempt, and the last
+//! line of the hook's output. It stays on flash until the cluster acknowledges it.
 
 use super::Worker;
 use crate::update::journal::JournalError;
 use crate::update::updater::UpdateEffect;
 use events::envelope::UpdateReport;
 
-/// The most verdicts between two attempts. Their number doubles up to this.
+/// The maximum number of verdicts between two attempts. The gap doubles up to this.
 const VERDICTS_MAX: u32 = 64;
 
 #[derive(Clone, Copy, Default)]
@@ -54,7 +54,7 @@ impl Worker {
 
     pub(super) fn report_heard(&mut self) -> Result<(), JournalError> {
         if self.journal.kept().job.is_none() {
-            // The cluster knows the failure now, so if a verdict names the offer again, it offers another attempt.
+            // The cluster now knows about the failure, so a verdict that announces the offer again is offering a retry.
             self.named = None;
         }
         // The stored report is then repeated, and acknowledged once more.

@@ -1,5 +1,4 @@
-//! Handles an update at the start of the agent: the running version completed it, or the boot loader fell back from
-//! it.
+//! Evaluates a pending update at startup: either the new version is running, or the boot loader fell back from it.
 
 use super::{Worker, kernel_boot};
 use crate::machine::UpdateEvent;

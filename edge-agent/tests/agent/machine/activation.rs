@@ -1,4 +1,4 @@
-//! From a code to a session.
+//! Tests activation, from entering a code to an established session.
 
 use crate::support::sim::Sim;
 use edge_agent::machine::{AgentEvent, SessionOrigin, Standing, TransmitKind};
@@ -101,7 +101,7 @@ fn rule_18_an_outage_longer_than_a_ticket_costs_no_second_typing_of_the_code() {
     let code = sim.cluster.issue_code();
     sim.activate(terminal, code.clone());
     sim.run_until(60_000, |sim| sim.terminals[terminal].machine.phase_name() == "activating");
-    // The cluster goes away before the activation arrives, and with it the power of the terminal, for an hour.
+    // The cluster goes down before the activation arrives, and the terminal loses power, for an hour.
     sim.outage = true;
     sim.run_for(30_000);
     sim.power_cycle(terminal);

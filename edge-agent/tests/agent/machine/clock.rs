@@ -1,4 +1,4 @@
-//! The terminal's clock against the floor (protocol.md rule 14).
+//! Tests the terminal's clock against the time floor (protocol.md rule 14).
 
 use crate::support::sim::Sim;
 use edge_agent::machine::{AgentEvent, StateSummary};

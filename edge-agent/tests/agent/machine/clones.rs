@@ -1,10 +1,10 @@
-//! A full copy of a terminal: OTP, hardware and state. Two holders of one secret cannot both follow the ratchet.
+//! Tests full clones, which copy OTP, hardware and state. Two holders of one secret cannot both follow the key ratchet.
 
 use crate::support::sim::Sim;
 use events::envelope::Refusal;
 use events::vocabulary::rejection::RejectionReason;
 
-/// A beating terminal and its copy, which boots `after` milliseconds later.
+/// A terminal that is sending heartbeats, and its clone, which boots `after` milliseconds later.
 fn with_copy(seed: u64, after: u64) -> (Sim, usize, usize) {
     let mut sim = Sim::new(seed);
     let honest = sim.add_beating_terminal();

@@ -1,4 +1,4 @@
-//! Directives: obeyed once, in order, and never again (protocol.md rule 12).
+//! Tests that directives are applied in order and only once (protocol.md rule 12).
 
 use crate::support::cluster::Life;
 use crate::support::sim::{Captured, Fate, Sim};
@@ -17,8 +17,8 @@ fn directive(index: u64, kind: OperationKind) -> Directive {
     Directive { id: DirectiveId { generation: 1, index, ordinal: 0 }, kind, expires: Timestamp::ZERO }
 }
 
-/// Names `directive` in every verdict until a heartbeat reported it obeyed. As in a real cluster, the operation moves
-/// the device's legitimacy too.
+/// Includes `directive` in every verdict until a heartbeat acknowledges it. As in a real cluster, the command also
+/// changes the device's legitimacy.
 fn order(sim: &mut Sim, terminal: usize, directive: Directive) {
     let device = sim.terminals[terminal].device;
     let ordered = sim.cluster.device_mut(device);
@@ -56,7 +56,7 @@ fn a_restricted_terminal_serves_nothing_beats_on_and_reports_obedience_over_rebo
 fn an_offered_update_is_reported_with_every_verdict_and_no_other_directive_hides_it() {
     let mut sim = Sim::new(62);
     let terminal = sim.add_beating_terminal();
-    // A higher name was obeyed before: rule 12 would hide the offer.
+    // A directive with a higher ID was already applied, so rule 12 would hide the offer.
     order(&mut sim, terminal, directive(200, OperationKind::Rekey));
     let device = sim.terminals[terminal].device;
     let offer = directive(100, OperationKind::OfferUpdate);
@@ -104,7 +104,7 @@ fn notice() -> CaseNotice {
     CaseNotice { case: CaseNumber::of(7), kind: Some(FlagKind::Clone), until }
 }
 
-/// What a program for the screen reads.
+/// The case as the terminal's user interface reads it.
 fn shown_case(sim: &Sim, terminal: usize) -> Option<ShownCase> {
     StateSummary::parse(sim.terminals[terminal].flash.as_ref().unwrap()).unwrap().case
 }
@@ -117,7 +117,7 @@ fn a_restricted_terminal_keeps_the_case_for_its_screen_until_it_has_its_rights_b
     let shown = |sim: &Sim| shown_case(sim, terminal).map(|case| (case.number, case.reason));
     sim.cluster.notice = Some(notice());
     order(&mut sim, terminal, directive(100, OperationKind::Restrict));
-    // While a directive is named there is no place for it.
+    // A verdict with a directive has no room for the case notice.
     sim.cluster.device_mut(device).directive = None;
     sim.run_until(120_000, |sim| shown(sim).is_some());
     assert_eq!(
@@ -307,7 +307,7 @@ fn a_re_key_that_the_cluster_cannot_open_gives_way_to_the_session_and_is_tried_a
     });
 }
 
-/// The transcript: all but signature, ticket and MAC.
+/// The transcript: everything except the signature, ticket and MAC.
 fn seal_of(captured: &Captured) -> Vec<u8> {
     captured.bytes[..captured.bytes.len() - 180].to_vec()
 }

@@ -1,4 +1,4 @@
-//! A component that is exchanged: the agent shows its fingerprint again, once.
+//! Tests that the agent resends its fingerprint once after a component is replaced.
 
 use crate::support::factory::{Unit, component};
 use crate::support::sim::Sim;

@@ -14,7 +14,7 @@ fn player() -> AppName {
     "player".parse().unwrap()
 }
 
-/// What the terminal's clocks say after `uptime` milliseconds, its wall clock at `wall`.
+/// The terminal's clock readings after `uptime` milliseconds, with the wall clock at `wall`.
 fn clocks(uptime: u64, wall: Timestamp) -> Now {
     Now { monotonic_millis: uptime, wall }
 }
@@ -69,7 +69,7 @@ fn a_terminal_that_is_cut_off_loses_its_lease_with_the_uptime_whatever_its_clock
     let set_back = Timestamp::ZERO;
     assert!(machine.license(clocks(71 * HOUR, set_back)).is_ok());
     assert_eq!(machine.license(clocks(73 * HOUR, set_back)), Err(LicenseRefusal::Expired));
-    // The cluster was heard in this boot: a clock in the next century ends nothing early.
+    // The cluster has replied in this boot, so a wall clock in the next century does not end the lease early.
     let next_century = stamp.plus_millis(80 * 365 * 24 * HOUR);
     assert!(machine.license(clocks(71 * HOUR, next_century)).is_ok());
 }
@@ -84,7 +84,7 @@ fn a_token_survives_a_reboot_without_network_and_expires_by_floor_and_uptime() {
     let machine = &sim.terminals[terminal].machine;
     assert!(machine.license(clocks(HOUR, Timestamp::ZERO)).is_ok());
     assert_eq!(machine.license(clocks(73 * HOUR, Timestamp::ZERO)), Err(LicenseRefusal::Expired));
-    // Nobody was heard in this boot, so the wall clock may end the lease, never lengthen it.
+    // The cluster has not replied in this boot, so the wall clock can end the lease but never extend it.
     let later = sim.cluster.stamp.plus_millis(100 * HOUR);
     assert_eq!(machine.license(clocks(HOUR, later)), Err(LicenseRefusal::Expired));
 }
@@ -153,6 +153,6 @@ fn a_suspended_license_is_gone_at_once_and_its_token_is_asked_for_again_when_it_
     sim.run_until(600_000, |sim| {
         sim.terminals[terminal].saw(|event| matches!(event, AgentEvent::DirectiveObeyed { .. }))
     });
-    // The model names the same lease in every verdict: as if the license were given back at once.
+    // The model sends the same lease in every verdict, as if the license were restored immediately.
     sim.run_until(600_000, |sim| sim.terminals[terminal].saw(|event| *event == AgentEvent::LicenseRenewed));
 }

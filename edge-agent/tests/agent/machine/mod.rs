@@ -1,4 +1,4 @@
-//! The protocol machine against a model cluster: stories of legitimate terminals in trouble, and of thieves.
+//! Tests the protocol state machine against a model cluster, with legitimate terminals under faults and with attackers.
 
 mod activation;
 mod challenges;

@@ -1,4 +1,4 @@
-//! A network that loses, repeats, reorders and garbles; strangers that say anything.
+//! Tests a network that drops, duplicates, reorders and corrupts messages, and attackers who inject arbitrary ones.
 
 use crate::support::sim::{Captured, Fate, Manners, Sim};
 use edge_agent::machine::{AgentEvent, TransmitKind};
@@ -109,7 +109,7 @@ fn rule_9_unsealed_refusals_never_change_what_is_on_flash() {
         sim.run_for(30_000);
     }
     assert_eq!(sim.terminals[terminal].flash, flash);
-    // And a lie about `retry after` delays for minutes, not for weeks.
+    // A forged `retry after` delays the agent for minutes, not weeks.
     sim.outage = false;
     let before = sim.terminals[terminal].acknowledged();
     sim.run_until(1_200_000, |sim| sim.terminals[terminal].acknowledged() > before);
@@ -202,7 +202,7 @@ fn forged_refusals_of_tickets_make_a_terminal_resume_less_and_less_often() {
     sim.run_for(3_600_000);
     let resumes = sim.captured_of(TransmitKind::Resume).count();
     assert!((8..60).contains(&resumes), "{resumes} resumes in an hour");
-    // What was granted ends it: the next refusal is the first one again.
+    // A grant resets the count, so the next refusal is treated as the first.
     sim.censor = None;
     let before = sim.terminals[terminal].acknowledged();
     sim.run_until(900_000, |sim| sim.terminals[terminal].acknowledged() > before);

@@ -1,11 +1,11 @@
-//! The power may fail between any two steps: each write to flash and each message is one.
+//! Tests power cuts between any two steps. Each flash write and each message is a step.
 
 use crate::support::sim::{Manners, Sim};
 use crate::support::terminal::Cut;
 use proptest::prelude::*;
 
-/// Activates, beats three times, reboots and beats three times more; the power fails where `cuts` say, each counted
-/// from the one before. True if all of them happened.
+/// Activates, sends three heartbeats, reboots, and sends three more. The power fails at each of `cuts`, counted from
+/// the previous one. Returns whether all cuts happened.
 fn live_through(seed: u64, cuts: &[Cut], manners: Manners) -> bool {
     let mut sim = Sim::new(seed);
     sim.manners = manners;
@@ -28,7 +28,7 @@ fn live_through(seed: u64, cuts: &[Cut], manners: Manners) -> bool {
                     sim.terminals[terminal].steps = 0;
                     sim.terminals[terminal].cut = Some(cut);
                 }
-                // No cut is left: from here on nothing may keep it from its goal.
+                // No cuts are left, so the terminal must now reach its goal.
                 None => {
                     sim.run_until(3_600_000, |sim| sim.terminals[terminal].acknowledged() >= goal);
                     break;

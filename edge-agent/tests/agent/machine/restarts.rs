@@ -1,4 +1,4 @@
-//! Boots, lost states, and clusters that forgot.
+//! Tests reboots, lost agent state, and clusters that have lost sessions.
 
 use crate::support::cluster::Life;
 use crate::support::sim::{Fate, Sim};
@@ -49,7 +49,7 @@ fn rule_5_boots_that_end_before_their_first_heartbeat_make_no_fork() {
     assert_eq!(sim.cluster.device(device).rekeys_seen, 0);
 }
 
-/// A terminal whose newest epoch was granted and is on flash, and under which nothing was said yet.
+/// A terminal whose newest epoch is granted and on flash, but has not been used for any message yet.
 fn with_an_unspoken_epoch(sim: &mut Sim) -> usize {
     sim.cluster.interval_millis = 3_600_000;
     let terminal = sim.add_terminal();
@@ -84,7 +84,7 @@ fn a_root_that_was_granted_beside_a_dead_session_is_resumed_from_at_the_second_t
     let mut sim = Sim::new(132);
     let terminal = with_an_unspoken_epoch(&mut sim);
     let device = sim.terminals[terminal].device;
-    // What the unspoken epoch succeeds is gone, the epoch itself is not: as a root beside a session that died.
+    // The unused epoch still exists but its parent does not, as when a re-key's epoch outlives the earlier session.
     let parent = sim.cluster.device(device).current().unwrap();
     sim.cluster.device_mut(device).sessions.get_mut(&parent).unwrap().life = Life::Gone;
     let before = sim.terminals[terminal].acknowledged();
@@ -130,7 +130,7 @@ fn a_re_key_that_comes_too_early_is_granted_in_the_end_even_if_flash_forgot_the_
 #[test]
 fn the_hour_that_an_agent_rests_after_a_re_key_is_longer_than_what_the_cluster_demands() {
     let agent = edge_agent::machine::Settings::default().rekey_interval;
-    // Slack for a message that was under way for as long as a few tickets count.
+    // Leave a margin for a message that is in flight for a few ticket lifetimes.
     assert!(agent >= events::limits::REKEY_REST_MILLIS + 10 * events::limits::TICKET_MILLIS_MAX);
     let (agent, cluster) = (Sim::new(1).settings.rekey_interval, Sim::new(1).cluster.rekey_rest_millis);
     assert!(agent > cluster, "the model is no more lenient than the cluster");
@@ -180,7 +180,7 @@ fn rule_4_refusals_of_a_liar_do_not_drive_a_terminal_back_to_an_epoch_whose_succ
     let mut sim = Sim::new(40);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
-    // The next epoch is confirmed by a heartbeat whose verdict is lost: on flash it stays unproven.
+    // The next epoch is confirmed by a heartbeat whose verdict is lost, so it stays unconfirmed on flash.
     sim.censor = Some(Box::new(|kind| match kind {
         TransmitKind::Heartbeat => Fate::LoseAnswer,
         _ => Fate::Pass,
@@ -249,7 +249,7 @@ fn rule_6_a_terminal_whose_resumes_keep_failing_re_keys_at_most_once_per_interva
     let before = sim.terminals[terminal].acknowledged();
     sim.run_until(900_000, |sim| sim.terminals[terminal].acknowledged() > before);
     assert_eq!(sim.cluster.device(device).rekeys_seen, 1);
-    // It happens again and again: the re-keys keep their distance, over reboots too.
+    // When this happens repeatedly, re-keys stay rate limited, even across reboots.
     let start = sim.millis;
     for _ in 0..40 {
         sim.cluster.device_mut(device).forget_sessions();
@@ -292,7 +292,7 @@ fn rule_14_only_sealed_answers_raise_the_time_floor() {
         |sim: &Sim| StateSummary::parse(sim.terminals[terminal].flash.as_ref().unwrap()).unwrap().time_floor;
     let stamp = sim.cluster.stamp;
     assert!(floor(&sim) <= stamp);
-    // A false ticket from the year 2100 is unsealed: it raises nothing.
+    // A forged ticket from the year 2100 is unsealed, so it does not raise the time floor.
     sim.cluster.stamp = stamp.plus_millis(75 * 365 * 24 * 3_600_000);
     sim.outage = true;
     sim.run_for(120_000);

@@ -1,4 +1,4 @@
-//! Boot checks that end restricted (protocol.md rule 25).
+//! Tests boot checks that restrict the terminal (protocol.md rule 25).
 
 use crate::support::cluster::Life;
 use crate::support::factory::component;
@@ -85,7 +85,7 @@ fn with_a_failed_check(sim: &mut Sim) -> usize {
     let changed = sim.add_unit(&unit);
     sim.terminals[changed].flash = sim.terminals[whole].flash.clone();
     sim.terminals.swap(whole, changed);
-    // It is the same terminal: what it was does not go on beside it.
+    // Both entries are the same terminal, so stop the one with the old hardware.
     sim.stop(changed);
     whole
 }
@@ -94,7 +94,7 @@ fn with_a_failed_check(sim: &mut Sim) -> usize {
 fn a_failed_boot_check_that_forbids_a_re_key_does_not_strand_a_terminal_on_a_dead_epoch() {
     let mut sim = Sim::new(76);
     let terminal = with_a_failed_check(&mut sim);
-    // It speaks under its next epoch; nobody hears it, and the epoch dies.
+    // It sends in its next epoch, but the messages are lost and the epoch is discarded.
     sim.censor = Some(Box::new(|kind| match kind {
         TransmitKind::Heartbeat => Fate::Lie(RejectionReason::Unavailable),
         _ => Fate::Pass,
@@ -112,7 +112,8 @@ fn a_failed_boot_check_that_forbids_a_re_key_does_not_strand_a_terminal_on_a_dea
     assert_eq!(sim.cluster.device(device).rekeys_seen, 0);
 }
 
-/// Every heartbeat arrives and no verdict does, so that the next epoch is confirmed and stays unproven on flash.
+/// Delivers every heartbeat and drops every verdict, so that the cluster confirms the next epoch but it stays
+/// unconfirmed on flash.
 fn confirm_without_a_verdict(sim: &mut Sim, terminal: usize) {
     let device = sim.terminals[terminal].device;
     let before = sim.cluster.device(device).current();
@@ -153,7 +154,7 @@ fn rule_4_long_interference_does_not_make_a_terminal_use_an_epoch_that_the_clust
     let mut sim = Sim::new(88);
     let terminal = with_a_failed_check(&mut sim);
     let device = sim.terminals[terminal].device;
-    // Round by round a grant comes through, is spoken and confirmed, its verdict is lost, and all resumes are refused.
+    // In each round, a grant arrives, is used and confirmed, its verdict is lost, and all resumes are refused.
     for _round in 0..5 {
         confirm_without_a_verdict(&mut sim, terminal);
         sim.censor = Some(Box::new(|kind| match kind {

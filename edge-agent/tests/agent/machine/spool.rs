@@ -1,4 +1,4 @@
-//! Heartbeats of an outage: kept within bounds, brought along afterwards, counted once whatever happens on the way.
+//! Tests that heartbeats during an outage are spooled within bounds, delivered afterward, and counted exactly once.
 
 use crate::support::rng::SeededRng;
 use crate::support::sim::{Fate, Manners, Sim};
@@ -26,7 +26,7 @@ fn assert_honest(sim: &Sim) {
     assert_eq!(device.numbers_twice, 0, "a number was given to two bodies");
 }
 
-/// Boot and number of what came from the spool, each once.
+/// The distinct boot counts and numbers of the heartbeats delivered from the spool.
 fn brought(sim: &Sim) -> BTreeSet<(u32, u32)> {
     let device = sim.cluster.device(sim.terminals[0].device);
     device.spooled.iter().map(|body| (body.boot_count, body.number)).collect()
@@ -62,7 +62,7 @@ fn an_outage_of_a_day_leaves_the_newest_heartbeats_few_writes_and_no_burst() {
     );
     assert!(left.len() <= 10, "{} heartbeats brought 256", left.len());
 
-    // That some were dropped is told, and told no more once it was heard.
+    // The agent reports that heartbeats were dropped, until the cluster acknowledges that.
     let bodies = |sim: &Sim| sim.cluster.device(sim.terminals[0].device).bodies.clone();
     let tells =
         |body: &events::vocabulary::heartbeat::HeartbeatBody| body.condition & condition::SPOOL_DROPPED != 0;

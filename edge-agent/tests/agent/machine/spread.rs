@@ -1,4 +1,4 @@
-//! Who waits for its turn to log in, and who goes first (protocol.md 5.15).
+//! Tests which terminals stagger their login, and which log in immediately (protocol.md 5.15).
 
 use crate::support::sim::Sim;
 use edge_agent::machine::{Now, Standing};

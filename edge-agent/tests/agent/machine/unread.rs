@@ -1,4 +1,4 @@
-//! Hardware that could not be read: it restricts, and accuses nobody.
+//! Tests that unreadable hardware restricts the terminal, but is not reported as tampering.
 
 use crate::support::factory::component;
 use crate::support::sim::Sim;
@@ -44,7 +44,8 @@ fn what_was_read_and_differs_is_evidence_whatever_else_could_not_be_read() {
     other.components[0] = component(SocSerial, "another-board");
     let other_board = sim.factory.check_without(&other, &unread(&[EmmcCid]));
     assert!(!other_board.is_full() && !other_board.awaits_hardware());
-    // Two of three optional components must match: two that differ are too many, one that differs and one unread are not.
+    // Two of three optional components must match. Two that differ are too many; one that differs plus one unreadable
+    // is not.
     let mut two = unit.clone();
     two.components[1] = component(MacAddress, "02:ff:ff:ff:ff:ff");
     let one_and_unread = sim.factory.check_without(&two, &unread(&[BoardSerial]));

@@ -1,4 +1,4 @@
-//! A terminal as files in a folder, and the agent's process on it.
+//! A test terminal, represented by files in a directory, and the agent process that runs on it.
 
 use super::bus::Bus;
 use crate::support::factory::Factory;
@@ -26,7 +26,7 @@ const HARDWARE: [(&str, usize); 4] =
     [("soc-serial", 0), ("emmc-cid", 1), ("mac-address", 2), ("board-serial", 3)];
 
 impl Terminal {
-    /// Burns a unit, imports it and lays out its files.
+    /// Provisions a terminal, imports it, and writes its files.
     pub fn new(bus: &Bus, seed: u64) -> Self {
         let mut rng = SeededRng::new(seed);
         let factory = Factory::new(&mut rng);
@@ -60,32 +60,32 @@ impl Terminal {
         self.write("agent.toml", &format!("{config}\n{toml}"));
     }
 
-    /// Adds fields that are in no table.
+    /// Adds top-level fields to the config.
     pub fn configure_top(&self, toml: &str) {
         let config = fs::read_to_string(self.path("agent.toml")).unwrap();
         self.write("agent.toml", &format!("{toml}\n{config}"));
     }
 
-    /// Other servers than the bus, and whatever else stands in `[nats]`.
+    /// Replaces the `url` line of `[nats]` with `toml`, to set other servers or more fields.
     pub fn with_nats(&self, toml: &str) {
         let config = fs::read_to_string(self.path("agent.toml")).unwrap();
         let line = config.lines().find(|line| line.starts_with("url = ")).unwrap();
         self.write("agent.toml", &config.replace(line, toml));
     }
 
-    /// Activates, and ends again.
+    /// Activates the terminal, and waits for the command to exit.
     pub async fn activate(&self, bus: &Bus) {
         let code = bus.cluster.lock().unwrap().issue_code().to_string();
         let activated = self.command(&["activate", "--code", &code]).await;
         assert_eq!(activated.status.code(), Some(0), "{activated:?}");
     }
 
-    /// One command, to its end.
+    /// Runs one command to completion.
     pub async fn command(&self, arguments: &[&str]) -> Output {
         agent(self.folder.path()).args(arguments).output().await.unwrap()
     }
 
-    /// The same with more in its environment.
+    /// Like `command`, with additional environment variables.
     pub async fn command_with(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Output {
         let mut command = agent(self.folder.path());
         command.args(arguments).envs(environment.iter().copied()).output().await.unwrap()
@@ -108,7 +108,7 @@ impl Terminal {
         Running::start(command)
     }
 
-    /// The log, once it has these words.
+    /// Waits until the log contains `words`, and returns it.
     pub async fn logged(&self, words: &str) -> String {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
@@ -146,7 +146,7 @@ impl Running {
         }
     }
 
-    /// One of those that `kill` knows.
+    /// Sends a signal. `name` is any name that `kill` accepts.
     pub async fn signal(&self, name: &str) {
         let id = self.child.id().unwrap().to_string();
         assert!(Command::new("kill").args([&format!("-{name}"), &id]).status().await.unwrap().success());

@@ -1,4 +1,4 @@
-//! A nats-server of our own, and the model cluster behind it in the place of a node.
+//! A private nats-server, with the model cluster behind it in place of a node.
 
 use crate::support::cluster::ModelCluster;
 use crate::support::rng::SeededRng;
@@ -15,11 +15,11 @@ use tokio::sync::Notify;
 pub struct Bus {
     pub url: String,
     pub cluster: Arc<Mutex<ModelCluster>>,
-    /// Subjects of answers that were asked for, in order.
+    /// The reply subjects of requests, in order.
     pub replies: Arc<Mutex<Vec<String>>>,
     /// Trace headers of requests.
     pub traceparents: Arc<Mutex<Vec<String>>>,
-    /// Where answers to update requests were asked for, in order; nobody answers them.
+    /// The reply subjects of update requests, in order. These requests get no reply.
     pub updates_asked: Arc<Mutex<Vec<String>>>,
     pub update_asked: Arc<Notify>,
     port: u16,
@@ -49,13 +49,13 @@ fn serve(port: u16) -> Child {
 }
 
 impl Bus {
-    /// From here on nobody is reached.
+    /// Stops the server, which starts an outage.
     pub fn stop_server(&mut self) {
         self.server.kill().unwrap();
         self.server.wait().unwrap();
     }
 
-    /// Everybody can be reached again, at the same address.
+    /// Restarts the server at the same address.
     pub fn start_server(&mut self) {
         self.server = serve(self.port);
     }
@@ -121,7 +121,7 @@ fn kind_of(subject: &str) -> TransmitKind {
     }
 }
 
-/// Another server, on which users may do what its configuration says; nobody listens on it.
+/// A separate server with its own user permissions. No node listens on it.
 pub struct StrictServer {
     pub url: String,
     server: Child,

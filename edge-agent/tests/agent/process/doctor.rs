@@ -1,4 +1,4 @@
-//! Doctor finds what is wrong with a terminal, by code, and changes nothing.
+//! Tests that `doctor` reports each problem with its code, and changes nothing.
 
 use super::agent::Terminal;
 use super::bus::{Bus, StrictServer};
@@ -7,7 +7,7 @@ use events::time::Timestamp;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 
-/// Codes of everything that is not fine, and the exit code.
+/// Runs `doctor`, and returns the codes of all warnings and problems, and the exit code.
 async fn ailments(terminal: &Terminal, extra: &[&str]) -> (BTreeSet<String>, i32) {
     let output = terminal.command(&[&["doctor"], extra].concat()).await;
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one JSON document");
@@ -28,7 +28,7 @@ fn set(codes: &[&str]) -> BTreeSet<String> {
     codes.iter().map(|code| (*code).to_owned()).collect()
 }
 
-/// A terminal on which nothing is wrong but that it is a folder on a developer's machine.
+/// A terminal whose only flaw is that it is a directory on a development machine.
 async fn healthy(bus: &Bus, seed: u64) -> Terminal {
     let terminal = Terminal::new(bus, seed);
     for name in ["lot.firmware.json", "cluster.json", "agent.toml"] {
@@ -38,7 +38,7 @@ async fn healthy(bus: &Bus, seed: u64) -> Terminal {
     terminal
 }
 
-/// Where a test's folder lies is the machine's business.
+/// Removes the results that depend on which file system the test directory is on.
 fn without_place(mut codes: BTreeSet<String>) -> BTreeSet<String> {
     for place in ["STATE_IN_IMAGE", "STATE_VOLATILE", "STATE_IN_SLOT"] {
         codes.remove(place);
@@ -159,7 +159,7 @@ async fn what_root_left_in_the_agents_state_is_found_also_by_root_and_the_agents
     let terminal = healthy(&bus, 36).await;
     let give_away = |name: &str| std::os::unix::fs::chown(terminal.path(name), Some(54_321), None);
     if give_away("state").is_err() {
-        // Only root can build this story.
+        // This test requires root.
         return;
     }
     for file in std::fs::read_dir(terminal.path("state")).unwrap() {
@@ -176,7 +176,7 @@ async fn what_root_left_in_the_agents_state_is_found_also_by_root_and_the_agents
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_and_agent_agree_on_a_lease_that_ended_by_the_terminals_clock() {
     let bus = Bus::start(37).await;
-    // The cluster's time is that of its first day; this machine's clock is later by more than a lease.
+    // Set the cluster's time so far back that this machine's clock is more than a lease ahead.
     bus.cluster.lock().unwrap().stamp = Timestamp::from_millis(1_700_000_000_000);
     let terminal = healthy(&bus, 37).await;
     let (codes, _) = ailments(&terminal, &[]).await;

@@ -1,4 +1,4 @@
-//! The vendor's programs and the standing file.
+//! Tests the vendor's hooks and `standing_file`.
 
 use super::agent::Terminal;
 use super::bus::Bus;
@@ -9,7 +9,7 @@ use events::vocabulary::shared::{DirectiveId, Legitimacy, OperationKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Hooks that append what they are told to `told`.
+/// Configures hooks that append their input to `told`.
 fn with_hooks(terminal: &Terminal) {
     let [told, heard] = ["told", "heard"].map(|name| terminal.path(name));
     for pipe in [&told, &heard] {
@@ -26,7 +26,7 @@ fn with_hooks(terminal: &Terminal) {
     terminal.configure_top("standing_file = \"standing.json\"");
 }
 
-/// What the next hook says: reading a pipe waits for its writer. The hook ends only after it was heard.
+/// Returns the next hook's output. Reading the pipe blocks until a hook writes, and the hook exits only after the read.
 async fn next_told(terminal: &Terminal) -> String {
     let told = tokio::fs::read_to_string(terminal.path("told")).await.unwrap();
     tokio::fs::write(terminal.path("heard"), "").await.unwrap();
@@ -75,7 +75,8 @@ async fn hooks_and_standing_file_say_what_the_terminal_may_do_and_what_the_clust
     assert_eq!(standing(&file)["case"]["number"], notice.case.to_string());
     running.terminate().await;
 
-    // The next boot tells it again before anybody was asked. A real cluster gives it no token, which would end the case.
+    // The next boot reports the case again before it contacts the cluster. Like a real cluster, the model must issue no
+    // token, because that would end the case.
     bus.cluster.lock().unwrap().withholds_tokens = true;
     let running = terminal.run();
     assert_eq!(next_told(&terminal).await, "restricted restricted the restricted hook\n");

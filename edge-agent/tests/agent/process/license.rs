@@ -24,7 +24,7 @@ fn terminal_with_apps(bus: &Bus, seed: u64) -> (Terminal, PathBuf) {
 
 fn raw(socket: &PathBuf, bytes: &[u8]) -> serde_json::Value {
     let mut stream = UnixStream::connect(socket).unwrap();
-    // Who says too much is hung up on while he still writes.
+    // The agent disconnects a client that sends too much, even while it is still writing.
     let _hung_up = stream.write_all(bytes);
     let _done = stream.shutdown(std::net::Shutdown::Write);
     let mut answer = Vec::new();
@@ -60,7 +60,7 @@ async fn an_app_gets_its_token_with_a_proof_survives_a_restart_offline_and_other
     assert!(matches!(other, ClientError::Refused { refused: LicenseRefusal::NotAllowed, .. }), "{other}");
     running.terminate().await;
 
-    // No cluster far and wide: the token is on flash.
+    // The token is on flash, so it is available without a cluster.
     bus.stop_server();
     let mut running = terminal.run();
     running.until("started").await;

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-/// A server that asks the nodes about every login, as `muster source gate` sets it up.
+/// A server that uses the NATS auth callout for every login, as `muster source gate` configures it.
 async fn server_with_gate() -> StrictServer {
     let issuer = public_text(NkeyKind::Account, &[7; 32]);
     let config = format!(
@@ -34,7 +34,7 @@ async fn a_terminal_that_no_node_lets_in_uses_the_next_server_and_does_not_blame
     let report = String::from_utf8(terminal.command(&["doctor"]).await.stdout).unwrap();
     assert!(report.contains("NATS_NO_NODE") && !report.contains("NATS_REFUSED"), "{report}");
 
-    // A node that refuses the terminal is told apart from that.
+    // A refusal by a node is reported differently.
     let node = async_nats::ConnectOptions::with_user_and_password("node".into(), "node".into());
     let node = node.connect(&home.url).await.unwrap();
     let mut logins = node.subscribe("$SYS.REQ.USER.AUTH").await.unwrap();
@@ -73,7 +73,7 @@ async fn a_terminal_leaves_servers_that_refuse_its_login_its_connection_or_its_r
         "no_auth_user: all\nauthorization { users: [{ user: all, password: all, permissions: { publish: { deny: \">\" } } }] }",
     );
     let no_requests = no_requests.await;
-    // A server that waits for a node pings the client, which takes that for consent.
+    // A server that is waiting for a node pings the client, which mistakes that for a successful login.
     let late = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let late_url = format!("nats://{}", late.local_addr().unwrap());
     tokio::spawn(async move {

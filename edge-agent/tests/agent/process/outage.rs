@@ -1,4 +1,4 @@
-//! What is asked while nobody can be reached.
+//! Tests requests that the agent makes during an outage.
 
 use super::agent::Terminal;
 use super::bus::Bus;
@@ -11,7 +11,7 @@ use events::time::Timestamp;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// More than the client's own queue holds.
+/// More than fit into the NATS client's queue.
 const ASKED_IN_THE_OUTAGE: u64 = 5_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,7 +31,7 @@ async fn update_requests_of_an_outage_neither_hold_up_the_agent_nor_leave_once_i
     timeout(Duration::from_secs(20), asking).await.expect("the agent's loop stands still");
     bus.start_server();
     let mut fresh = ASKED_IN_THE_OUTAGE;
-    // Its connection comes back at a moment of its own choosing.
+    // The time of the reconnect is unpredictable.
     while bus.updates_asked.lock().unwrap().is_empty() {
         assert!(fresh < ASKED_IN_THE_OUTAGE + 1_000, "no request arrives after the outage");
         agent.ask_update(fresh, vec![0; 64]).await;

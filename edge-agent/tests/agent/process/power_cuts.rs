@@ -1,5 +1,5 @@
-//! The power is cut at every step that a terminal writes, from its first boot to its first proven session: a real
-//! process, killed by a signal that nothing can catch, on a real folder that then loses what was never synced.
+//! Cuts the power at every write step, from a terminal's first boot to its first confirmed session. The test kills a
+//! real process with an uncatchable signal, and discards unsynced data from a real directory.
 
 use super::agent::Terminal;
 use super::bus::Bus;
@@ -12,7 +12,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
-/// One life: boots, types the code when asked, ends in good order after two verdicts. Started by the test below.
+/// One run of the child process: it boots, enters the code when asked, and shuts down gracefully after two verdicts.
+/// The test below starts it.
 #[tokio::test]
 #[ignore = "one life of a terminal, as a process that the test below starts: cargo test -p muster-agent --test agent process::power_cuts"]
 async fn one_life() {
@@ -51,8 +52,8 @@ async fn live(terminal: &Terminal, code: &ActivationCode, cut: Option<(u64, Loss
     output.status
 }
 
-/// Cuts the power at `step` of the first life and again at the same step of the second; then it stays on. True if
-/// the first life was long enough.
+/// Cuts the power at `step` in the first two runs, and then leaves it on. Returns whether the first run reached that
+/// step.
 async fn live_through(bus: &Bus, step: u64, loss: Loss) -> bool {
     let terminal = Terminal::new(bus, 1_000 + 2 * step + u64::from(matches!(loss, Loss::Unsynced)));
     let codes = {
@@ -86,6 +87,6 @@ async fn power_that_fails_at_any_written_step_costs_no_second_code_and_ends_with
         }
         reached = step + 1;
     }
-    // Boot, sealed activation, grant, proof: four saves of four steps at the least.
+    // Boot, sealed activation, grant and confirmation: at least four saves of four steps each.
     assert!(reached >= 16, "only {reached} steps were cut: the story is too short to mean anything");
 }

@@ -1,4 +1,4 @@
-//! What a wrong config, foreign hardware and a damaged state get.
+//! Tests how the agent handles an invalid config, mismatched hardware and damaged state.
 
 use super::agent::Terminal;
 use super::bus::Bus;
@@ -82,7 +82,7 @@ async fn a_user_who_does_not_own_the_state_directory_is_refused_and_creates_no_f
     let state = terminal.path("state");
     std::fs::create_dir(&state).unwrap();
     if std::os::unix::fs::chown(&state, Some(SOMEBODY), None).is_err() {
-        // Only root may give a folder away; whoever is not root finds one of root's.
+        // Only root can change a directory's owner. Other users use a directory that root already owns.
         let config = std::fs::read_to_string(terminal.path("agent.toml")).unwrap();
         terminal.write("agent.toml", &config.replace("state_dir = \"state\"", "state_dir = \"/usr\""));
     }
@@ -97,7 +97,7 @@ async fn a_user_who_does_not_own_the_state_directory_is_refused_and_creates_no_f
     assert_eq!(std::fs::read_dir(&state).unwrap().count(), 0, "nothing is left behind");
 }
 
-/// As a log on a full disk is.
+/// This happens, for example, when stderr is a log file on a full disk.
 #[test]
 fn an_error_that_cannot_be_printed_keeps_its_exit_code() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();

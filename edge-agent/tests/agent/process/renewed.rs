@@ -1,4 +1,4 @@
-//! Files of NATS are renewed while the agent runs.
+//! Tests renewing the files for the NATS connection while the agent runs.
 
 use super::agent::Terminal;
 use super::bus::{Bus, StrictServer};
@@ -37,7 +37,7 @@ async fn a_renewed_authority_and_a_renewed_password_count_without_a_restart() {
     assert!(!log.contains("-word"), "{log}");
     running.terminate().await;
 
-    // The name in the certificate still counts.
+    // The host name in the certificate is still verified.
     terminal.with_nats(&format!("url = \"{}\"", server.url.replace("127.0.0.1", "localhost")));
     let _running = terminal.run_logging(&[]);
     terminal.logged("not valid for name").await;

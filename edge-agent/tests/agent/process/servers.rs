@@ -1,4 +1,4 @@
-//! NATS servers as they really behave: behind TLS, in a cluster, and with nobody who listens.
+//! Tests against real NATS servers: with TLS, in a cluster, and with no responders.
 
 use super::agent::Terminal;
 use super::bus::{Bus, StrictServer};
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 const YEAR_2041: Timestamp = Timestamp::from_millis(2_240_611_200_000);
 
-/// Whether the agent's own connection comes to be within this time.
+/// Whether the agent connects within this time.
 async fn connects(config: &Config, address: Address, clock: &CertificateClock, within: Duration) -> bool {
     let agent = AgentBus::open(config, address, clock, &GateLogin::default(), 0).await.unwrap();
     let connected = async {
@@ -28,7 +28,8 @@ async fn connects(config: &Config, address: Address, clock: &CertificateClock, w
     timeout(within, connected).await.is_ok()
 }
 
-/// The clock of this machine stands to a certificate of 2040 as one that lost its battery stands to one of today.
+/// A certificate from 2040 is not yet valid on this machine, just like a current one on a terminal with a dead clock
+/// battery.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time_on_its_flash() {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -40,7 +41,7 @@ async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time
     let certificate = params.signed_by(&key, &authority).unwrap();
 
     let mut bus = Bus::start(61).await;
-    // What the cluster says first is on flash from then on.
+    // The timestamp of the cluster's first reply is persisted on flash.
     bus.cluster.lock().unwrap().stamp = YEAR_2041;
     let terminal = Terminal::new(&bus, 61);
     terminal.activate(&bus).await;
@@ -61,7 +62,7 @@ async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time
         "the test proves nothing"
     );
     assert!(connects(&config, address, &CertificateClock::knowing(YEAR_2041), Duration::from_secs(20)).await);
-    // The whole agent: it connects, and nobody listens behind that server.
+    // The full agent connects too, but no node listens behind that server.
     let report = terminal.command(&["doctor"]).await;
     let report = String::from_utf8_lossy(&report.stdout).into_owned();
     assert!(report.contains("NATS_NO_NODE") && !report.contains("NATS_TLS"), "{report}");
@@ -77,7 +78,7 @@ async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time
     assert!(report.contains("NATS_TLS") && report.contains("certificate"), "{report}");
 }
 
-/// A server of a cluster names every address of its hosts, also those that no terminal reaches.
+/// A clustered server advertises every address of its hosts, including those that terminals cannot reach.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn addresses_that_a_cluster_names_are_not_dialled() {
     let bus = Bus::start(62).await;
@@ -102,7 +103,7 @@ async fn addresses_that_a_cluster_names_are_not_dialled() {
                     break;
                 }
             }
-            // It takes the agent in, and goes.
+            // Accept the agent's connection, and then close it.
             let _gone = stream.write_all(b"PONG\r\n").await;
         }
     };
@@ -122,12 +123,12 @@ async fn a_code_that_is_handed_over_while_the_agent_starts_is_redeemed() {
         let running = terminal.run();
         tokio::time::sleep(Duration::from_millis(delay)).await;
         terminal.activate(&bus).await;
-        // If the command was first, the agent found its lock taken and ended.
+        // If the command started first, the agent found its lock taken and exited.
         drop(running);
     }
 }
 
-/// What nobody heard is no silence: a rollout may have been aborted while no node was there.
+/// A request with no responders does not count as consent: the rollout may have been aborted while the nodes were down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_behind_which_no_node_listens_does_not_consent_to_an_installation() {
     let bus = Bus::start(70).await;
@@ -149,7 +150,7 @@ async fn a_server_behind_which_no_node_listens_does_not_consent_to_an_installati
     client.flush().await.unwrap();
     assert_eq!(running.until("update").await["step"], "taken");
     assert_eq!(running.until("update").await["step"], "verified");
-    // Three questions are enough where they meet silence.
+    // Three unanswered requests would be enough if a node had received them.
     let more = timeout(Duration::from_secs(2), running.until("update")).await;
     assert!(more.is_err(), "{more:?}");
     let mut asked = client.subscribe("muster.v1.eu.up.shop-1.*.update").await.unwrap();

@@ -1,4 +1,4 @@
-//! An outage as a terminal meets it: the NATS server is gone, the agent is stopped meanwhile, the server comes back.
+//! Tests spooling in an outage: the NATS server stops, the agent is stopped, and the server comes back.
 
 use super::agent::Terminal;
 use super::bus::Bus;
@@ -20,7 +20,7 @@ async fn heartbeats_of_an_outage_survive_a_stop_and_reach_the_cluster_when_the_s
     assert_eq!(status["state"]["spooled"], 40);
 
     bus.start_server();
-    // The cluster's own connection may take longer to come back: this boot makes none meanwhile.
+    // The model cluster may take longer to reconnect, so keep this boot from spooling heartbeats meanwhile.
     let config = std::fs::read_to_string(terminal.path("agent.toml")).unwrap();
     terminal.write("agent.toml", &config.replace("interval_min_ms = 50", "interval_min_ms = 600000"));
     let mut running = terminal.run();

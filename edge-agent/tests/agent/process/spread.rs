@@ -15,7 +15,7 @@ async fn a_terminal_works_while_it_waits_for_its_turn_and_a_code_ends_the_wait()
     let terminal = Terminal::new(&bus, 91);
     terminal.activate(&bus).await;
     assert_eq!(terminal.status().await["state"]["spread_millis"], SPREAD_MILLIS_MAX);
-    // The turn is random: the agent starts until it is far away.
+    // The login delay is random, so restart the agent until the delay is long.
     let waiting = async {
         loop {
             let mut running = terminal.run();
@@ -44,7 +44,7 @@ async fn a_terminal_waits_after_a_lost_connection_but_not_after_its_login_expire
     terminal.with_nats(&format!("url = \"nats://{}\"", relay.local_addr().unwrap()));
     let mut running = terminal.run();
     running.until("started").await;
-    // Carries one connection for longer than one that counts as refused, and ends it with these words.
+    // Proxies one connection for long enough that it does not count as rejected, and then closes it with `words`.
     let carry = async |least: &mut (dyn Future<Output = ()> + Unpin), words: &str| {
         let (mut agent, _) =
             timeout(Duration::from_secs(60), relay.accept()).await.expect("it waits").unwrap();
@@ -58,7 +58,7 @@ async fn a_terminal_waits_after_a_lost_connection_but_not_after_its_login_expire
         agent
     };
     let _open = carry(&mut Box::pin(terminal.activate(&bus)), "-ERR 'User Authentication Expired'\r\n").await;
-    // Its turn may be at once, if seldom.
+    // The random delay is occasionally close to zero.
     for _ in 0..3 {
         let connected = async { while terminal.status().await["network"]["connected"] != true {} };
         let _open = carry(&mut Box::pin(connected), "").await;

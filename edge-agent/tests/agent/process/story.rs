@@ -1,4 +1,4 @@
-//! The life of a terminal: checked, activated, killed, resumed, asked, stopped.
+//! Tests a terminal's life cycle: boot check, activation, crash, resume, status and shutdown.
 
 use super::agent::Terminal;
 use super::bus::Bus;
@@ -75,7 +75,7 @@ async fn a_code_is_handed_to_the_agent_that_runs_and_a_second_one_is_locked_out(
     let refused = terminal.command(&["activate", "--code", &other.to_string()]).await;
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(String::from_utf8_lossy(&refused.stdout).contains("CODE_REFUSED"), "{refused:?}");
-    // The session that it had goes on.
+    // The existing session continues.
     running.until("acknowledged").await;
     running.terminate().await;
 }

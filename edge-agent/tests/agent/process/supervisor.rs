@@ -46,7 +46,7 @@ async fn an_agent_goes_on_after_sighup_and_names_a_time_zone_that_has_no_file() 
     }
 }
 
-/// What a health check of an image asks.
+/// An image's health check depends on this distinction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_that_hangs_differs_from_a_running_one_and_from_none() {
     let bus = Bus::start(25).await;

@@ -1,4 +1,4 @@
-//! Hardware that is later than the agent.
+//! Tests hardware that becomes readable only after the agent has started.
 
 use super::agent::Terminal;
 use super::bus::Bus;

@@ -1,4 +1,4 @@
-//! `muster-agent update` and `run`, with offers as people and servers hand them out.
+//! Tests `muster-agent update` and `run` with offers from files and servers.
 
 use super::agent::Terminal;
 use super::bus::Bus;
@@ -18,7 +18,7 @@ const ARTIFACT: &[u8] = b"a new version";
 const YEAR_2050: Timestamp = Timestamp::from_millis(2_524_608_000_000);
 const YEAR_2100: Timestamp = Timestamp::from_millis(4_102_444_800_000);
 
-/// Gives this to everybody.
+/// Serves `bytes` for every request, and returns the URL.
 fn serve(bytes: Vec<u8>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/file", listener.local_addr().unwrap());
@@ -53,7 +53,7 @@ pub fn signed(rollout: u8, firmware: u32) -> Vec<u8> {
     offer.sign(&key()).unwrap().encode()
 }
 
-/// As `muster update sign` writes it.
+/// Encodes an offer as `muster update sign` does.
 fn text(offer: &[u8]) -> String {
     let base64 = BASE64.encode(offer);
     let lines: Vec<&str> =
@@ -64,7 +64,7 @@ fn text(offer: &[u8]) -> String {
     )
 }
 
-/// A terminal that takes offers under our key and whose hook does `script`.
+/// A terminal that accepts offers signed by the test key, and whose hook runs `script`.
 pub fn terminal(bus: &Bus, seed: u64, script: &str, more: &str) -> Terminal {
     let terminal = Terminal::new(bus, seed);
     terminal.write("hook.sh", &format!("#!/bin/sh\n{script}\n"));
@@ -126,7 +126,7 @@ async fn an_offer_from_a_url_is_checked_against_the_time_floor_on_flash() {
     terminal.activate(&bus).await;
     bus.stop_server();
     let mut running = terminal.run();
-    // The wall clock of this machine is long before the offer's end, what a sealed answer said is after it.
+    // The offer is valid by this machine's wall clock, but has expired by the time in the sealed reply.
     let told = running.until("update").await;
     assert_eq!((&told["step"], &told["reason"]), (&"refused".into(), &"EXPIRED".into()), "{told}");
 }

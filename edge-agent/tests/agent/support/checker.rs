@@ -1,4 +1,4 @@
-//! The independent witness: no key ever seals two different things under one nonce.
+//! An independent check for nonce reuse: no key may encrypt two different messages with the same nonce.
 
 use edge_agent::machine::{Transmit, TransmitKind};
 use events::envelope::{Header, MessageKind};
@@ -13,14 +13,15 @@ pub struct NonceChecker {
 }
 
 impl NonceChecker {
-    /// Looks at every message that leaves a terminal, whether or not it arrives.
+    /// Inspects every message that a terminal sends, whether or not it arrives.
     pub fn observe(&mut self, transmit: &Transmit, cluster: &ModelCluster) {
         let bytes = &transmit.payload[..];
         let name = match transmit.kind {
             TransmitKind::Heartbeat => {
                 let header = Header::parse(bytes, MessageKind::Heartbeat).unwrap();
                 self.heartbeats += 1;
-                // The server nonce tells two keys of one epoch number apart (a restored cluster counts anew).
+                // The server nonce distinguishes two keys with the same epoch number, because a restored cluster reuses
+                // numbers.
                 let nonce =
                     cluster.device(header.device).sessions.get(&header.epoch).map(|s| s.server_nonce());
                 let numbers = [header.epoch.to_le_bytes(), header.sequence.to_le_bytes()].concat();

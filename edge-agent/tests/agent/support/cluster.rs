@@ -1,5 +1,5 @@
-//! A cluster in memory: one node, no log, but the rules by which sessions live and die. It is a model, written from
-//! protocol.md and ARCHITECTURE.md and not from the nodes' code, so that both can be held against it.
+//! An in-memory model of the cluster: one node with no log, which implements the session rules. It is written from
+//! protocol.md and ARCHITECTURE.md, not from the node's code, so that it is an independent reference.
 
 mod device;
 mod restore;
@@ -30,27 +30,27 @@ pub struct ModelCluster {
     pub stamp: Timestamp,
     pub interval_millis: u32,
     pub allowed: Vec<Suite>,
-    /// Signs license tokens in the place of the keyring's key.
+    /// If set, signs license tokens instead of the keyring's key.
     pub license_key: Option<SigningKey>,
-    /// Grants come without a license token, as while no lease is due.
+    /// Omits the license token from grants, as when no lease is due.
     pub withholds_tokens: bool,
     pub spread_millis: Option<u32>,
-    /// Names this suite in every grant, whatever was offered.
+    /// Forces this suite in every grant, whatever was offered.
     pub imposed: Option<Suite>,
     pub devices: BTreeMap<DeviceId, ModelDevice>,
     pub tamper_reports: Vec<TamperReport>,
-    /// False: its activation key was retired, and nothing that is sealed to it opens.
+    /// If false, the activation key is retired, and nothing sealed to it can be decrypted.
     pub opens_activations: bool,
-    /// So long after a re-key no further one is granted unless a directive demands it.
+    /// The minimum time between two re-keys, unless a directive demands one.
     pub rekey_rest_millis: u64,
-    /// False: it takes body 1 only, as nodes did before spools.
+    /// If false, accepts only body version 1, like nodes without spool support.
     pub knows_spools: bool,
-    /// What every directive asks for, by a number that this version does not know.
+    /// If set, every directive has this operation number, which the agent does not know.
     pub later_operation: Option<u8>,
-    /// What restricted terminals are told for their screens.
+    /// The case notice sent to restricted terminals.
     pub notice: Option<CaseNotice>,
     pub words: Option<&'static str>,
-    /// Somebody puts this after every ticket, in place of the cluster's restore notice.
+    /// An attacker appends this to every ticket, in place of the cluster's restore notice.
     pub injected_notice: Option<RestoreNotice>,
     codes: BTreeMap<CodeDigest, Option<DeviceId>>,
     rng: SeededRng,
@@ -62,31 +62,31 @@ pub struct ModelDevice {
     pub licensed: bool,
     pub legitimacy: Legitimacy,
     pub directive: Option<Directive>,
-    /// What it has still to prove.
+    /// The proofs that the device still owes.
     pub asks: Factors,
-    /// False: it asks on, whatever the terminal proves.
+    /// If false, the cluster keeps asking, whatever the terminal proves.
     pub accepts_proofs: bool,
-    /// What its agent says that it can do.
+    /// The capabilities that its agent reports.
     pub abilities: u8,
     pub sessions: BTreeMap<Epoch, ModelSession>,
     next_epoch: Epoch,
     activations: BTreeMap<Vec<u8>, Epoch>,
     resumes: BTreeMap<(Epoch, [u8; 16]), Epoch>,
-    /// The highest ticket of those that gave way, by parent.
+    /// The highest ticket among evicted epochs, by parent.
     evicted: BTreeMap<Option<Epoch>, LogIndex>,
     rekeyed_at: Option<Timestamp>,
     /// A resume from a superseded epoch with a ticket issued after the successor was confirmed.
     pub fork: Option<Fork>,
-    /// Proof of two holders.
+    /// There is proof that two terminals share the secret.
     pub cloned: bool,
     pub bodies: Vec<HeartbeatBody>,
-    /// Bodies that came from its spool, as they came.
+    /// Bodies delivered from its spool, in order of arrival.
     pub spooled: Vec<SpooledBody>,
-    /// Every body that is counted, by boot and number: those that came by themselves, and those of its spool.
+    /// Every counted body, by boot and number, whether it was sent live or from the spool.
     pub counted: BTreeSet<(u32, u32)>,
-    /// Bodies that came from the spool though they had been counted.
+    /// Spooled bodies that had already been counted.
     pub counted_before: u32,
-    /// Heartbeats that came by themselves with a number that was counted before.
+    /// Live heartbeats with a number that had already been counted.
     pub numbers_twice: u32,
     pub activations_seen: u32,
     pub rekeys_seen: u32,
@@ -113,14 +113,14 @@ pub enum Life {
 
 pub struct ModelSession {
     pub life: Life,
-    /// The start of the agent that asked for it.
+    /// The boot that requested it.
     pub boot_count: u32,
     pub parent: Option<Epoch>,
     secret: ResumptionSecret,
     keys: SessionKeys,
     grant: GrantBody,
     granted_at: LogIndex,
-    /// Index of the ticket that it was asked for with.
+    /// The index of the ticket that it was requested with.
     ticket: LogIndex,
     /// Sequence → digest of the content.
     pub beats: BTreeMap<Sequence, u32>,
@@ -353,7 +353,7 @@ impl ModelCluster {
         device.legitimacy = Legitimacy::Suspect;
     }
 
-    /// The other branch of a fork speaks, with proof that it is fresh: two holders.
+    /// A provably fresh message from the other branch of a fork means that two terminals share the secret.
     fn judge_voice(&mut self, id: DeviceId, epoch: Epoch, fresh_as_of: LogIndex) {
         let device = self.device_mut(id);
         let Some(fork) = device.fork else { return };
@@ -428,7 +428,8 @@ impl ModelCluster {
         }
     }
 
-    /// The first valid word under a pending epoch: it is current, its siblings die, its parent is superseded.
+    /// Handles the first valid message in a pending epoch: it becomes current, its siblings are discarded, and its
+    /// parent is superseded.
     fn confirm(&mut self, id: DeviceId, epoch: Epoch) {
         let index = self.index;
         let device = self.device_mut(id);

@@ -1,4 +1,4 @@
-//! A factory in memory: one lot, one station, and the units that it burned.
+//! An in-memory factory: one lot, one station, and the terminals that it provisioned.
 
 use super::rng::SeededRng;
 use edge_agent::machine::{BootCheck, HardwareSource, boot_check};
@@ -16,7 +16,7 @@ pub struct Factory {
     station: StationKey,
 }
 
-/// What left the factory: the record in OTP, and the hardware around it.
+/// A provisioned terminal: its OTP record and its hardware.
 #[derive(Clone)]
 pub struct Unit {
     pub record: Vec<u8>,
@@ -64,7 +64,7 @@ impl Factory {
         Unit { record: record.as_bytes().to_vec(), components, seed }
     }
 
-    /// The check of a terminal on which this could not be read.
+    /// The boot check of a terminal whose `unread` parts could not be read.
     pub fn check_without(&self, unit: &Unit, unread: &[HardwareSource]) -> BootCheck {
         let record = (!unread.contains(&HardwareSource::Record)).then_some(&unit.record[..]);
         let is_read = |found: &&Component| !unread.contains(&HardwareSource::Component(found.kind()));

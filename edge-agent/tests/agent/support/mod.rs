@@ -1,4 +1,4 @@
-//! What the scenarios stand on: a factory, a model cluster, terminals and a network, all in memory.
+//! In-memory test fixtures: a factory, a model cluster, terminals and a network.
 
 pub mod checker;
 pub mod cluster;

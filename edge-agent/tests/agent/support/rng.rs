@@ -1,4 +1,5 @@
-//! Randomness that a seed repeats. For tests only: SplitMix64 (Steele, Lea, Flood 2014) is no cipher.
+//! Seeded, reproducible randomness. For tests only: SplitMix64 (Steele, Lea, Flood 2014) is not cryptographically
+//! secure.
 
 use rand_core::{TryCryptoRng, TryRng};
 use std::convert::Infallible;
@@ -11,7 +12,7 @@ impl SeededRng {
         SeededRng(seed)
     }
 
-    /// True in `percent` of 100 cases.
+    /// Returns true with a probability of `percent` percent.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }

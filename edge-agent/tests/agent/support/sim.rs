@@ -1,4 +1,4 @@
-//! Terminals, a network with manners of its own, and the model cluster, under one simulated clock.
+//! Simulates terminals, an unreliable network and the model cluster on one virtual clock.
 
 use super::checker::NonceChecker;
 use super::cluster::ModelCluster;
@@ -13,25 +13,25 @@ use events::vocabulary::rejection::RejectionReason;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How the network behaves, in percent of messages each way.
+/// The network's fault rates, as percentages of messages in each direction.
 #[derive(Clone, Copy, Default)]
 pub struct Manners {
     pub lost: u64,
     pub duplicated: u64,
     pub garbled: u64,
-    /// Messages take up to this long, each its own time: so they overtake each other.
+    /// Each message has a random delay up to this, so messages are reordered.
     pub delay_millis_max: u64,
 }
 
-/// What a censor on the wire does with a request.
+/// The action that a network attacker takes on a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     Pass,
-    /// It does not arrive; the sender hears this refusal instead.
+    /// The request is dropped, and the sender receives this forged refusal.
     Lie(RejectionReason),
-    /// It arrives, and its answer does not.
+    /// The request arrives, but its reply is dropped.
     LoseAnswer,
-    /// It arrives; in the place of its answer the sender hears this refusal.
+    /// The request arrives, but its reply is replaced with this forged refusal.
     LieInstead(RejectionReason),
 }
 
@@ -57,7 +57,7 @@ pub struct Sim {
     pub manners: Manners,
     /// The cluster answers nothing while this is set.
     pub outage: bool,
-    /// Terminals' wall clocks stand so many milliseconds behind.
+    /// How many milliseconds the terminals' wall clocks are behind.
     pub clocks_behind: u64,
     pub checker: NonceChecker,
     pub censor: Option<Censor>,
@@ -107,7 +107,7 @@ impl Sim {
         }
     }
 
-    /// Burns and imports a unit, and puts a terminal of it on the network, switched off.
+    /// Provisions and imports a terminal, and adds it to the network, switched off.
     pub fn add_terminal(&mut self) -> usize {
         let unit = self.factory.burn(self.terminals.len() as u32 + 1, &mut self.rng);
         self.cluster.import(&unit.seed);
@@ -126,7 +126,7 @@ impl Sim {
         self.terminals.len() - 1
     }
 
-    /// A terminal that was activated and beat once.
+    /// Adds a terminal that is activated and has sent one heartbeat.
     pub fn add_beating_terminal(&mut self) -> usize {
         let terminal = self.add_terminal();
         self.terminals[terminal].code = Some(self.cluster.issue_code());
@@ -174,7 +174,7 @@ impl Sim {
         }
     }
 
-    /// Puts a message on the network, which loses and repeats as its manners are.
+    /// Puts a message on the network, which may drop or duplicate it according to `Manners`.
     fn send<M: Clone>(&mut self, arrival: impl Fn(M) -> Arrival, message: M) {
         let copies = if self.rng.chance(self.manners.lost) {
             0
@@ -198,7 +198,7 @@ impl Sim {
         self.boots_at[terminal] == u64::MAX
     }
 
-    /// Ends the agent in good order; it starts again when it is told to.
+    /// Shuts the agent down gracefully. It does not restart automatically.
     pub fn stop(&mut self, terminal: usize) {
         self.terminals[terminal].machine.handle_stopping();
         self.settle(terminal);
@@ -229,7 +229,7 @@ impl Sim {
         self.advance_to(deadline);
     }
 
-    /// The next thing that happens, if it happens before `deadline`.
+    /// Processes the next event, if it is due before `deadline`.
     fn step(&mut self, deadline: u64) -> bool {
         let timeouts = (0..self.terminals.len()).filter(|at| !self.is_off(*at));
         let timeout = timeouts
@@ -298,7 +298,7 @@ impl Sim {
         let mut bytes = transmit.payload.to_vec();
         self.garble(&mut bytes);
         self.captured.push(Captured { at: self.millis, kind: transmit.kind, bytes: bytes.clone() });
-        // A garbled message names nobody whom the model knows; it refuses, as a node would.
+        // A corrupted message matches no known device, so the model refuses it, as a node would.
         let answer = self.cluster.handle(transmit.kind, &bytes).filter(|_| fate == Fate::Pass);
         if let Some(answer) = answer {
             self.send(|bytes| Arrival::Down { terminal, request, bytes }, answer);

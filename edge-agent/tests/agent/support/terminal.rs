@@ -25,7 +25,7 @@ pub struct Terminal {
     pub machine: Machine,
     /// What a boot would find.
     pub flash: Option<Vec<u8>>,
-    /// Every state that was ever durable, for flash that lies and for copies.
+    /// Every state that was ever durable, for simulating stale flash and clones.
     pub history: Vec<Vec<u8>>,
     pub events: Vec<AgentEvent>,
     /// The customer types this again whenever the terminal asks.
@@ -34,7 +34,7 @@ pub struct Terminal {
     pub steps: u64,
     pub boots: u32,
     pub hardware_reads: u32,
-    /// What the next look at the hardware finds.
+    /// The result of the next boot check.
     pub check: BootCheck,
     settings: Settings,
     cluster: Arc<ClusterPublic>,
@@ -93,7 +93,7 @@ impl Terminal {
         self.machine.handle_started(now, rng);
     }
 
-    /// Does what the machine wants. The messages that leave; and whether the power failed meanwhile.
+    /// Carries out the machine's requests. Returns the messages sent, and whether the power failed meanwhile.
     pub fn settle(&mut self, now: Now, rng: &mut SeededRng) -> (Vec<Transmit>, bool) {
         let mut sent = Vec::new();
         if self.machine.wants_hardware() {
@@ -101,7 +101,7 @@ impl Terminal {
             self.machine.handle_hardware(self.check.clone(), now, rng);
         }
         loop {
-            // The careless order: what must not leave yet must be held back by the machine itself.
+            // Poll in the wrong order on purpose: the machine itself must withhold output until its state is durable.
             if let Some(transmit) = self.machine.poll_transmit() {
                 if self.fails_before_step() {
                     return (sent, true);
@@ -137,7 +137,7 @@ impl Terminal {
         }
     }
 
-    /// What a message stands on is on flash when it leaves (protocol.md rules 5 and 18).
+    /// Asserts that the state a message depends on is durable when it is sent (protocol.md rules 5 and 18).
     fn assert_durable(&self, transmit: &Transmit) {
         let Some(flash) = &self.flash else {
             return assert_eq!(transmit.kind, TransmitKind::Tamper, "left before the boot was counted");

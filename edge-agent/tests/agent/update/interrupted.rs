@@ -1,9 +1,9 @@
-//! What is heard, or found out, while an update is on its way: another time, another offer, no offer any more.
+//! Tests changes during an update: the time changes, or the offer is replaced or withdrawn.
 
 use super::*;
 use edge_agent::platform::Millis;
 
-/// A server that takes requests and says nothing.
+/// A server that accepts requests and never responds.
 fn silent() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/artifact", listener.local_addr().unwrap());
@@ -22,7 +22,7 @@ async fn with_a_wrong_clock_an_accepted_update_waits_for_a_sealed_time() {
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout, firmware: 8 });
     drop(updater);
     let mut updater = bench.start_at(7, believed(CENTURIES_LATER));
-    // What the clock calls ended is not taken, and nothing of that is kept.
+    // An offer that has expired by the terminal's clock is refused, and the refusal is not stored.
     let other = RolloutId::from_bytes([10; 16]);
     let offer = Offer { rollout: other, firmware: 9, floor: 8, ..bench.offer() };
     updater.handed(offer.clone().sign(&bench.key).unwrap().encode());
@@ -124,7 +124,7 @@ async fn a_rollout_that_was_stopped_while_its_artifact_came_is_not_installed_unt
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Held { rollout });
     assert!(!bench.hook_ran());
     drop(updater);
-    // A power-on does not forget it, and asks nothing that silence could answer.
+    // The state survives a restart, and the agent sends no request whose timeout could count as consent.
     let mut updater = bench.start(7);
     assert_eq!(updater.next().await.unwrap(), UpdateEffect::Tell(UpdateEvent::Held { rollout }));
     assert!(!bench.hook_ran());
@@ -196,7 +196,7 @@ async fn a_clock_that_was_set_while_offline_is_used_from_then_on() {
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Refused { reason: UpdateRefusal::Expired });
 }
 
-/// The next event, while nobody answers what is asked.
+/// Returns the next event, without replying to any request.
 async fn next_told(updater: &mut Updater) -> UpdateEvent {
     loop {
         if let UpdateEffect::Tell(event) = updater.next().await.unwrap() {
@@ -214,7 +214,7 @@ async fn silence_installs_only_after_questions_that_left_on_a_connection() {
     bench.give(&updater, bench.offer());
     let taken = (next_told(&mut updater).await, next_told(&mut updater).await);
     assert_eq!(taken, (UpdateEvent::Taken { rollout, firmware: 8 }, UpdateEvent::Verified { rollout }));
-    // Nobody is reached, so nobody was asked.
+    // Without a connection, these requests do not count.
     for _question in 0..40 {
         assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
     }

@@ -1,5 +1,5 @@
-//! Software update as the agent does it, from an offer to the vendor's hook: killed after every step, offered what it must
-//! not take, and with hooks that fail.
+//! Tests software updates from the offer to the vendor's hook, with a crash after every step, invalid offers, and
+//! failing hooks.
 
 use crate::failing_flash::{FailingFlash, Loss, fail_at};
 use bytes::Bytes;
@@ -29,15 +29,15 @@ use tempfile::TempDir;
 
 const LOT: LotId = LotId::from_bytes([1; 4]);
 const NOW: Timestamp = Timestamp::from_millis(1_000_000);
-/// A clock without a battery that came up in another century.
+/// A clock without a battery that started in the wrong century.
 const CENTURIES_LATER: Timestamp = Timestamp::from_millis(10_000_000_000_000);
 
-/// The time as a sealed answer of this boot said it.
+/// A time confirmed by a sealed reply in this boot.
 fn sealed(at: Timestamp) -> OfferTime {
     OfferTime { at, is_sealed: true }
 }
 
-/// The time as a boot believes it that heard nobody yet.
+/// An unconfirmed time, as in a boot that has had no reply yet.
 fn believed(at: Timestamp) -> OfferTime {
     OfferTime { at, is_sealed: false }
 }
@@ -46,7 +46,7 @@ fn clock() -> CertificateClock {
     CertificateClock::knowing(Timestamp::ZERO)
 }
 
-/// A verdict verified at this time.
+/// Delivers a valid verdict at this time.
 fn verdict(updater: &Updater, at: Timestamp) {
     let status = HeartbeatStatus::Committed;
     updater.event(&AgentEvent::Acknowledged { epoch: 1, sequence: 1, index: 1, status }, sealed(at));
@@ -61,7 +61,7 @@ struct Bench {
     config: UpdateConfig,
     key: SigningKey,
     url: String,
-    /// What the cluster offers: it answers every question with this.
+    /// The offer that the cluster returns for every request.
     offered: Mutex<Vec<u8>>,
 }
 
@@ -69,7 +69,7 @@ fn artifact() -> Vec<u8> {
     (0..60_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 
-/// A server that answers ranges.
+/// A server that supports range requests.
 fn serve(bytes: Vec<u8>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/artifact", listener.local_addr().unwrap());
@@ -107,7 +107,7 @@ fn identity(firmware: u32) -> UpdateIdentity {
 }
 
 impl Bench {
-    /// A terminal whose hook does `script`.
+    /// A terminal whose hook runs `script`.
     fn new(script: &str, served: Vec<u8>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let hook = dir.path().join("hook.sh");
@@ -142,7 +142,7 @@ impl Bench {
         }
     }
 
-    /// A start of the agent that runs this version.
+    /// Starts the updater with `firmware` as the running version.
     fn start(&self, firmware: u32) -> Updater {
         self.start_at(firmware, believed(NOW))
     }
@@ -160,7 +160,7 @@ impl Bench {
         self.answer(updater);
     }
 
-    /// The cluster offers nothing any more, or not now.
+    /// Withdraws the cluster's offer, as an abort or pause does.
     fn withdraw(&self) {
         self.offered.lock().unwrap().clear();
     }
@@ -173,7 +173,7 @@ impl Bench {
         );
     }
 
-    /// The next event, while the cluster answers what it is asked.
+    /// Returns the next event, and replies to requests meanwhile.
     async fn next(&self, updater: &mut Updater) -> UpdateEvent {
         loop {
             let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
@@ -200,7 +200,8 @@ impl Bench {
 
 const GOOD_HOOK: &str = "sha384sum < \"$MUSTER_UPDATE_FILE\" >> ran";
 
-/// The verdict that names an offer is also one that was heard, after which a terminal has no reason to ask soon.
+/// The verdict that announces an offer also shows that the cluster is reachable, which normally postpones the next
+/// poll.
 #[tokio::test]
 async fn what_a_verdict_names_is_asked_for_at_once() {
     let bench = Bench::new(GOOD_HOOK, artifact());
@@ -229,7 +230,7 @@ async fn an_offer_is_fetched_checked_installed_and_settled_by_the_next_start_whi
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Running { firmware: 8, floor: 8 });
     assert_eq!(bench.floor(), 8);
     drop(updater);
-    // The boot loader fell back later: what is below the floor is not taken, however well it is signed.
+    // After a later boot loader fallback, a version below the floor is refused, even with a valid signature.
     let mut updater = bench.start(6);
     let reason = UpdateFailure::NotBooted;
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Failed { rollout, reason });
@@ -269,8 +270,8 @@ async fn killed_after_any_step_it_goes_on_and_the_hook_sees_nothing_but_the_whol
     }
 }
 
-/// One life of the worker: goes on with what lies on flash, takes the offer, and ends once it is installed or runs.
-/// Started by the test below.
+/// One run of the worker in a child process. It continues from the state on flash, accepts the offer, and exits once
+/// the update is installed or running. The test below starts it.
 #[tokio::test]
 #[ignore = "one life of a terminal, as a process that the test below starts: cargo test -p muster-agent --test agent update::"]
 async fn one_life() {
@@ -296,8 +297,8 @@ async fn one_life() {
     }
 }
 
-/// Cuts the power of four lives at this step; the one between them and the last one keep it. True if the first life was
-/// long enough.
+/// Cuts the power at `step` in four runs, but not in the run between them or the last one. Returns whether the first
+/// run reached that step.
 async fn live_through(step: u64, loss: Loss) -> bool {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let offer = bench.offer().sign(&bench.key).unwrap().encode();
@@ -338,7 +339,7 @@ async fn power_that_fails_at_any_written_step_of_an_update_ends_with_the_new_ver
         }
         reached = step + 1;
     }
-    // Taken, verified, installing, installed: four saves of four steps at the least.
+    // Accepted, verified, installing and installed: at least four saves of four steps each.
     assert!(reached >= 16, "only {reached} steps were cut: the story is too short to mean anything");
 }
 
@@ -406,7 +407,7 @@ async fn a_hook_that_fails_or_hangs_ends_the_update_and_the_rollout_is_not_taken
         let _taken = (bench.next(&mut updater).await, bench.next(&mut updater).await);
         assert_eq!(bench.next(&mut updater).await, UpdateEvent::Failed { rollout, reason });
         bench.give(&updater, bench.offer());
-        // Another rollout of the same version is another matter.
+        // A different rollout of the same version is handled independently.
         let other = RolloutId::from_bytes([10; 16]);
         bench.give(&updater, Offer { rollout: other, ..bench.offer() });
         assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout: other, firmware: 8 });
@@ -414,7 +415,7 @@ async fn a_hook_that_fails_or_hangs_ends_the_update_and_the_rollout_is_not_taken
     }
 }
 
-/// Flash that can be read and takes nothing.
+/// Flash that can be read, but fails every write.
 struct WornOut(FolderFlash);
 
 impl Flash for WornOut {

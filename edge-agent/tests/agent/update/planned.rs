@@ -1,4 +1,4 @@
-//! Updates that an operator steers, on the terminal: windows, "not now", another attempt, and what is said of it.
+//! Tests operator-controlled updates on the terminal: installation windows, "not now", retries, and their reports.
 
 use super::*;
 use edge_agent::platform::Millis;
@@ -7,7 +7,7 @@ use events::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan};
 use events::vocabulary::rollout::UpdateWindow;
 
 impl Bench {
-    /// What the cluster answers to a terminal that knows plans.
+    /// Delivers the cluster's reply for a terminal that supports plans.
     fn give_planned(&self, updater: &Updater, attempt: u16, windows: &[UpdateWindow]) {
         let offer = self.offer().sign(&self.key).unwrap().encode();
         let plan = Some(TerminalPlan { attempt, windows: windows.to_vec() });
@@ -15,7 +15,7 @@ impl Bench {
         updater.answered(Bytes::from(answer.encode()), sealed(NOW));
     }
 
-    /// The next thing that the agent's loop is to do, while the cluster offers this again and again.
+    /// Returns the next effect for the agent's loop, while the cluster keeps repeating this offer.
     async fn planned(&self, updater: &mut Updater, attempt: u16, windows: &[UpdateWindow]) -> UpdateEffect {
         loop {
             let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
@@ -26,7 +26,7 @@ impl Bench {
         }
     }
 
-    /// The same, but what is told to people.
+    /// Like `planned`, but returns the next user-visible event.
     async fn told(&self, updater: &mut Updater, attempt: u16, windows: &[UpdateWindow]) -> UpdateEvent {
         loop {
             if let UpdateEffect::Tell(event) = self.planned(updater, attempt, windows).await {
@@ -113,7 +113,7 @@ async fn a_hook_that_says_not_now_is_asked_again_and_neither_fails_nor_installs_
     let _taken = (bench.told(&mut updater, 1, &[]).await, bench.told(&mut updater, 1, &[]).await);
     let words = "recording until 21:00".to_owned();
     for _ in 0..4 {
-        // More often than a hook that never ends is run.
+        // This repeats more often than the retry limit for a hook that never finishes.
         assert_eq!(bench.planned(&mut updater, 1, &[]).await, report(&bench, 1, 0, &words));
         let not_now = UpdateEvent::NotNow { rollout, words: words.clone() };
         assert_eq!(bench.planned(&mut updater, 1, &[]).await, UpdateEffect::Tell(not_now));
@@ -136,7 +136,7 @@ async fn an_artifact_is_fetched_at_any_hour_and_installed_only_while_a_window_is
     let bench = Bench::new(GOOD_HOOK, artifact());
     let rollout = bench.offer().rollout;
     let mut updater = bench.start(7);
-    // Some hours from now, wherever this machine stands.
+    // A window some hours from now, in any time zone.
     let closed = |from: u16| UpdateWindow { from_minute: from, until_minute: from + 1, days: 127 };
     let minute = (NOW.as_millis() / 60_000 % 1_440) as u16;
     let windows = [closed((minute + 30) % 60 + 60 * ((minute / 60 + 12) % 24))];

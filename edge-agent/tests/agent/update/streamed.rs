@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const BLOCK: usize = 256 * 1024;
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/update/raw-stream.sh");
-/// A careless hook: it takes the end of the pipe for the end of the image.
+/// A naive hook that assumes the image is complete when the pipe closes.
 const CARELESS: &str = "cat \"$MUSTER_UPDATE_FILE\" > slot; touch ran";
 
 fn image() -> Vec<u8> {
@@ -23,7 +23,7 @@ enum Act {
     Unavailable,
 }
 
-/// A terminal that streams, and an offer whose server does these in their order. It repeats the last one.
+/// A terminal that streams updates, and an offer whose server performs `acts` in order, repeating the last one.
 fn streaming(script: &str, acts: Vec<Act>) -> (Bench, Offer, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/image", listener.local_addr().unwrap());

@@ -1,4 +1,4 @@
-//! What only the command has: its files, `--watch`, and its flags.
+//! Tests the features that only the `access-token` command has: its files, `--watch`, and its flags.
 
 use super::authorizer::{Authorizer, refusal};
 use super::eventually;

@@ -74,7 +74,7 @@ impl Middleware {
         self.call(&["token", app, &nonce.to_string()], ask)
     }
 
-    /// The state, once it has these values. An empty one means that the field is not set.
+    /// Waits until the state has these values, and returns it. An empty value means that the field is not set.
     pub fn until(&self, wanted: &[(&str, &str)]) -> Fields {
         let deadline = Instant::now() + PATIENCE;
         loop {

@@ -13,7 +13,7 @@
 
 static bool is_late;
 
-/* The linker puts this in the place of `send`. A late client writes after the agent has closed the connection. */
+/* The linker substitutes this for `send`. A late client writes after the agent has closed the connection. */
 ssize_t __real_send(int fd, const void *bytes, size_t count, int flags);
 ssize_t __wrap_send(int fd, const void *bytes, size_t count, int flags) {
     struct pollfd closed = {fd, 0, 0};

@@ -1,4 +1,4 @@
-//! What the terminal's own software asks on the socket, in Rust and in C.
+//! Tests the license socket requests of the terminal's middleware, with both the Rust and C clients.
 
 pub mod clients;
 
@@ -48,7 +48,7 @@ async fn life_of_a_terminal(language: Language, seed: u64) {
     let cluster = || shared.lock().unwrap();
     assert_eq!(client.state()["error"], "NO_AGENT");
 
-    // The terminal may have a license and only have lost its state, so the screen waits for the cluster's word.
+    // The terminal may have a license and only have lost its state, so the screen waits for the cluster's reply.
     cluster().opens_activations = false;
     let running = terminal.run();
     client.until(&[("why_not", "CONNECTING"), ("connected", "1"), ("ask_code", "")]);

@@ -26,7 +26,7 @@ impl ModelDevice {
     /// Bodies count once, by boot and number, over all epochs (protocol.md rule 8).
     pub(super) fn count(&mut self, header: &Header, body: HeartbeatBody, spooled: Vec<SpooledBody>) {
         let boot = self.sessions[&header.epoch].boot_count;
-        // A copy, or flash that forgot: a legitimate terminal never does.
+        // Only a clone, or flash that lost data, repeats a number. A legitimate terminal never does.
         self.numbers_twice += u32::from(!self.counted.insert((boot, body.number)));
         for body in spooled {
             assert!(body.boot_count <= boot, "a body of a boot that did not begin");
@@ -37,7 +37,7 @@ impl ModelDevice {
         }
     }
 
-    /// What an activation shows is no longer asked for.
+    /// Stops asking for the proofs that an activation has provided.
     pub(super) fn prove(&mut self, verified: &VerifiedActivation) {
         if !self.accepts_proofs {
             return;
@@ -56,7 +56,7 @@ impl ModelDevice {
         self.next_epoch = 1;
     }
 
-    /// Whether `epoch` is `ancestor` or comes from it.
+    /// Whether `epoch` is `ancestor` or one of its descendants.
     pub(super) fn descends(&self, epoch: Epoch, ancestor: Epoch) -> bool {
         let mut at = Some(epoch);
         while let Some(epoch) = at {
@@ -97,7 +97,7 @@ impl ModelCluster {
         !demanded && device.asks.is_empty() && device.rekeyed_at.is_some_and(|at| !over(at))
     }
 
-    /// A lease of three days from now on.
+    /// A token with a three-day lease that starts now.
     pub(super) fn license_token(&self, id: DeviceId) -> String {
         let claims = Claims {
             cluster: self.keyring.cluster,
