@@ -1,4 +1,4 @@
-//! Reads lists of devices: a file with an id a line, or a table that contains them.
+//! Reads lists of devices from a file: one ID per line, or a table that contains IDs.
 
 use anyhow::{Error, Result};
 use control::exit::{in_words, usage};
@@ -8,14 +8,14 @@ use events::ids::DeviceId;
 use provisioning::table::{Devices, read_devices};
 use std::path::{Path, PathBuf};
 
-/// The devices of a file with their lines, in its order.
+/// The devices in a file with their line numbers, in file order.
 pub struct DeviceList {
     file: PathBuf,
     devices: Vec<(usize, DeviceId)>,
 }
 
 impl DeviceList {
-    /// Reads it as [`read_devices`] does, and names the lines with `#` that may be meant in another way.
+    /// Reads the file with [`read_devices`], and warns about lines with `#` that could be either comments or data.
     pub fn read(file: &Path) -> Result<Self> {
         let name = file.display();
         let read = read_devices(&read_list(file)?).map_err(|why| usage(format!("{name}, {why}")));
@@ -38,12 +38,12 @@ impl DeviceList {
         self.devices.iter().map(|(_, device)| *device)
     }
 
-    /// The devices with their lines, in the order of the file.
+    /// The devices with their line numbers, in file order.
     pub fn lines(&self) -> impl Iterator<Item = (usize, DeviceId)> {
         self.devices.iter().copied()
     }
 
-    /// Adds to a refusal that names devices of this list the lines in which they are.
+    /// Adds line numbers to an error that mentions devices from this list.
     #[must_use]
     pub fn explain(&self, refused: Error) -> Error {
         let why = in_words(&refused);

@@ -3,7 +3,7 @@
 use events::ids::{DeviceId, FlagId};
 use projector::CaseView;
 
-/// A restriction in force, with other values for some fields.
+/// A case with an active restriction. `changes` overrides some of its fields.
 pub(crate) fn example_case(changes: serde_json::Value) -> CaseView {
     let device = DeviceId::from_bytes([1; 16]);
     let mut case = serde_json::json!({

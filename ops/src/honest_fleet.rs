@@ -1,4 +1,5 @@
-//! Judges rules on the legitimate fleet before they are adopted, and words the result for the terminal and the console.
+//! Tests rules for false positives on a simulated legitimate fleet before they are adopted, and formats the result for
+//! the command line and the console.
 
 use anyhow::{Context as _, Result};
 use control::output::{Table, counted, joined};
@@ -7,18 +8,19 @@ use simulation::{Report, RuleHits, Rules};
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
 
-/// Whom some rules hit among legitimate terminals.
+/// The effect of a set of rules on the simulated legitimate fleet.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct HonestFleet {
     pub terminals: u64,
-    /// Those that would lose something, with those that only the breaker spares.
+    /// Terminals that would be affected, including those that only the circuit breaker protects.
     pub hit: u64,
     pub rules: BTreeMap<String, RuleHits>,
     pub not_judged: Vec<String>,
 }
 
 impl HonestFleet {
-    /// Takes some seconds. Only one simulation runs at a time, however many people ask a console.
+    /// Runs the simulation, which takes a few seconds. Only one runs at a time, regardless of the number of console
+    /// users.
     pub(crate) async fn judged_by(rules: Rules) -> Result<Self> {
         static TURN: Mutex<()> = Mutex::const_new(());
         let turn = TURN.lock().await;
@@ -34,7 +36,7 @@ impl HonestFleet {
         HonestFleet { terminals: *terminals, hit: *hit, rules: rules.clone(), not_judged: not_judged.clone() }
     }
 
-    /// The findings that people would be told of.
+    /// The number of flags that stable rules raised.
     pub(crate) fn findings(&self) -> u64 {
         self.rules.values().filter(|hits| hits.stable).map(|hits| hits.findings).sum()
     }
@@ -62,8 +64,8 @@ impl HonestFleet {
             .then(|| format!("the simulation does not fully cover {names}: the simulated fleet lacks the lots, devices or locations named there"))
     }
 
-    /// Name, findings, terminals and steps of each stable rule that finds somebody, and of those experimental ones that
-    /// `is_wanted` names.
+    /// One row per rule with its name, flags, terminals and steps. Includes every stable rule that raised a flag, and
+    /// the experimental rules that `is_wanted` selects.
     pub(crate) fn rows(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<[String; 4]> {
         let mut rules: Vec<_> =
             self.rules.iter().filter(|(rule, hits)| hits.stable || is_wanted(rule)).collect();
@@ -76,7 +78,7 @@ impl HonestFleet {
         rules.into_iter().map(row).collect()
     }
 
-    /// The rows as a table, and the verdict.
+    /// The rows as a table, followed by the one-sentence result.
     pub(crate) fn in_words(&self, is_wanted: impl Fn(&str) -> bool) -> String {
         let (rows, mut table) =
             (self.rows(is_wanted), Table::with_head(&["rule", "flags", "legitimate terminals", "response"]));

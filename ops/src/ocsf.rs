@@ -1,12 +1,11 @@
-//! Findings in a format for a SIEM: OCSF Detection Findings (class 2004), one JSON object for each thing that became of a
-//! finding.
+//! Converts flags to OCSF Detection Findings (class 2004) for a SIEM, with one JSON object per change to a flag.
 //!
-//! | SIEM wants | field |
+//! | Information | Field |
 //! |---|---|
-//! | which rule | `finding_info.analytic`: the scenario with its version, or the kind that the protocol proved |
-//! | only what matters | `is_alert`, `severity_id`; a rule on trial has neither, and `analytic.state_id` 3 |
-//! | who | `resources`: the subject has the role Target, everybody else who took part Related |
-//! | each event once | `metadata.uid`, `metadata.sequence` (the log index) |
+//! | Rule | `finding_info.analytic`: the scenario and its version, or the flag kind for a protocol check |
+//! | Priority | `is_alert`, `severity_id`; an experimental rule has neither, and has `analytic.state_id` 3 |
+//! | Participants | `resources`: the subject has the role Target, and all others have the role Related |
+//! | Deduplication | `metadata.uid`, `metadata.sequence` (the log index) |
 
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
@@ -14,20 +13,20 @@ use events::vocabulary::shared::FlagKind;
 use projector::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding};
 use serde_json::{Value, json};
 
-/// The version of the schema: the first one in which a rule can be experimental, and a resource has a role.
+/// The OCSF schema version: the first in which a rule can be experimental and a resource has a role.
 const SCHEMA: &str = "1.6.0";
 const FINDINGS: u32 = 2;
 const DETECTION_FINDING: u32 = 2004;
 const ROLE_TARGET: (u32, &str) = (1, "Target");
 const ROLE_RELATED: (u32, &str) = (4, "Related");
-/// Kinds of subjects whose names tell what they are.
+/// Kinds of subjects that can be recognized from their names.
 const KINDS_IN_NAMES: [&str; 7] = ["device", "lot", "station", "address", "record", "batch", "code"];
 
-/// One thing that became of a finding.
+/// A change to a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
     Create,
-    /// A person found it right.
+    /// An operator confirmed the flag as a true positive.
     Confirm,
     Close,
 }
@@ -39,7 +38,8 @@ pub struct FindingEvent {
     pub finding: Value,
 }
 
-/// All that became of a flag, in the order of the log. `right` is whether people found it right, if anybody judged it.
+/// All changes to a flag, in log order. `right` is whether an operator judged it a true positive, or `None` if nobody
+/// reviewed it.
 #[must_use]
 pub fn detection_findings(cluster: ClusterId, flag: &FlagView, right: Option<bool>) -> Vec<FindingEvent> {
     let event_of = |activity, judged: Option<&FlagDecision>| {
@@ -143,13 +143,13 @@ fn finding(
     finding
 }
 
-/// The finding, and who else may look like this.
+/// Describes the detection, and what else could look like it.
 fn described(says: &str, found: Option<&ScenarioFinding>) -> String {
     let honest = found.map(|found| found.honest.join("; ")).unwrap_or_default();
     if honest.is_empty() { says.to_owned() } else { format!("{says}. This may also be: {honest}") }
 }
 
-/// The rule that found it. What the protocol proves is named by its kind.
+/// The rule that raised the flag. A protocol check is named after the flag kind.
 fn analytic(flag: &FlagView) -> Value {
     let (name, version, category) = match &flag.found {
         Some(found) => (found.scenario.clone(), found.version, "scenario"),
@@ -168,7 +168,7 @@ fn analytic(flag: &FlagView) -> Value {
     })
 }
 
-/// The subject, and everybody else who took part.
+/// The subject, and all other participants.
 fn resources(flag: &FlagView) -> Vec<Value> {
     let resource = |what: Option<&str>, name: &str, (role, role_name): (u32, &str)| {
         let mut resource = json!({ "uid": name, "role_id": role, "role": role_name });
@@ -184,7 +184,7 @@ fn resources(flag: &FlagView) -> Vec<Value> {
     std::iter::once(resource(Some(flag.subject.what()), &subject, ROLE_TARGET)).chain(others).collect()
 }
 
-/// What a member of a finding is, if its name says it.
+/// The kind of a participant, if its name reveals it.
 fn kind_in_name(who: &str) -> Option<&'static str> {
     KINDS_IN_NAMES.into_iter().find(|what| format!("{what} {who}").parse::<FlagSubject>().is_ok())
 }
@@ -228,7 +228,7 @@ mod tests {
         .unwrap()
     }
 
-    /// A flag of a scenario about a shop, with one device that took part.
+    /// A flag that a scenario raised on a shop, with one participating device.
     fn of_scenario(reports_only: bool) -> FlagView {
         let found = json!({
             "scenario": "card-farm",

@@ -1,4 +1,4 @@
-//! Reads scenarios from files. Each file may have its cases beside it (`NAME.cases.toml`).
+//! Reads scenarios from files. Each file may have test cases next to it (`NAME.cases.toml`).
 
 use anyhow::{Context as _, Result};
 use control::exit::usage;
@@ -24,7 +24,7 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
     let texts: Vec<(String, String)> = files.iter().map(read).collect::<Result<_>>()?;
     let named: Vec<_> = texts.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
     let set = ScenarioSet::read_all(&named).map_err(|(file, error)| {
-        // Files that are wrong by themselves are told at once.
+        // Report the errors of all individually invalid files together.
         let alone = files.iter().zip(&named).filter_map(|(file, (_, text))| {
             ScenarioSet::read(text).err().map(|error| at(file, &error).to_string())
         });
@@ -43,7 +43,7 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
     Ok(set)
 }
 
-/// The scenarios beside which a file of cases lies; any other path stays as it is.
+/// Maps a file of test cases to its scenario file, and returns any other path unchanged.
 #[must_use]
 pub fn beside(path: &Path) -> PathBuf {
     let name = path.file_name().and_then(|name| name.to_str()).filter(|_| path.is_file());
@@ -53,7 +53,7 @@ pub fn beside(path: &Path) -> PathBuf {
     scenarios.filter(|scenarios| scenarios.is_file()).unwrap_or_else(|| path.to_owned())
 }
 
-/// The cases beside the scenarios of a folder, or of one file.
+/// The test cases for the scenarios in a directory or file.
 pub fn cases(path: &Path) -> Result<Vec<(PathBuf, Vec<Case>)>> {
     let beside = path.is_file().then(|| path.with_extension("cases.toml"));
     let files = match beside {
@@ -77,7 +77,7 @@ fn holds_cases(file: &Path) -> bool {
     file.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.ends_with(CASES))
 }
 
-/// Mistakes as compilers print them, one a line: `file:line: what`.
+/// Formats errors as a compiler does, one per line: `file:line: message`.
 pub(crate) fn at(file: &Path, error: &RuleError) -> anyhow::Error {
     let file = file.display();
     let mistakes = error.lines().map(|(line, what)| match line {
@@ -87,7 +87,8 @@ pub(crate) fn at(file: &Path, error: &RuleError) -> anyhow::Error {
     usage(mistakes.collect::<Vec<_>>().join("\n"))
 }
 
-/// TOML files, by name, also those in subfolders. Hidden ones are copies that editors and systems make.
+/// Lists TOML files recursively, sorted by name. Skips hidden files, which are copies made by editors and operating
+/// systems.
 fn files(path: &Path) -> Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -102,7 +103,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
             if entry.file_name().to_string_lossy().starts_with('.') {
                 continue;
             }
-            // A link to a folder is not followed, since it may lead back.
+            // Do not follow symbolic links to directories, because they may form a cycle.
             if entry.file_type().with_context(|| listing(&dir))?.is_dir() {
                 dirs.push(file);
             } else if is_toml && file.is_file() {
@@ -114,7 +115,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The cases that come with this version.
+/// The test cases shipped with this version.
 pub fn shipped_cases() -> Result<Vec<(PathBuf, Vec<Case>)>> {
     let read = |file: &ShippedFile| {
         let name = PathBuf::from(format!("{}{CASES}", file.name));

@@ -3,7 +3,7 @@
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Instant;
 
-/// Seconds between two moments: wall time, and CPU time of all cores.
+/// Elapsed wall time and total CPU time, in seconds.
 #[derive(Clone, Copy)]
 pub struct Spent {
     pub seconds: f64,
@@ -41,7 +41,7 @@ pub fn memory_peak_bytes() -> Option<u64> {
     memory("VmHWM:")
 }
 
-/// Its resident memory now.
+/// The current resident memory of this process.
 #[must_use]
 pub fn memory_bytes() -> Option<u64> {
     memory("VmRSS:")

@@ -16,10 +16,10 @@ use simulation::Rules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
-/// Subjects of one step that are shown; --json has more.
+/// How many subjects the text output lists per step; `--json` has more.
 const NAMED: usize = 3;
 
-/// The rules from which a preview is made. It depends on both kinds.
+/// The active scenarios and policies. A preview depends on both.
 pub(super) struct RulesInForce {
     pub policies: Policies,
     pub scenarios: ScenariosInForce,
@@ -131,7 +131,7 @@ impl std::fmt::Display for FieldChange {
     }
 }
 
-/// Which steps would begin `when`, for how many devices, and how many of them have a license.
+/// Describes which steps would begin `when`, for how many devices, and how many of those have a license.
 pub(super) fn human_preview(preview: &AdoptionPreview, when: &str) -> String {
     let AdoptionPreview { devices, licensed, allowed, steps, .. } = preview;
     let mut table = Table::with_head(&["policy", when, "count", "with a license", "examples"]);
@@ -164,7 +164,7 @@ pub(super) async fn on_honest_fleet(rules: Rules) -> Result<HonestFleet> {
     HonestFleet::judged_by(rules).await
 }
 
-/// Asks whether to adopt what was shown.
+/// Prompts the user to confirm the previewed adoption.
 pub(super) fn confirmed() -> Result<bool> {
     agrees("Adopt these rules?")
 }

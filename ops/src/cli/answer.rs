@@ -20,7 +20,7 @@ macro_rules! fields {
 pub(super) use fields;
 
 impl Global {
-    /// Prints `value`, or the text that `human` makes of it.
+    /// Prints `value` as JSON, or as the text that `human` returns for it.
     pub(super) fn print<T: Serialize>(&self, value: &T, human: impl FnOnce(&T) -> String) -> Result<()> {
         self.format().print(value, human)
     }

@@ -11,7 +11,7 @@ use control::output::say;
 use projector::scenario::{BackTestReport, TrialRules};
 use std::path::PathBuf;
 
-/// Where the signals of a log are stored.
+/// Options for the cache of detection signals.
 #[derive(Args, Default)]
 pub(crate) struct SignalOptions {
     /// Directory for the cache of detection signals [default: `signals` in the data directory, if the log is larger
@@ -66,7 +66,7 @@ pub(crate) fn back_test(
     Ok(trial.report())
 }
 
-/// Evaluates a span of a log, beginning with the cluster's own state before it.
+/// Back-tests a range of the log, starting from the cluster's actual state at the beginning of the range.
 pub(crate) fn back_test_from_state(
     global: &Global,
     files: &Files,

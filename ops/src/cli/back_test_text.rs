@@ -105,7 +105,7 @@ fn human_quiet(scenarios: &[ScenarioHits]) -> String {
     text
 }
 
-/// `4 of 5, source eu.shop-7`: the most that a bucket of this scenario held.
+/// The highest level that any bucket of this scenario reached, such as `4 of 5, source eu.shop-7`.
 pub(super) fn fullest(hits: &ScenarioHits) -> String {
     let Tally { most, most_of, .. } = &hits.counted;
     let whose = most_of.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));

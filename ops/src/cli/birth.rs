@@ -84,7 +84,7 @@ fn give(config: &NodeConfig) -> Result<()> {
         )));
     }
     create_dir(data)?;
-    // Locked until this process has ended.
+    // Keep the lock until this process exits.
     std::mem::forget(lock_folder(data)?);
     if has_log(data) {
         let why = format!(

@@ -155,7 +155,7 @@ impl FilterArguments {
         pages::warn(projector::names::unknown("policy", name, known).as_deref());
     }
 
-    /// The devices of the lot, if one is named.
+    /// The devices of the lot in `--lot`, if it was given.
     async fn devices(&self, api: &Api) -> Result<Option<BTreeSet<DeviceId>>> {
         let Some(lot) = self.lot else { return Ok(None) };
         let devices = pages::all::<DevicePage>(api, "/v1/devices", &[("lot", lot.to_string())]).await?;

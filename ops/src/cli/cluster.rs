@@ -216,12 +216,12 @@ fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
     )
 }
 
-/// An empty list is left out of the answer.
+/// `None` for an empty list, which omits it from the output.
 fn if_any<T>(items: &[T]) -> Option<&[T]> {
     (!items.is_empty()).then_some(items)
 }
 
-/// The warning about an assumed round trip.
+/// A warning if the plan had to assume a round-trip time.
 fn assumed(plan: &ClusterPlan) -> Option<String> {
     let (round_trip, assumed) =
         plan.regions.longest(&plan.nodes.iter().map(|node| node.region.clone()).collect());
@@ -248,7 +248,7 @@ fn even(nodes: usize) -> Option<String> {
     })
 }
 
-/// The configuration that new nodes are made from.
+/// The configuration file that serves as the template for new nodes.
 fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
     let first = || node_configs(dir).into_values().find(|config| config.exists());
     let none = || {
@@ -391,13 +391,13 @@ fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
     let (host, region) = text.split_once('@').map_or((text, None), |(host, region)| (host, Some(region)));
     let region = region.map(str::parse).transpose();
     let region = region.map_err(|e| usage(format!("--host {text}: {e}")))?;
-    // Certificates have no final dot.
+    // Host names in certificates have no trailing dot.
     let host = host.strip_suffix('.').unwrap_or(host);
     let address = host.trim_start_matches('[').trim_end_matches(']').parse::<Ipv6Addr>();
     Ok((address.map_or_else(|_| host.to_owned(), |address| format!("[{address}]")), region))
 }
 
-/// The text of a file with certificate authorities for the nodes.
+/// Reads a file of CA certificates for the nodes.
 fn authority_in(file: &Path) -> Result<String> {
     nodes::tls::roots(file).map_err(|unfit| usage(format!("--nats-ca: {unfit}")))?;
     Ok(control::files::read_pem(file)?.to_string())

@@ -148,7 +148,7 @@ pub(crate) struct IssueArguments {
 }
 
 impl IssueArguments {
-    /// The terms from the flags, with `usual` for the missing ones.
+    /// The sale terms from the flags, with defaults from `usual`.
     fn sold(&self, usual: &SaleTerms) -> SaleTerms {
         let SaleTerms { plan, reseller } = usual;
         SaleTerms {
@@ -165,7 +165,7 @@ impl IssueArguments {
     }
 }
 
-/// How long a license of this plan lasts, and each of its tokens.
+/// Describes the license term and the token lifetime of a plan.
 fn term_text(plan: &Plan) -> String {
     let lease = times::in_words(plan.lease_seconds.into());
     match plan.term_seconds {
@@ -242,7 +242,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
             let issued = IssuedCodes::issue(arguments.sold(&usual()), count, &mut EntropyRng(&OsEntropy));
             let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::AnyPlan };
             let codes = IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
-            // The codes are on disk before the cluster knows them, so that a valid code is never lost.
+            // Write the codes to disk before registering them, so that a valid code is never lost.
             codes.write_csv_for(out, arguments.spreadsheet)?;
             (codes, out.clone())
         }
@@ -269,7 +269,8 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
 }
 
-/// Released versions accept any lease, so this is a warning. A token that may not read the status gets none.
+/// Only warns, because released versions accept any lease. There is no warning if the caller may not read the cluster
+/// status.
 async fn warn_of_short_lease(api: &Api, plan: &Plan) {
     let interval = api.get::<Status>("/v1/status").await.ok().and_then(|status| status.heartbeat_ms);
     let needed_seconds = (2 * u64::from(interval.unwrap_or(0))).div_ceil(1_000);
@@ -292,7 +293,8 @@ fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> Strin
     )
 }
 
-/// The codes of an interrupted issue. Their terms are in the file, so a flag with another value is a mistake.
+/// Reads the codes of an interrupted `code issue`. The file records their terms, so a flag with a different value is an
+/// error.
 fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
     let codes = IssuedCodes::read_csv(file)?;
     if codes.is_reissue() {
@@ -323,7 +325,7 @@ struct VoidResult {
     line: usize,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     done: Option<Done>,
-    /// Why the code is not void.
+    /// Why the code was not voided.
     #[serde(skip_serializing_if = "Option::is_none")]
     refused: Option<String>,
 }
@@ -380,7 +382,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
                     );
                     return Ok(());
                 }
-                // A node of an earlier version takes one code at a time, and so the lines that are wrong are found.
+                // Fall back to one request per code if the node is older, or to find the malformed lines.
                 Err(error) => match refusal_of(&error) {
                     Some(RefusalCode::NotFound) => has_lists = false,
                     Some(RefusalCode::Malformed) => {}

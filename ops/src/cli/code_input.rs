@@ -11,7 +11,7 @@ use nodes::api::shapes::{PlainCode, UseCode};
 use std::io::{BufRead, IsTerminal, Read};
 use zeroize::Zeroizing;
 
-/// The most bytes that are read of a line with a code.
+/// The maximum number of bytes to read for a code.
 const CODE_BYTES_MAX: u64 = 1_024;
 
 /// A request for the code with this id, or else for the one on standard input.
@@ -25,7 +25,7 @@ pub(super) fn read_code() -> Result<PlainCode> {
     }
     let mut text = Zeroizing::new(Vec::with_capacity(CODE_BYTES_MAX as usize));
     let mut input = std::io::stdin().lock().take(CODE_BYTES_MAX);
-    // Whoever types ends with the line; a file may begin with an empty one.
+    // Interactive input ends at the first newline, but a file may begin with an empty line.
     match std::io::stdin().is_terminal() {
         true => input.read_until(b'\n', &mut text)?,
         false => input.read_to_end(&mut text)?,

@@ -22,7 +22,7 @@ impl FromArgMatches for ConfirmationFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let commands = || std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1));
         let has = |flag| commands().any(|command| matches!(command.try_get_one(flag), Ok(Some(true))));
-        // These run a cluster of their own.
+        // These commands start their own cluster.
         let plays = matches!(matches.subcommand_name(), Some("dev" | "redteam"));
         Ok(ConfirmationFlags(if has("impact_only") {
             Confirmation::DryRun
@@ -51,7 +51,7 @@ impl Args for ConfirmationFlags {
 }
 
 impl ConfirmationFlags {
-    /// Runs a command. The answer to a dry run is its impact.
+    /// Runs a command. For a dry run, prints the impact that the command would have.
     pub(super) async fn run(self, global: &Global, command: impl Future<Output = Result<()>>) -> Result<()> {
         match self.0.during(command).await {
             (_, Some(Stop::DryRun(impact))) => global.print(&impact, |impact| {

@@ -1,4 +1,4 @@
-//! `muster console`: the fleet in a browser.
+//! `muster console`: serves the web console.
 
 use super::Global;
 use super::answer::fields;

@@ -1,4 +1,4 @@
-//! `muster device`: a device's identity, its state, and the reasons.
+//! `muster device`: lists and explains devices, and sends commands to them.
 
 mod binding;
 mod orders;

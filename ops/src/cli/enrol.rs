@@ -1,4 +1,4 @@
-//! `muster cluster enrol`: creates a certificate for somebody who uses the cluster.
+//! `muster cluster enrol`: issues a client certificate for a user of the cluster.
 
 use super::Global;
 use super::answer::fields;

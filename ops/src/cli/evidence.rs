@@ -1,7 +1,7 @@
-//! `muster log checkpoint|prove|check`: the log as evidence for somebody who trusts only the checkpoint key.
+//! `muster log checkpoint|prove|check`: tamper evidence for an auditor who trusts only the checkpoint key.
 //!
-//! The cluster signs its log itself, and anybody with a keyring can sign a copy of the log. A proof refers to a
-//! signed head, and is checked with the public key.
+//! The cluster signs checkpoints of its own log, and anyone with the keyring can sign a checkpoint for a copy of the
+//! log. A proof refers to a signed checkpoint, and is verified with the public key.
 
 mod check;
 mod checkpoint;
@@ -46,13 +46,13 @@ fn in_hexadecimal(text: &str) -> Option<Result<PublicKey>> {
     Some(PublicKey::from_bytes(&bytes).map_err(|why| coded(USAGE, format!("--key: {why}"))))
 }
 
-/// Reads a proof or a checkpoint, and ignores what editors and mail programs added.
+/// Reads a proof or a checkpoint, ignoring what editors and mail clients have added to the text.
 pub(super) fn read_document(path: &Path) -> Result<String> {
     let text = tidy(&read_verified(path)?);
     if text.is_empty() { Err(coded(USAGE, format!("{} is empty", path.display()))) } else { Ok(text) }
 }
 
-/// Verifies a checkpoint. If the file is not a checkpoint, the error is a wrong file and not a damaged log.
+/// Verifies a checkpoint. A file that is not a checkpoint is reported as the wrong file, not as a damaged log.
 pub(crate) fn open_checkpoint(path: &Path, key: &PublicKey) -> Result<Checkpoint> {
     open_note(path, &read_document(path)?, key)
 }

@@ -110,7 +110,7 @@ pub(crate) async fn run(global: &Global, command: FlagCommand) -> Result<()> {
     }
 }
 
-/// The last part of the path, what the flag is afterwards, and what it was if nothing changed.
+/// The suffix of the API path, the message if the flag changed, and the message if it did not.
 type Judgement = (&'static str, &'static str, &'static str);
 const CONFIRM: Judgement = ("confirm", "confirmed", "was already confirmed");
 const WITHDRAW: Judgement = ("confirm/withdraw", "no longer confirmed", "was not confirmed");
@@ -193,7 +193,7 @@ fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
     format!("{table}{unknown}{}", cleared.join("\n"))
 }
 
-/// `812,815,830 +13`: a column of a table has no room for all.
+/// Abbreviates the evidence to fit a table column, such as `812,815,830 +13`.
 fn first_evidence(evidence: &[LogIndex]) -> String {
     let first: Vec<_> = evidence.iter().take(EVIDENCE_SHOWN).map(ToString::to_string).collect();
     match evidence.len().saturating_sub(EVIDENCE_SHOWN) {
@@ -202,9 +202,9 @@ fn first_evidence(evidence: &[LogIndex]) -> String {
     }
 }
 
-/// Log indices in a row of the table; `muster flag show` has all.
+/// How many log indices a table row shows; `muster flag show` prints all of them.
 const EVIDENCE_SHOWN: usize = 3;
-/// Devices and members of one flag that are shown.
+/// How many devices and participants of a flag are shown.
 const DEVICES_SHOWN: usize = 20;
 const MEMBERS_SHOWN: usize = 12;
 

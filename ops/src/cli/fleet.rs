@@ -74,7 +74,7 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
     let nats = arguments.nats.clone().or_else(|| context.nats.first().cloned());
     let nats = nats.ok_or_else(|| coded(USAGE, "the context has no NATS server; pass --nats URL"))?;
     let password = control::files::read_one_secret(&arguments.password_file)?;
-    // The NATS client reads this file itself, whatever its size.
+    // Check the file first, because the NATS client reads it without a size limit.
     arguments.nats_ca.as_deref().map(control::files::read_pem).transpose()?;
     let options = FleetOptions {
         connection: FleetConnection {
@@ -126,7 +126,7 @@ async fn end_of(seconds: Option<u64>) {
     let interrupted = async {
         match control::stop::asked() {
             Ok(stop) => stop.await,
-            // If signals do not work, only --seconds ends the fleet.
+            // Without a signal handler, only `--seconds` stops the fleet.
             Err(_) => std::future::pending().await,
         }
     };

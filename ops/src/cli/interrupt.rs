@@ -1,4 +1,4 @@
-//! Handles Ctrl-C in long commands: they end in an orderly way, and leave no incomplete files.
+//! Handles Ctrl-C in long-running commands, so that they shut down gracefully and leave no incomplete files.
 
 use anyhow::Result;
 use control::exit::{INTERRUPTED, coded};
@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// After a signal, a command has this time to end by itself. It may wait for a node, or for the reader of its output.
+/// The grace period after a signal. A command may be blocked on a node, or on the reader of its output.
 const END_WITHIN: Duration = Duration::from_secs(3);
 const SAY_WITHIN: Duration = Duration::from_millis(200);
 
-/// Whether a signal asked the program to end.
+/// Records whether the process received a termination signal.
 pub(super) struct Interrupt {
     asked: Arc<AtomicBool>,
     left: &'static str,
@@ -34,7 +34,7 @@ impl Interrupt {
             noted.store(true, Ordering::Relaxed);
             let _ = tokio::time::timeout(END_WITHIN, any(&mut signals)).await;
             unfinished::remove_all();
-            // On another thread, because nobody may read stderr any more.
+            // Write on another thread, because the write blocks if nothing is reading stderr.
             let said = tokio::task::spawn_blocking(move || say(&format!("muster: interrupted; {left}")));
             let _ = tokio::time::timeout(SAY_WITHIN, said).await;
             std::process::exit(INTERRUPTED);
@@ -58,7 +58,7 @@ impl Interrupt {
         }
     }
 
-    /// An error after the first signal.
+    /// Fails if a signal has been received.
     pub(super) fn check(&self) -> Result<()> {
         match self.asked.load(Ordering::Relaxed) {
             true => Err(coded(INTERRUPTED, format!("interrupted; {}", self.left))),

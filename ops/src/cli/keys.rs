@@ -1,4 +1,5 @@
-//! `muster keys`: the factory's key, and the rotation of a cluster's. Its keyring is made by `cluster init`.
+//! `muster keys`: manages the factory and update keys, and rotates the cluster's keys. `cluster init` creates the
+//! keyring.
 
 mod rotation;
 

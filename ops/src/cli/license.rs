@@ -194,7 +194,8 @@ async fn change(api: &Api, license: LicenseId, verb: &str, request: &impl Serial
     Ok(LicenseDone { duplicate: done.duplicate && !has_moved(&done), ..done })
 }
 
-/// Whether the entry of this answer changed the license. A second node that got the same request calls it a duplicate.
+/// Whether the log entry in this response changed the license. `duplicate` is not enough to tell, because a second node
+/// that received the same request reports a duplicate.
 fn has_moved(done: &LicenseDone) -> bool {
     done.license.moves.iter().any(|moved| moved.index == done.index)
 }
@@ -238,8 +239,8 @@ async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> R
     report(global, &done, &format!("{license} is transferred from {from} to {to}; {how}"))
 }
 
-/// The device that gives the license to `to`: the present owner or, if that is `to` already, the one before. None if `to`
-/// had it from the beginning.
+/// The device from which the license is transferred: the current owner or, if that is already `to`, the previous one.
+/// `None` if `to` has always been the owner.
 fn owner_before(license: &LicenseView, to: DeviceId) -> Option<DeviceId> {
     if license.device != to {
         return Some(license.device);
@@ -337,7 +338,7 @@ async fn with_new_code(
     global.print(&ReissueOutput { done, file: out }, |output| human_done(&output.done, what))
 }
 
-/// The code is on disk before the cluster knows it, so that a valid code is never lost.
+/// Writes the code to disk before it is registered, so that a valid code is never lost.
 pub(super) fn code_in(file: &Path, sold: SaleTerms) -> Result<ActivationCode> {
     let codes = if file.exists() {
         read_codes(file)?

@@ -36,7 +36,7 @@ fn round_trip(text: &str) -> Result<u64, String> {
 
 pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()> {
     let stop = control::stop::asked()?;
-    // The first process of a container ignores each signal for which it has no handler.
+    // PID 1 in a container ignores signals for which it has no handler.
     let mut terminate = signal(SignalKind::terminate())?;
     let delay = Duration::from_micros(arguments.round_trip * 500);
     let mut listening = tokio::task::JoinSet::new();
@@ -61,7 +61,7 @@ pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()
     }
 }
 
-/// If one side ends the connection, the other side ends, too.
+/// Forwards one connection. When either side closes, so does the other.
 async fn carry(near: TcpStream, to: String, delay: Duration) {
     let Ok(far) = TcpStream::connect(&to).await else { return };
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
@@ -93,7 +93,7 @@ async fn later(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin
             }
         }
     };
-    // Data that was sent before the end still arrives.
+    // Data sent before the close is still delivered.
     tokio::join!(read, write);
 }
 

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::path::Path;
 
-/// A list with more rows is large.
+/// A list with more rows than this counts as large, and may need confirmation.
 pub(super) const ROWS_UNASKED_MAX: usize = 100;
 /// The number of concurrent requests. By default, a node accepts 16 per caller.
 pub(super) const REQUESTS_AT_ONCE: usize = 8;
@@ -44,7 +44,7 @@ impl Consent {
     }
 }
 
-// What the lists of devices and licenses share.
+// Options shared by `device list` and `license list`.
 #[derive(Args)]
 pub(crate) struct Changed {
     /// List only what has changed since this time, such as yesterday or 2h
@@ -110,7 +110,7 @@ pub(super) fn fail_if_refused(refused: usize, rows: usize, noun: &str) -> Result
     }
 }
 
-/// The flags for which a command did its work, and those that were refused, with the reason.
+/// The flags that a command processed, and those that the cluster rejected, with the reason.
 #[derive(Default, Serialize)]
 pub(super) struct FlagResults {
     pub done: Vec<FlagId>,
@@ -128,7 +128,7 @@ impl FlagResults {
     }
 }
 
-/// Refused lines for display, each reason once: `lines 2-501: …`.
+/// Groups rejected lines by reason for display: `lines 2-501: …`.
 pub(super) fn by_reason<'a>(refused: impl Iterator<Item = (usize, &'a str)>) -> Vec<String> {
     let mut lines = BTreeMap::<&str, Vec<usize>>::new();
     refused.for_each(|(line, why)| lines.entry(why).or_default().push(line));

@@ -1,4 +1,4 @@
-//! `muster log`: the log on a node's disk. No command changes it.
+//! `muster log`: inspects the log on a node's disk. None of these commands modifies it.
 
 mod index;
 mod make;
@@ -115,8 +115,7 @@ enum Body {
     },
 }
 
-/// The origin of a batch. `boot` is a text, because it is a random number of 64 bits, which many programs would
-/// round.
+/// The origin of a batch. `boot` is a string, because many JSON parsers would round a random 64-bit number.
 #[derive(Serialize)]
 struct ShownBatch {
     node: NodeId,
@@ -130,7 +129,7 @@ impl From<BatchId> for ShownBatch {
     }
 }
 
-/// Missing entries, at their place in the list.
+/// A range of missing entries, printed where they would have appeared.
 #[derive(Serialize)]
 struct Gap {
     entry: &'static str,

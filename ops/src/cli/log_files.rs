@@ -1,4 +1,4 @@
-//! The flags that select the log directories to replay, and opening them.
+//! Command-line options that select the log directories to replay, and the code that opens them.
 
 use super::Global;
 use super::progress::Progress;
@@ -52,7 +52,7 @@ impl Files {
         span: Span,
     ) -> Result<(Fold, Progress)> {
         let keyring = read_keyring(&self.keyring(global)?)?;
-        // Skipped events are counted from the first entry on.
+        // Counting skipped events requires a replay from the first entry.
         let since = if self.from_first_entry || self.skip_unknown { Moment::BEGINNING } else { span.since };
         let mut fold = open_fold(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
         let progress = Progress::new(global, self.progress, fold.logs.bytes_total()?);

@@ -80,7 +80,7 @@ pub(crate) async fn run(global: &Global, command: LotCommand) -> Result<()> {
     }
 }
 
-/// All pages as one.
+/// Fetches all pages and merges them.
 pub(super) async fn all(api: &Api) -> Result<LotPage> {
     let mut all: LotPage = api.get_where("/v1/lots", &[("limit", PAGE.to_string())]).await?;
     while let Some(Cursor(after)) = all.next.take() {

@@ -1,4 +1,4 @@
-//! `muster manifest`: imports the units that stations burned.
+//! `muster manifest`: imports the units that stations have provisioned.
 
 use super::{Global, factory_public};
 use anyhow::{Context as _, Error, Result};
@@ -29,7 +29,7 @@ pub(crate) enum ManifestCommand {
 
 pub(crate) async fn run(global: &Global, command: ManifestCommand) -> Result<()> {
     let ManifestCommand::Import { manifests: files, factory_key } = command;
-    // A wrong file is found before anything is imported.
+    // Read all files first, so that an invalid one is reported before anything is imported.
     let manifests =
         files.iter().map(|file| provisioning::manifest::load(file)).collect::<Result<Vec<_>, _>>()?;
     let key_file = factory_public(global, factory_key)?;
@@ -60,7 +60,8 @@ pub(crate) async fn run(global: &Global, command: ManifestCommand) -> Result<()>
     }
 }
 
-/// Names the key file if it is of another factory than the manifest. The cluster says only that a signature is wrong.
+/// Adds the key file to the error if it belongs to a different factory than the manifest. The cluster reports only an
+/// invalid signature.
 fn name_factory(refused: Error, manifest: &Manifest, factory: &PublicKey, file: &Path) -> Error {
     match manifest.clone().verify(factory) {
         Err(ManifestError::Declaration(DeclarationError::Signature)) => refused.context(format!(

@@ -82,13 +82,13 @@ async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
 
 async fn list(global: &Global) -> Result<()> {
     let api = global.api()?;
-    // A removed node that still runs has an outdated list of members, so the answer of the newest node counts.
+    // A removed node that is still running has a stale member list, so use the response of the most up-to-date node.
     let answers = api.get_from_each::<Status>("/v1/status").await;
     let furthest =
         answers.into_iter().filter_map(|(_, answer)| answer.ok()).max_by_key(|status| status.applied);
     let members = match furthest {
         Some(status) => status.members,
-        // No node answered. Asking them one after the other gives an error with the reasons.
+        // No node responded. Querying them in sequence produces an error that includes the reasons.
         None => api.get::<Status>("/v1/status").await?.members,
     };
     global.print(&members, |members| {

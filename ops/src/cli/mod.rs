@@ -97,7 +97,7 @@ use std::time::Duration;
 struct Cli {
     #[command(flatten)]
     global: Global,
-    // Before the command, which takes its flags out.
+    // Must precede `command`, because parsing the subcommand removes its flags from the matches.
     #[command(flatten)]
     confirmation: confirmation::ConfirmationFlags,
     #[command(subcommand)]
@@ -183,17 +183,17 @@ fn until(text: &str, far_off: bool) -> Result<Timestamp> {
     times::end(text, now(), far_off).map_err(|why| usage(format!("--until: {why}")))
 }
 
-/// Reads a number in `unit`, or a span with its own unit, as seconds.
+/// Parses a number in `unit`, or a duration with its own unit, into seconds.
 fn span(unit: times::Unit) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| fitted(times::span(text, unit))
 }
 
-/// Reads a number of seconds, or a span with its own unit.
+/// Parses a number of seconds, or a duration with its own unit.
 fn seconds<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     fitted(times::span(text, times::Unit::Seconds))
 }
 
-/// Reads a number of milliseconds, or a span with its own unit.
+/// Parses a number of milliseconds, or a duration with its own unit.
 fn millis<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     fitted(events::span::count(text, times::Unit::Millis, times::Unit::Millis))
 }

@@ -4,7 +4,7 @@ use control::offline::Moment;
 use control::times::{self, TimeError, TimeRole};
 use events::time::Timestamp;
 
-/// Reads a typed moment. A day means its beginning.
+/// Parses a point in the log. A day means the start of that day.
 pub(super) fn moment(text: &str) -> Result<Moment, String> {
     Moment::parse(text, super::now(), TimeRole::Since).map_err(|error| error.to_string())
 }
@@ -14,7 +14,7 @@ pub(super) fn until(text: &str) -> Result<Moment, String> {
     Moment::parse(text, super::now(), TimeRole::Until).map_err(|error| error.to_string())
 }
 
-/// As [`moment`], where no log index is possible.
+/// As [`moment`], for arguments that do not accept a log index.
 pub(super) fn past_time(text: &str) -> Result<Timestamp, TimeError> {
     times::time(text, super::now(), TimeRole::Since)
 }

@@ -109,7 +109,7 @@ impl NamingTotals {
         Ok(())
     }
 
-    /// Whether the cluster takes a name of this length. If not, its line is refused without a request.
+    /// Whether the cluster accepts a name of this length. If not, its line is rejected without a request.
     fn takes(&mut self, line: usize, name: &str) -> bool {
         self.lines_rounded.extend(is_scientific(name).then_some(line));
         let fits = name.chars().count() <= NAMING_CHARS_MAX;
@@ -170,12 +170,12 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
     totals.finish(global, "label")
 }
 
-/// Such as `1.23457E+12`.
+/// Whether `text` is in scientific notation, such as `1.23457E+12`.
 fn is_scientific(text: &str) -> bool {
     text.to_ascii_uppercase().contains("E+") && text.replace(',', ".").parse::<f64>().is_ok()
 }
 
-/// Labels with their lines.
+/// Reads the labels in a list, with their line numbers.
 fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
     let wrong = |line: usize, why: String| usage(format!("{}, line {line}: {why}", list.display()));
     let rows = read_rows(list, &["device", "label"])?;
@@ -209,7 +209,7 @@ pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenc
     })
 }
 
-/// References of codes from a CSV file with the columns code,reference; an empty reference erases.
+/// Sets code references from a CSV file with the columns code,reference. An empty reference erases the existing one.
 pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let mut rows = read_rows(list, &["code", "reference"])?;
     // Report every error that can be detected locally before sending anything.

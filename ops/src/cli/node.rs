@@ -91,7 +91,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
             let config = read_node_config(&path)?;
             if check {
                 let warnings = nodes::node::check(&config).map_err(usage)?;
-                // With these problems the node still starts.
+                // These problems do not prevent the node from starting.
                 let but: String = warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
                 let text = format!("{} and the files that it references are valid{but}", path.display());
                 return global.answer(fields! { ok: true, config: path, warnings }, &text);
@@ -130,7 +130,7 @@ async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) 
     if healthy { Ok(()) } else { Err(answered(CHECK_FAILED, format!("the node is not {is}"))) }
 }
 
-/// A line for each health issue. A node of an earlier version says only why it is not ready.
+/// One line per health issue. Older nodes report only why they are not ready.
 fn reasons(ready: &Readiness) -> Vec<String> {
     let reason =
         |why: &NotReadyReason| format!("  {}: {}; {}", name_of(&why.code), why.message, why.what_to_do);
@@ -144,8 +144,8 @@ fn reasons(ready: &Readiness) -> Vec<String> {
     }
 }
 
-/// The certificate is not verified as a client would: it may be a wildcard, name only addresses, or come from an authority that
-/// this machine does not know, and no restart would change that. The request holds no secret.
+/// Skips the usual certificate verification: the certificate may be a wildcard, list only IP addresses, or come from a
+/// CA that this machine does not trust, and restarting the node would fix none of that. The request contains no secret.
 async fn ask(config: &NodeConfig, path: &str) -> Result<(bool, Vec<u8>)> {
     control::tls::install_provider();
     let http = reqwest::Client::builder()

@@ -1,13 +1,13 @@
-//! Corrects typed arguments before they are parsed: pasted text, and guessed commands.
+//! Normalizes arguments before clap parses them, to tolerate pasted text and guessed commands.
 //!
-//! - Blanks, line ends and invisible characters around an argument are removed, because ids often come from Windows
-//!   files.
-//! - Typographic quotation marks around one word are removed, because a shell does not know them.
-//! - An id is read in capitals too, and without the punctuation of the sentence that it was copied from.
-//! - A dash before a flag counts as two hyphens, because some programs replace them.
-//! - A guessed command works if it has only one meaning and changes nothing (`muster status`, `device get`, `update
-//!   ls`). For any other unknown command the error lists the commands with this verb.
-//! - An id may be shortened, and a name may have capitals ([`super::value_parsers`]).
+//! - Whitespace, line endings and invisible characters around an argument are removed, because IDs often come from
+//!   Windows files.
+//! - Typographic quotation marks around a word are removed, because the shell does not treat them as quotes.
+//! - An ID may be in uppercase, and may include punctuation from the sentence that it was copied from.
+//! - A typographic dash before a flag is read as two hyphens, because some programs substitute it.
+//! - A guessed command works if it is unambiguous and read-only (`muster status`, `device get`, `update ls`). For any
+//!   other unknown command, the error lists the commands that have this verb.
+//! - An ID may be shortened, and names are case-insensitive ([`super::value_parsers`]).
 
 use super::short_ids::{self, ShortIds};
 use super::value_parsers::with_readers;
@@ -18,16 +18,16 @@ use events::text::{is_dash, is_quote, trim};
 use std::ffi::OsString;
 use std::io::Write as _;
 
-/// Guessed verbs that only read, each with the real verbs it may mean, the likeliest first.
+/// Aliases for read-only verbs, each with the real verbs that it may mean, most likely first.
 const LOOKS: [(&[&str], &[&str]); 3] = [
     (&["get", "info", "describe", "view", "cat"], &["show", "status", "list"]),
     (&["list", "ls", "all"], &["list", "show", "status"]),
     (&["show", "status", "state"], &["show", "status", "list"]),
 ];
-/// Guesses without a noun.
+/// Aliases for whole commands that are typed without a noun.
 const PHRASES: [(&str, [&str; 2]); 2] =
     [("status", ["cluster", "status"]), ("health", ["cluster", "status"])];
-/// The most attempts to parse one command line: its noun and its verb may be guessed.
+/// The maximum number of attempts to parse a command line, since both its noun and its verb may be aliases.
 const GUESSES_MAX: usize = 3;
 
 /// Parses the command line, or ends the program with an error, as clap does.
@@ -53,7 +53,7 @@ pub(super) fn parse<P: Parser>(arguments: impl IntoIterator<Item = OsString>) ->
     P::parse_from(arguments)
 }
 
-/// One argument without pasted characters.
+/// Removes copy-and-paste artifacts from an argument.
 fn plain(argument: OsString) -> OsString {
     let Some(text) = argument.to_str() else { return argument };
     let text = unquoted(trim(text));

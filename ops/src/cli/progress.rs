@@ -1,4 +1,4 @@
-//! Shows the progress of a long command on stderr: a bar in a terminal, lines elsewhere.
+//! Shows the progress of a long-running command on stderr: a bar on a TTY, and lines of text otherwise.
 
 use super::Global;
 use control::offline::Fold;
@@ -6,12 +6,12 @@ use events::ids::LogIndex;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::{IsTerminal as _, Write as _};
 
-/// The progress of a command in its files, in bytes.
+/// A command's progress through its input files, in bytes.
 pub(super) struct Progress {
     bar: ProgressBar,
     /// Bytes of earlier passes over the files.
     passed: u64,
-    /// Lines instead of a bar: bytes of all files, and the next percent to tell.
+    /// Set when printing lines instead of a bar: the total size in bytes, and the next percentage to report.
     lines: Option<(u64, u64)>,
 }
 
@@ -26,7 +26,7 @@ impl Progress {
         progress
     }
 
-    /// Shows a bar in a terminal. With `asked` also with `--json`, and as lines without a terminal.
+    /// Shows a bar on a TTY. If `asked` is set, also shows progress with `--json`, and prints lines if there is no TTY.
     pub(super) fn new(global: &Global, asked: bool, bytes: u64) -> Self {
         let terminal = std::io::stderr().is_terminal();
         if !terminal || (global.json && !asked) {
@@ -51,7 +51,7 @@ impl Progress {
         self.at(bytes, || format!("read, log index {index}"));
     }
 
-    /// One of several passes over the files is done, with this many bytes.
+    /// Records that one of several passes over the files has finished, after reading `bytes`.
     pub(super) fn pass_done(&mut self, bytes: u64) {
         self.passed += bytes;
         self.bar.set_position(self.passed);
@@ -67,12 +67,12 @@ impl Progress {
         let percent = (done * 100).checked_div(*total).unwrap_or(100);
         if percent >= *next {
             *next = percent + 10;
-            // The command goes on if nobody reads stderr any more.
+            // Ignore write errors, so that the command continues if stderr is closed.
             let _ = writeln!(std::io::stderr(), "{percent} % {}", what());
         }
     }
 
-    /// Removes the bar before the command prints its answer to the same terminal.
+    /// Clears the bar before the command prints its output to the same TTY.
     pub(super) fn make_way(&self) {
         if std::io::stdout().is_terminal() {
             self.bar.finish_and_clear();

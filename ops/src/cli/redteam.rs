@@ -224,7 +224,7 @@ impl RunArguments {
             true => attacks().iter().collect(),
             false => self.names.iter().map(named).collect::<Result<_>>()?,
         };
-        // In the order of the list, whatever was typed.
+        // Use the order of `redteam list`, regardless of the order of the arguments.
         attacks.sort_by_key(|wanted: &&Attack| {
             redteam::attacks().iter().position(|one| one.name == wanted.name)
         });

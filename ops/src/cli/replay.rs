@@ -85,17 +85,17 @@ struct ReplayReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     started_after: Option<LogIndex>,
     entries: u64,
-    /// Events, with heartbeats.
+    /// The number of events, including heartbeats.
     events: u64,
     heartbeats: u64,
     bytes: u64,
-    /// Entries after these whose commit is unknown; none if the log was not read to its end.
+    /// The number of later entries that are not known to be committed; `None` if the log was not read to its end.
     #[serde(skip_serializing_if = "Option::is_none")]
     uncommitted: Option<u64>,
     /// Replay time, excluding the digest.
     seconds: f64,
     events_per_second: f64,
-    /// The cores that it could use.
+    /// The number of cores available to the replay.
     threads: usize,
     /// CPU time of all cores together, about the time that one core would need.
     cpu_seconds: f64,
@@ -117,7 +117,7 @@ struct ReplayReport {
     story: Option<DeviceStory>,
 }
 
-/// Events from a moment on, by name.
+/// Counts of events by name, from a given point in the log.
 #[derive(Default, Serialize)]
 struct EventCounts {
     first: Option<LogIndex>,
@@ -228,7 +228,7 @@ fn human_skipped(skipped: &BTreeMap<u16, u64>) -> String {
     skipped_in_words(skipped).map_or_else(String::new, |words| format!("\nSKIPPED     {words}"))
 }
 
-/// The skipped events in words; none if there are none.
+/// Describes the skipped events; `None` if there are none.
 fn skipped_in_words(skipped: &BTreeMap<u16, u64>) -> Option<String> {
     let kinds: Vec<_> = skipped.iter().map(|(kind, count)| format!("{count} of kind {kind}")).collect();
     let kinds = (!kinds.is_empty()).then(|| kinds.join(", "))?;

@@ -1,4 +1,4 @@
-//! Reads and checks the scenario and policy files that arguments name.
+//! Reads and validates the scenario and policy files given on the command line.
 
 use crate::scenarios::{self, at};
 use anyhow::Result;
@@ -9,7 +9,7 @@ use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, shipped};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The argument for the rules of this version instead of a file.
+/// The argument that selects this version's default rules instead of a file.
 const SHIPPED: &str = "shipped";
 
 pub(super) fn scenarios_at(path: &Path) -> Result<ScenarioSet> {
@@ -23,7 +23,7 @@ pub(super) fn policies_at(path: &Path) -> Result<String> {
     read_policies(path).map(|(text, _)| text)
 }
 
-/// Reads a file and reports every error that a node would refuse, with name and line.
+/// Reads a policy file, and reports every error that a node would reject, with file name and line.
 pub(super) fn read_policies(file: &Path) -> Result<(String, Vec<Policy>)> {
     let text = read_toml(file)?;
     let policies = policy::read(&text).map_err(|error| at(file, &error))?;

@@ -142,7 +142,7 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
         }
         ScenarioCommand::Add(AddArguments { path, how }) => {
             let more = scenarios::read(&path)?;
-            // Read again, since the limits are those of the whole set.
+            // Parse the combined set again, because the limits apply to the whole set.
             let add = |set: ScenarioSet| {
                 ScenarioSet::read_adopted(&set.with(&more).text())
                     .map_err(|error| usage(format!("combined with the active scenarios: {}", error.what)))
@@ -191,7 +191,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
 struct TestReport {
     ok: bool,
     cases: Vec<Case>,
-    /// Scenarios that no case raises.
+    /// Scenarios that no test case triggers.
     not_shown: Vec<String>,
 }
 
@@ -332,7 +332,7 @@ fn human_list(said: &ScenariosInForce) -> String {
     text
 }
 
-/// One line of the list.
+/// One row of `scenario list`.
 fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> [String; 13] {
     let devices = match (standing.devices, standing.licensed) {
         (0, _) => "-".to_owned(),

@@ -1,12 +1,12 @@
-//! Completes shortened ids. The beginning of an id is enough if only one id in the cluster begins with it.
+//! Expands shortened IDs. The beginning of an ID is enough if it is unique in the cluster.
 //!
-//! | typed | a command that reads | a command that changes something |
+//! | Input | Read-only command | Command that writes |
 //! |---|---|---|
-//! | `dev_qe3s` | takes it | takes it |
-//! | `qe3s` | takes it | takes it, but a device or license only by 8 letters or more |
-//! | a whole label, reference or case number | takes it | names the id, and does nothing |
+//! | `dev_qe3s` | accepted | accepted |
+//! | `qe3s` | accepted | accepted, but a device or license needs at least 8 characters |
+//! | a complete label, reference or case number | accepted | prints the ID, and changes nothing |
 //!
-//! A few letters alone may be a label with a typing error, and by chance the beginning of a stranger's id.
+//! Writes are stricter because a few characters could be a mistyped label that happens to match another customer's ID.
 
 use anyhow::Result;
 use control::api::Api;
@@ -34,22 +34,22 @@ const SHOWN_MAX: usize = 5;
 #[derive(Clone)]
 pub(super) struct ShortIds {
     pub(super) context: Option<PathBuf>,
-    /// The command changes nothing.
+    /// The command is read-only.
     pub(super) only_reads: bool,
 }
 
-/// The ids that a text may mean.
+/// The IDs that match an input.
 #[derive(Default)]
 struct Candidates {
     by_id: BTreeSet<String>,
-    /// By a label, a reference or a case.
+    /// Matches by label, reference or case number.
     by_name: BTreeSet<String>,
-    /// The search did not list all.
+    /// The search results were truncated.
     more: bool,
 }
 
 impl ShortIds {
-    /// Reads an id with this prefix. If it was completed, standard error says how.
+    /// Parses an ID with this prefix. If it expands a shortened ID, it reports the result on stderr.
     pub(super) fn read<T>(&self, prefix: &str, text: &str) -> Result<T, String>
     where
         T: FromStr<Err = IdError> + Display,
@@ -93,7 +93,7 @@ impl ShortIds {
 }
 
 impl Candidates {
-    /// `needs_care`: something is changed, and the text has no prefix.
+    /// `needs_care` is set if the command writes and the input has no type prefix.
     fn the_one(&self, needs_care: bool, letters: usize) -> Result<Option<&str>, String> {
         let ids: Vec<_> = self.by_id.union(&self.by_name).map(String::as_str).collect();
         match ids[..] {
@@ -111,7 +111,7 @@ impl Candidates {
     }
 }
 
-/// Whether people also know these by a label or a reference.
+/// Whether objects with this ID prefix can also have a label or a reference.
 fn has_names(prefix: &str) -> bool {
     [DeviceId::PREFIX, LicenseId::PREFIX].contains(&prefix)
 }
@@ -162,7 +162,7 @@ async fn all_ids(api: &Api, prefix: &str) -> Result<Vec<String>> {
     })
 }
 
-/// The context in a command line that is not parsed yet.
+/// Finds the context file in a command line that has not been parsed yet.
 pub(super) fn context(arguments: &[OsString]) -> Option<PathBuf> {
     let after_flag = arguments.windows(2).find(|pair| pair[0] == "--context").map(|pair| pair[1].clone());
     let in_flag =

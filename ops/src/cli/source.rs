@@ -65,7 +65,8 @@ pub(crate) struct InitArguments {
     tls: Tls,
 }
 
-/// Without a certificate the server gets all passwords unencrypted, and a source is only known by its password.
+/// Without a certificate, clients send their passwords unencrypted, and the password is all that identifies a NATS
+/// user.
 #[derive(Args)]
 struct Tls {
     /// Server certificate (PEM), valid for the host names that nodes and terminals use. The server then accepts only
@@ -154,7 +155,7 @@ struct SourceOutput {
 struct SourceRow<'a> {
     source: &'a SourceName,
     hears: &'a Inbox,
-    /// The nodes check its login; otherwise it is a static user of the server.
+    /// The nodes authenticate this user through NATS auth callout; otherwise it is a static user of the server.
     by_gate: bool,
 }
 
@@ -227,7 +228,7 @@ fn for_server(flag: &str, path: &Path) -> Result<PathBuf> {
     }
 }
 
-/// A server would not start with a key of another certificate.
+/// Checks that the key matches the certificate, because the server would not start otherwise.
 fn check_pair(tls: &ServerTls) -> Result<()> {
     let chain = nodes::tls::certificates(&tls.certificate)?;
     let key = nodes::tls::private_key(&tls.key)?;
@@ -240,7 +241,7 @@ fn check_pair(tls: &ServerTls) -> Result<()> {
         .with_context(|| format!("{} is not the key of {}", tls.key.display(), tls.certificate.display()))
 }
 
-/// Muster reads PEM in more forms than nats-server, which reads these files itself.
+/// Checks that nats-server can parse the PEM file. It accepts fewer variants of the format than muster does.
 fn check_plain(file: &Path) -> Result<()> {
     let sections = |text: &[u8]| {
         text.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"-----BEGIN ")).count()
@@ -263,7 +264,7 @@ fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     registry.certify(tls)?;
     let output = serde_json::json!({ "config": registry.config_file(), "encrypted": true });
     global.print(&output, |_| match is_first {
-        // A reload cannot add the limit of logins.
+        // A reload cannot enable the login rate limit.
         true => "Restart the server: from then on it accepts only encrypted connections".to_owned(),
         false => "Reload the servers, one at a time".to_owned(),
     })
@@ -317,10 +318,10 @@ fn add(global: &Global, arguments: AddArguments) -> Result<()> {
     })
 }
 
-/// A token is one part of a NATS subject. A wildcard in it would also receive the messages of others.
+/// Validates a token of a NATS subject. A wildcard would also match other clients' messages.
 fn checked(token: String) -> Result<String> {
     let good = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    // The token is the second part of the inboxes. `v1` would match all messages from terminals.
+    // The token is the second part of the inbox subjects, where `v1` would match all messages from terminals.
     if (3..=32).contains(&token.len()) && token.chars().all(good) {
         Ok(token)
     } else {

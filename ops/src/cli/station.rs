@@ -323,7 +323,7 @@ fn give_up(global: &Global, dir: &Path) -> Result<()> {
     })
 }
 
-/// Opens a station. It waits for another command in the same folder, because a factory line may burn and export at
+/// Opens a station. Waits for another command in the same directory, because a factory line may provision and export at
 /// the same time.
 fn open(dir: &Path) -> Result<Station> {
     let until = Instant::now() + PATIENCE;

@@ -7,7 +7,7 @@ use control::output::Format;
 use control::views::overview::OverviewReader;
 use std::time::Duration;
 
-/// The time between two readings, from which the rate of heartbeats is computed.
+/// The interval between the two samples from which the heartbeat rate is computed.
 const BETWEEN_READINGS: Duration = Duration::from_millis(1_100);
 
 /// Show a live overview of the fleet

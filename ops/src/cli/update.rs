@@ -137,7 +137,7 @@ pub(crate) async fn run(global: &Global, command: UpdateCommand) -> Result<()> {
     }
 }
 
-/// In seconds.
+/// Parses the validity period of an offer into seconds.
 fn valid_for(text: &str) -> Result<u64, String> {
     let seconds = times::span(text, Unit::Days).map_err(|error| error.to_string())?;
     match seconds {
@@ -181,7 +181,7 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
     global.answer(fields! { rollout, firmware, size, sha384, file: arguments.out }, &text)
 }
 
-/// Size and SHA-384, without holding all of it.
+/// Computes the size and SHA-384 digest of the artifact without loading it into memory.
 fn measure(artifact: &Path) -> Result<(u64, [u8; 48])> {
     let reading = || format!("reading {}", artifact.display());
     let unread = |error: std::io::Error| usage(format!("{}: {error}", reading()));
@@ -284,7 +284,7 @@ fn human(view: &RolloutView) -> String {
     lines.join("\n")
 }
 
-/// `present` is counted from 1.
+/// `present` is the current phase, counted from 1.
 fn phase_lines(phases: &[RolloutPhase], present: u8) -> impl Iterator<Item = String> {
     phases.iter().zip(1_usize..).map(move |(phase, number)| {
         let mark = if number == usize::from(present) { "->" } else { "  " };

@@ -14,7 +14,7 @@ use std::convert::Infallible;
 /// Nouns and verbs of commands that change nothing.
 const READING: [&str; 9] =
     ["list", "changes", "show", "explain", "status", "devices", "export", "prove", "replay"];
-/// Arguments that name a rule or a group. Such names have no capitals.
+/// Arguments that name a rule or a group. These names are always lowercase.
 const LOWER_CASE_NAMES: [&str; 4] = ["policy", "scenario", "group", "first_group"];
 
 pub(super) fn with_readers(command: Command, ids: &ShortIds) -> Command {
@@ -24,7 +24,7 @@ pub(super) fn with_readers(command: Command, ids: &ShortIds) -> Command {
 }
 
 fn with_reader(argument: Arg, ids: &ShortIds) -> Arg {
-    // A variable that is empty, as under cron, counts as not set.
+    // An empty environment variable, as under cron, counts as unset.
     let is_empty = argument
         .get_env()
         .and_then(std::env::var_os)

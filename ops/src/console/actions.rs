@@ -1,5 +1,4 @@
-//! Handles submitted forms: each makes one call of the operators' API and redirects to its page, which shows the
-//! result.
+//! Handles form submissions. Each handler calls the operator API and redirects to a page that shows the result.
 
 use super::form::Form;
 use super::pages::cases::SHOWN;
@@ -21,9 +20,9 @@ use projector::view::RolloutView;
 use projector::{CaseStanding, CaseView};
 use serde_json::{Value, json};
 
-/// Decisions that are sent side by side. A node gives each caller only a few places.
+/// The number of concurrent requests for decisions. A node allows each caller only a few.
 const POSTS_AT_ONCE: usize = 8;
-/// The most cases that a node decides by one request.
+/// The maximum number of cases that a node decides in one request.
 const CASES_AT_ONCE: usize = 1000;
 
 pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: Bytes) -> Redirect {
@@ -59,7 +58,7 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "update" => update(&console, &form).await.map(Notice::from),
         "scenarios" => match scenarios(&console, &form).await {
             Ok(Some(done)) => Ok(done.into()),
-            // The browser sends the same form there, so the edited text is kept and tested again.
+            // A 307 redirect makes the browser resubmit the form, so the edited text is kept and tested again.
             Ok(None) => return Redirect::temporary("/scenarios"),
             Err(error) => {
                 console.answer(Err(error), Some(form));
@@ -75,7 +74,7 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
     Redirect::to(&page)
 }
 
-/// The page of a form. After the decision about a flag, the list shows the next ones.
+/// The page to redirect to after a form. After a decision on a flag, that is the list of remaining flags.
 fn back(what: &str, form: &Form, is_done: bool) -> String {
     if let Ok(device) = form.get("device").parse::<DeviceId>() {
         return format!("/device/{device}");
@@ -134,7 +133,7 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
     let mut cases: Vec<String> = form.all("case").filter(is_number).map(ToOwned::to_owned).collect();
     let mut flags = form.all("flag").map(str::parse).collect::<Result<Vec<FlagId>, _>>()?;
     if !form.get("every").is_empty() {
-        // Who selects all and then takes one away does not want that one decided.
+        // A user who selects "All" and then unchecks a case does not want that case decided.
         let selected = cases.len() + flags.len();
         ensure!(
             selected == 0 || selected == SHOWN,
@@ -158,7 +157,7 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
         }
         "confirm" | "clear" | "settle" => {
             let acts: &[&str] = match decision {
-                // A flag that is confirmed before it is closed counts as right.
+                // A flag that is confirmed before it is closed counts as a true positive.
                 "settle" => &["confirm", "clear"],
                 "confirm" => &["confirm"],
                 _ => &["clear"],
@@ -173,7 +172,7 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
     Ok(format!("{} decided.", cases.len() + flags.len()))
 }
 
-/// All cases or findings of a list that were there when the page was made, and never more than it counted.
+/// All cases or flags that were in a list when the page was rendered. Fails if there are more than the page counted.
 async fn every(console: &Console, form: &Form) -> Result<(Vec<String>, Vec<FlagId>)> {
     let newest: LogIndex = form.get("newest").parse().context("the form has no log index")?;
     let counted: usize = form.get("count").parse().context("the form has no item count")?;
@@ -192,7 +191,7 @@ async fn every(console: &Console, form: &Form) -> Result<(Vec<String>, Vec<FlagI
     Ok((cases, findings.iter().map(|flag| flag.id).collect()))
 }
 
-/// Sends one decision to each path. A refused one does not stop the others.
+/// Posts the decision to each path. A rejection does not stop the remaining requests.
 async fn post_each(console: &Console, paths: &[String], body: &Value) -> Result<()> {
     let (mut done, mut failed) = (0, None);
     for some in paths.chunks(POSTS_AT_ONCE) {
@@ -203,7 +202,7 @@ async fn post_each(console: &Console, paths: &[String], body: &Value) -> Result<
                 Err(error) => failed = failed.or(Some(error)),
             }
         }
-        // If no node answers, the rest would wait for nothing.
+        // If no node responds, the remaining requests would only time out too.
         if failed.as_ref().is_some_and(|error| code_of(error) != REFUSED) {
             break;
         }
@@ -215,7 +214,7 @@ async fn post_each(console: &Console, paths: &[String], body: &Value) -> Result<
     }
 }
 
-/// One answer has the result of each case.
+/// Fails if any case was rejected. The response has one result per case.
 fn refused_cases(done: &Value) -> Result<()> {
     let cases = done["cases"].as_array().map(Vec::as_slice).unwrap_or_default();
     let refused =
@@ -225,7 +224,7 @@ fn refused_cases(done: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Releases or drops the held steps that the form names: a person saw each of them.
+/// Releases or drops only the held steps that the form lists, so that the operator has seen each of them.
 async fn held(console: &Console, form: &Form) -> Result<String> {
     let flags = form.all("flag").map(str::parse).collect::<Result<Vec<FlagId>, _>>()?;
     ensure!(!flags.is_empty(), "select at least one step");
@@ -270,7 +269,7 @@ async fn update(console: &Console, form: &Form) -> Result<String> {
     Ok(done.to_owned())
 }
 
-/// Stops automation, or lets it go on.
+/// Stops or resumes automation.
 async fn automation(console: &Console, form: &Form) -> Result<String> {
     let (what, said) = match form.get("do") {
         "trip" => ("trip", "Automation is stopped. It still raises flags, but does not restrict devices."),
@@ -290,7 +289,7 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
         "unban" => ("unban", format!("The ban was lifted. The source {source} can connect again.")),
         _ => bail!("choose one of the buttons"),
     };
-    // Nothing is a ban without end.
+    // An empty value means a permanent ban.
     if !form.get("lasts").is_empty() {
         body["for_seconds"] = json!(form.get("lasts").parse::<u64>().context("invalid ban duration")?);
     }
@@ -298,7 +297,7 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
     Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}.")))
 }
 
-/// Returns none if somebody adopted other scenarios after the page was made.
+/// Returns `None` if someone adopted other scenarios after the page was rendered.
 async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
     let body = json!({ "text": form.get("text"), "by": console.by, "reason": form.get("reason") });
     let since: LogIndex = form.get("since").parse().context("the form has no log index")?;
@@ -312,7 +311,7 @@ pub(super) fn device(form: &Form) -> Result<DeviceId> {
     form.get("device").parse().context("the form has no valid device ID")
 }
 
-/// Who does it, and why: the body of a request, or its beginning.
+/// The author and the reason of a change, as a request body to which callers may add fields.
 pub(super) fn signature(console: &Console, form: &Form) -> Value {
     json!({ "by": console.by, "reason": form.get("reason") })
 }

@@ -5,7 +5,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_LENGTH;
 
-/// Refuses a form that says that it is too large, and names the limit.
+/// Rejects a form whose declared size is too large, with an error that states the limit.
 pub(super) async fn refuse_too_large(request: Request) -> Result<Request, (StatusCode, String)> {
     let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     if length.is_none_or(|length: usize| length <= FORM_BYTES_MAX) {
@@ -18,7 +18,7 @@ pub(super) async fn refuse_too_large(request: Request) -> Result<Request, (Statu
     Err((StatusCode::PAYLOAD_TOO_LARGE, why))
 }
 
-/// Fields and their values, in the order of the page; a field may come several times.
+/// Fields and their values, in page order. A field may be repeated.
 #[derive(Clone)]
 pub(super) struct Form(Vec<(String, String)>);
 

@@ -1,13 +1,13 @@
-//! Restricts access to the browser that opened the address with the one-time token, and refuses requests from pages
-//! of other sites.
+//! Restricts access to the browser that opened the URL with the one-time token, and rejects cross-site requests.
 //!
 //! ```text
 //!   Host is ours? ─▶ Origin is ours? ─▶ /enter?token=… once: cookie      ─▶ page
 //!                                   └─▶ cookie of this run               ─▶ page
 //! ```
 //!
-//! If an attacker's domain name points to 127.0.0.1, the host is wrong. A page of another site has another origin,
-//! and its requests have no cookie. The port of the host may be any, since `ssh -L` may forward another one to the console's.
+//! The `Host` check prevents DNS rebinding, where an attacker's domain resolves to 127.0.0.1. A page on another site
+//! has a different origin, and its requests carry no cookie. Any port is accepted in `Host`, because `ssh -L` may
+//! forward a different port to the console.
 
 use super::Console;
 use super::pages::refused;
@@ -26,34 +26,35 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
-/// Pages load everything from the console, and must not be in a frame.
+/// The content security policy: pages load resources only from the console, and cannot be framed.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
                       font-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// The header with which `console.js` reads a page again.
+/// The header that `console.js` sends when it refreshes a page.
 pub(super) const REFRESH: &str = "x-refresh";
 
 tokio::task_local! {
-    /// Whether the page's script reads the page again, and not a person. The result of a form is for the person.
+    /// Whether the request is an automatic refresh by the page's script. A refresh must not consume the result of a
+    /// form.
     pub(super) static IS_REFRESH: bool;
 }
 
 pub struct Guard {
     port: u16,
-    /// None after it was used.
+    /// The one-time token; `None` once it has been used.
     token: Mutex<Option<Zeroizing<String>>>,
     session: Zeroizing<String>,
 }
 
 impl Guard {
-    /// For a console on this port of the loopback.
+    /// Creates the guard for a console on this loopback port.
     #[must_use]
     pub fn new(port: u16, entropy: &dyn Entropy) -> Self {
         let secret = || random_text(entropy, 32);
         Guard { port, token: Mutex::new(Some(secret())), session: secret() }
     }
 
-    /// The address to open, which works once.
+    /// The single-use URL to open.
     #[must_use]
     pub fn address(&self) -> Zeroizing<String> {
         let token = self.token.lock();
@@ -68,13 +69,14 @@ impl Guard {
                 "this console accepts requests only for 127.0.0.1 and localhost; to use it from another machine, forward a port with `ssh -L`",
             );
         }
-        // A page from another port of the loopback is foreign, too.
+        // A page on another loopback port is also cross-origin.
         let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         foreign_origin(method, headers, &format!("http://{host}"))
     }
 
     fn cookie_name(&self, headers: &HeaderMap) -> String {
-        // Cookies do not depend on the port, so two consoles need different names. Only their ports in the browser differ for sure.
+        // Cookies are not scoped by port, so two consoles need different cookie names. Only the ports that the browser
+        // sees are guaranteed to differ.
         format!("muster-{}", loopback_port(headers).unwrap_or(self.port))
     }
 
@@ -82,7 +84,7 @@ impl Guard {
         cookies(headers, &self.cookie_name(headers)).any(|value| same(value, &self.session))
     }
 
-    /// Uses up the token.
+    /// Consumes the one-time token.
     fn take(&self, query: &str) -> bool {
         let given = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "token");
         let mut token = self.token.lock();
@@ -111,13 +113,14 @@ pub(super) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterato
     all_cookies(headers).filter(move |(cookie, _)| *cookie == name).map(|(_, value)| value)
 }
 
-/// Names and values. Other sites of the domain may set cookies with any bytes, which must not hide the others.
+/// All cookie names and values. Other sites in the domain may set cookies with arbitrary bytes, which must not hide the
+/// valid ones.
 pub(super) fn all_cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
     let pairs = headers.get_all(COOKIE).iter().flat_map(|list| list.as_bytes().split(|byte| *byte == b';'));
     pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='))
 }
 
-/// The port in the browser's address, if that names the loopback.
+/// The port in the browser's URL, if its host is a loopback address.
 fn loopback_port(headers: &HeaderMap) -> Option<u16> {
     let host = headers.get(HOST)?.to_str().ok()?;
     match ["127.0.0.1", "localhost", "[::1]"].into_iter().find_map(|name| host.strip_prefix(name))? {
@@ -142,7 +145,7 @@ pub(super) async fn admit(State(console): State<Arc<Console>>, request: Request,
         .await
 }
 
-/// Adds the headers that keep other sites away from an answer.
+/// Adds security headers that protect the response from other sites.
 pub(super) fn protected(mut response: Response) -> Response {
     let headers = response.headers_mut();
     let fixed = [

@@ -1,8 +1,9 @@
-//! Bulk changes in the console: the question before any form that hits many terminals, and the buttons of a change.
+//! Handles bulk changes in the console: the confirmation page for any form that affects many terminals, and the buttons
+//! on a bulk change.
 //!
 //! ```text
-//!   form ─▶ its action ─▶ the node wants the number ─▶ the question, which holds the form
-//!   the question's form, with the number ─▶ the same action ─▶ done, or the page of the change that waits
+//!   form ─▶ its action ─▶ the node requires the device count ─▶ confirmation page, which embeds the form
+//!   confirmation, with the count ─▶ the same action ─▶ done, or the page of the pending change
 //! ```
 
 use super::form::Form;
@@ -20,10 +21,10 @@ use data_encoding::BASE64URL_NOPAD;
 use events::ids::LogIndex;
 use nodes::api::shapes::{LargeChangeDecision, LargeChangeDone};
 
-/// The first field of the question's form. It holds the form that led to the question.
+/// The first field of the confirmation form. It contains the original form.
 pub(super) const ASKED: &str = "asked-form";
 
-/// A layer around all actions, so that none of them needs to know of the question.
+/// Middleware for all actions, so that none of them has to handle the confirmation itself.
 pub(super) async fn ask_first(State(console): Shared, request: Request, next: Next) -> Response {
     if request.method() != Method::POST {
         return next.run(request).await;
@@ -66,7 +67,7 @@ pub(super) async fn ask_first(State(console): Shared, request: Request, next: Ne
     }
 }
 
-/// The answer to a question, and type and bytes of the form that led to it.
+/// Splits a confirmation into its own fields, and the content type and body of the original form.
 fn unpack(body: &[u8]) -> Option<(Form, HeaderValue, Bytes)> {
     let answer = body.starts_with(ASKED.as_bytes()).then(|| Form::read(body))?;
     let packed = Bytes::from(BASE64URL_NOPAD.decode(answer.get(ASKED).as_bytes()).ok()?);

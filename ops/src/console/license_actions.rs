@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
 
-/// `what` is the end of the route in the API.
+/// `what` is the last segment of the API path.
 pub(super) async fn change(console: &Console, form: &Form, what: &str) -> Result<Notice> {
     let (mut body, now) = (signature(console, form), times::now());
     let given = |name| Some(form.get(name)).filter(|text| !text.is_empty());
@@ -57,7 +57,7 @@ pub(super) async fn end_now(console: &Console, form: &Form) -> Result<Notice> {
     post(console, form.get("license").parse()?, what, &signature(console, form)).await
 }
 
-/// From the page of a code, which names the device.
+/// Handles the form on a code's page, in which the user specifies the device.
 pub(super) async fn apply_code(console: &Console, form: &Form) -> Result<Notice> {
     let license = license_of(console, meant(console, form.get("to")).await?).await?;
     let mut body = signature(console, form);
@@ -85,7 +85,7 @@ pub(super) async fn change_binding(console: &Console, form: &Form, is_bound: boo
     let mut body = signature(console, form);
     let (verb, text) = match is_bound {
         true => {
-            // The key that the page showed, in case the device has proven another since.
+            // Send the key that the page showed, in case the device has proven another one since.
             body["key"] = json!(form.get("key"));
             ("bind", "The device is bound to its hardware key.")
         }
@@ -102,7 +102,7 @@ async fn license_of(console: &Console, device: DeviceId) -> Result<LicenseId> {
     detail.summary.license.context("that device has no license")
 }
 
-/// Moves the license of another device to that of the form.
+/// Transfers another device's license to the device in the form.
 pub(super) async fn fetch(console: &Console, form: &Form) -> Result<Notice> {
     let from = meant(console, form.get("from")).await?;
     let mut body = signature(console, form);
@@ -153,8 +153,8 @@ async fn post(console: &Console, license: LicenseId, what: &str, body: &Value) -
     Ok(Notice { code: done.code, warnings: Vec::from_iter(done.warning), ..text.into() })
 }
 
-/// The device that a person named by its id, its label or anything else that is only its own. A part of a name is not
-/// enough: it may find another device than the person means.
+/// Resolves an ID, a label or any other unique identifier to a device. Partial matches are rejected, because they could
+/// select the wrong device.
 async fn meant(console: &Console, words: &str) -> Result<DeviceId> {
     if let Ok(device) = words.parse() {
         return Ok(device);

@@ -1,4 +1,4 @@
-//! Tells a page to reload: when the cluster reports a change, and regularly for changed numbers.
+//! Notifies a page to refresh when the cluster reports a change, and periodically to update its counters.
 
 use super::{Console, Shared};
 use axum::extract::State;
@@ -7,9 +7,9 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use std::convert::Infallible;
 use std::time::Duration;
 
-/// The pause after which a page reloads without an event, because numbers change.
+/// The refresh interval without events, which keeps counters current.
 const COUNTS_MOVE: Duration = Duration::from_secs(5);
-/// The least pause between two reloads, so that many changes cause only one.
+/// The minimum interval between refreshes, so that a burst of changes causes only one.
 const AT_MOST_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn changes(State(console): Shared) -> impl IntoResponse {
@@ -21,7 +21,7 @@ pub(super) async fn changes(State(console): Shared) -> impl IntoResponse {
     (nodes::api::UNBUFFERED, Sse::new(stream).keep_alive(KeepAlive::default()))
 }
 
-/// Waits for a change, and opens the stream of events again if it broke.
+/// Waits for a change, and reconnects the event stream if it was interrupted.
 async fn next_change(console: &Console, feed: &mut Option<reqwest::Response>) {
     loop {
         if feed.is_none() {

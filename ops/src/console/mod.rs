@@ -1,12 +1,12 @@
-//! `muster console`: screens in a browser, served on loopback with the rights of a context, or to a [`Team`].
+//! `muster console`: the web console. It is served on loopback with the permissions of a context, or to a [`Team`].
 //!
 //! ```text
-//!   browser ─▶ guard (host, origin, token) ─▶ pages/  reads the operators' API, draws HTML and SVG
-//!                                         ├─▶ actions, start_rollout  a form ─▶ the operators' API ─▶ back to its page
-//!                                         └─▶ live     says when something changed
+//!   browser ─▶ guard (host, origin, token) ─▶ pages/  reads the operator API, renders HTML and SVG
+//!                                         ├─▶ actions, start_rollout  a form ─▶ the operator API ─▶ back to its page
+//!                                         └─▶ live     notifies pages of changes
 //! ```
 //!
-//! The templates escape all text that people wrote. The pages load nothing from other servers.
+//! The templates escape all user-supplied text. The pages load nothing from other servers.
 
 mod actions;
 mod form;
@@ -36,17 +36,17 @@ use nodes::config::Right;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// The largest form has a set of scenarios, whose characters may take three bytes each.
+/// The largest form contains a set of scenarios, in which each character may take three bytes.
 const FORM_BYTES_MAX: usize = 256 * 1024;
 
-/// What all pages of one reader share.
+/// State shared by all pages of one user.
 pub struct Console {
     api: Api,
-    /// The name for orders, besides that of the token.
+    /// The operator name that is logged with commands, in addition to the token's name.
     by: String,
-    /// None for a session of a team, which has admitted the request already.
+    /// `None` in a team session, where the request has already been authenticated.
     guard: Option<Guard>,
-    /// Who reads, as the nodes last said; none if they did not, as those of earlier versions.
+    /// The user's identity, as the nodes last reported it; `None` if they did not, as with older nodes.
     identity: parking_lot::Mutex<Option<Identity>>,
     reader: tokio::sync::Mutex<OverviewReader>,
     /// The result of the last form, which the next page shows.
@@ -57,11 +57,11 @@ pub struct Console {
 struct Notice {
     text: String,
     is_error: bool,
-    /// A consequence that the person may not have meant.
+    /// Side effects that the user may not have intended.
     warnings: Vec<String>,
-    /// A new activation code, which nobody can read again.
+    /// A new activation code, which cannot be retrieved again.
     code: Option<nodes::api::shapes::PlainCode>,
-    /// The form that was refused, so that its page shows again what was typed.
+    /// The rejected form, so that its page can restore the user's input.
     refused: Option<form::Form>,
 }
 
@@ -92,7 +92,7 @@ impl Console {
         })
     }
 
-    /// Whether a page offers what needs this right. The nodes decide in any case.
+    /// Whether pages should offer actions that need this permission. The nodes enforce it regardless.
     fn may(&self, right: Right) -> bool {
         self.identity.lock().as_ref().is_none_or(|identity| identity.may(right))
     }
@@ -102,7 +102,7 @@ impl Console {
         self.answer(done.map(Notice::from), None);
     }
 
-    /// The same, and keeps `form` if it was refused.
+    /// As `say`, and also keeps `form` if it was rejected.
     fn answer(&self, done: Result<Notice>, form: Option<form::Form>) {
         let refusal =
             |error: anyhow::Error| Notice { is_error: true, refused: form, ..format!("{error:#}").into() };
@@ -149,7 +149,7 @@ impl Console {
     }
 }
 
-/// What pages load. It holds nothing of the cluster.
+/// Static assets, which contain no cluster data.
 fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
     Router::new()
         .route("/console.css", get(|| file("text/css; charset=utf-8", include_bytes!("console.css"))))

@@ -19,10 +19,10 @@ use projector::view::Impact;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// More warnings of one form are only counted.
+/// How many warnings are shown for one form. Any others are only counted.
 const WARNINGS_SHOWN: usize = 5;
 
-/// Another code in the place of one that nobody redeemed.
+/// Replaces an unredeemed code with a new one.
 pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notice> {
     let mut body = signature(console, form);
     body["license"] = json!(form.get("code_id"));
@@ -107,7 +107,7 @@ pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<N
     Ok(Notice { is_error: !refused.is_empty(), warnings, ..text.into() })
 }
 
-/// The ticked codes. With “All”, those that the action applies to, and the number of the others.
+/// The checked codes. With “All”, returns the codes that the action applies to, and the number of the others.
 async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Result<(Vec<LicenseId>, usize)> {
     let ticked = form.all("license").map(str::parse).collect::<Result<Vec<LicenseId>, _>>()?;
     if form.get("every").is_empty() {
@@ -130,7 +130,7 @@ async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Resu
     Ok((licenses, others))
 }
 
-/// The person confirms the number of all parts. Parts that wait for a second approver do not stop the others.
+/// The user confirms the total count of all parts. Parts that wait for a second approver do not block the others.
 async fn post_in_parts(console: &Console, form: &Form, rows: &[LicenseRow]) -> Result<Vec<RowDone>> {
     let (confirmation, mut impact) = (Confirmation::current(), Impact::none());
     for part in rows.chunks(ROWS_MAX).filter(|_| rows.len() > ROWS_MAX) {

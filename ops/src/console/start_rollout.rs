@@ -1,4 +1,4 @@
-//! Starts a rollout from the files that a person chose in the browser: a signed offer and the key of its signature.
+//! Starts a rollout from two uploaded files: a signed offer, and the public key that verifies it.
 
 use super::form::Form;
 use super::{Console, Shared};
@@ -14,7 +14,7 @@ use provisioning::armor::{self, Kind};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// How long the chosen group has the offer before the fleet, at least.
+/// The minimum time for which the canary group has the offer before the rest of the fleet.
 const FIRST_SECONDS: u32 = 86_400;
 
 /// The fields of the form, by name.
@@ -71,13 +71,13 @@ impl Fields {
         Ok(Fields(fields))
     }
 
-    /// All but the files, which a page cannot fill in.
+    /// All fields except the files, which a page cannot prefill.
     fn typed(&self) -> Form {
         let names = self.0.keys().filter(|name| !["offer", "key"].contains(&name.as_str()));
         names.filter_map(|name| Some((name.clone(), self.text(name).ok()?.to_owned()))).collect()
     }
 
-    /// The contents of a chosen file.
+    /// The contents of an uploaded file.
     fn file(&self, name: &str) -> Result<&[u8]> {
         let bytes = self.0.get(name).map_or(&[][..], |bytes| &bytes[..]);
         ensure!(!bytes.is_empty(), "select both files: the signed offer and the public update key");

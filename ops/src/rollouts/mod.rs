@@ -1,4 +1,4 @@
-//! What `muster update` and the console share: how a rollout starts, and how it stands.
+//! Code shared by `muster update` and the console for starting a rollout and describing its status.
 
 pub(crate) mod phases;
 pub(crate) mod windows;
@@ -24,7 +24,7 @@ pub(crate) const FAILURE_PERMILLE: u16 = 50;
 pub(crate) const SAMPLE_MIN: u32 = 20;
 pub(crate) const PER_MINUTE_MAX: u32 = 1_000;
 
-/// A signed offer and the key of its signature.
+/// A signed offer, and the public key that verifies it.
 pub(crate) struct SignedFiles {
     offer: Vec<u8>,
     key: PublicKey,
@@ -32,8 +32,8 @@ pub(crate) struct SignedFiles {
 }
 
 impl SignedFiles {
-    /// Checks the text of `offer` under the key, so that an error comes before anything is sent. `name` is for the
-    /// error.
+    /// Verifies `offer` with `key`, so that errors are reported before anything is sent. `name` is used in error
+    /// messages.
     pub(crate) fn read(name: &Path, offer: &[u8], key: PublicKey) -> Result<Self> {
         let offer = armor::decode_bytes(Kind::UpdateOffer, name, offer)?;
         let verified = SignedOffer::parse(&offer).and_then(|signed| signed.verify(&[key]));
@@ -56,7 +56,7 @@ impl SignedFiles {
     }
 }
 
-/// The rules of a rollout if nobody chooses others, with phases as `--phase` takes them.
+/// The default rollout rules, with `phases` in the format of `--phase`.
 pub(crate) fn usual_rules(phases: &str) -> Result<RolloutRules, String> {
     let Phases(phases) = parse_phases(phases)?;
     Ok(RolloutRules {
@@ -68,9 +68,9 @@ pub(crate) fn usual_rules(phases: &str) -> Result<RolloutRules, String> {
     })
 }
 
-/// Starts the rollout. It is an error if it ended before.
+/// Starts the rollout. Fails if it has already ended.
 pub(crate) async fn start(api: &Api, rollout: RolloutId, body: &CreateUpdate) -> Result<UpdateDone> {
-    // It may list thousands of first devices.
+    // The request may list thousands of canary devices.
     let done: Result<UpdateDone> = api.patient().post("/v1/updates", body).await;
     let done = done.map_err(|refused| match SignedOffer::parse(&body.offer.0) {
         Ok(offer) => name_sku(&offer.unverified().scope, refused),
@@ -88,7 +88,7 @@ pub(crate) async fn start(api: &Api, rollout: RolloutId, body: &CreateUpdate) ->
     Ok(done)
 }
 
-/// Names the SKU of an offer that no lot has. The cluster says only that a lot is unknown.
+/// Adds the offer's SKU to the error if no lot has it. The cluster reports only that a lot is unknown.
 fn name_sku(scope: &UpdateScope, refused: Error) -> Error {
     match scope {
         UpdateScope::Sku(sku) if in_words(&refused).contains(&Decline::UnknownLot.to_string()) => refused

@@ -3,12 +3,12 @@
 use control::times::{self, Unit};
 use events::vocabulary::update::RolloutPhase;
 
-/// The value of `--phase`: one phase, or several separated by blanks or commas.
+/// The value of `--phase`: one phase, or several separated by spaces or commas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Phases(pub(crate) Vec<RolloutPhase>);
 
 pub(crate) fn parse_phases(text: &str) -> Result<Phases, String> {
-    // A word with a colon begins a phase. Others are part of its span, as in `1%:1 hour 30 minutes`.
+    // A word with a colon starts a phase. Other words are part of its duration, as in `1%:1 hour 30 minutes`.
     let mut phases = Vec::<String>::new();
     for word in text.replace(" %", "%").split([' ', ',']).filter(|word| !word.is_empty()) {
         match phases.last_mut().filter(|_| !word.contains(':')) {

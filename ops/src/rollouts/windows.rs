@@ -1,4 +1,5 @@
-//! Reads and prints the windows in which terminals may install. What is printed can be read again.
+//! Parses and formats the time windows in which terminals may install an update. The formatted text can be parsed
+//! again.
 //!
 //! ```text
 //!   02:00-05:00                  every day; also 2-5, 0200-0500, 10pm-6am
@@ -19,14 +20,14 @@ const REMARKS: [&str; 4] = [NEXT_DAY, OWN_TIME, "of the terminal's own time", "l
 
 #[derive(Clone, Copy)]
 enum Token {
-    /// One bit for each.
+    /// One bit per day of the week.
     Days(u8),
     /// Minutes since midnight.
     Clock(u16),
     To,
 }
 
-/// Reads one window or several. `any` is none.
+/// Parses one or more windows. `any` yields no windows.
 pub(crate) fn read_windows(text: &str) -> Result<Vec<UpdateWindow>, String> {
     let text = text.replace(is_dash, "-").to_lowercase();
     if matches!(text.trim(), "any" | "always") {
@@ -104,7 +105,7 @@ fn tokens(mut text: &str) -> Result<Vec<Token>, String> {
         };
         tokens.push(token.ok_or_else(|| format!("`{word}` is neither a day nor a time of day"))?);
     }
-    // `2-5pm` may begin at night or in the afternoon.
+    // `2-5pm` is ambiguous: it could start at 2 a.m. or 2 p.m.
     let clocks = tokens.iter().filter(|token| matches!(token, Token::Clock(_))).count();
     match with_am_or_pm == 0 || with_am_or_pm == clocks {
         true => Ok(tokens),
@@ -124,7 +125,7 @@ pub(crate) fn minute(text: &str) -> Option<u16> {
     let (hours, minutes) = match parts[..] {
         [both] if both.len() == 4 => both.split_at_checked(2)?,
         [hours] => (hours, "0"),
-        // `2.5` may be half past two.
+        // Reject `2.5`, which could mean half past two.
         [_, minutes] if text.contains('.') && minutes.len() != 2 => return None,
         [hours, minutes] | [hours, minutes, "00"] => (hours, minutes),
         _ => return None,

@@ -1,5 +1,5 @@
-//! A node keeps the end of its log only, because its operator limited it; the rest lies in its archive. With both, every
-//! command about history says what it said while the log was whole.
+//! Tests a log whose older segments retention has moved to an archive. Given both directories, every history command
+//! must produce the same output as it did for the complete log.
 
 use crate::author::Author;
 use crate::evidence::signed;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The story of a fleet with its checkpoints, in several segments, the last of which raft still needs.
+/// A fleet's history with checkpoints, in several segments. Raft still needs the last segment.
 pub(crate) fn history(dir: &Path) -> Author {
     let mut author = signed(dir).fleet.author;
     author.restart_stopped();
@@ -25,7 +25,7 @@ pub(crate) fn history(dir: &Path) -> Author {
     author
 }
 
-/// What a node with `[retention]` does when it looks after its log and nothing may stay; where its archive lies.
+/// Archives all eligible segments, as a node with `[retention]` does, and returns the archive directory.
 pub(crate) fn retire(author: &Author) -> PathBuf {
     let archive = author.dir.join("archive/node-1");
     let dirs = (author.data().join("log"), archive.clone());
@@ -141,7 +141,7 @@ fn read_keyring(author: &Author) -> events::keyring::Keyring {
     events::keyring::Keyring::from_json(&author.keyring.to_json()).unwrap()
 }
 
-/// A command with the flags about this log, and about its archive.
+/// A command with the flags for this log and its archive.
 fn with<'a>(author: &Author, archive: Option<&'a Path>, command: &[&'a str]) -> Vec<&'a str> {
     let flags = author.flags().map(|flag| &*flag.leak());
     let archive = archive.into_iter().flat_map(|archive| ["--data", path(archive)]);

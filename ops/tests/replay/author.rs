@@ -1,4 +1,4 @@
-//! Writes a log as a node does, through the real writer, and folds it beside, as the live node does.
+//! Writes a log through the real log writer and applies it to a projector, as a running node does.
 
 use events::batch::{Batch, BatchId, EncodedEvent, HeartbeatRow, stamped};
 use events::ids::{ClusterId, LogIndex};
@@ -72,7 +72,7 @@ impl Author {
         author
     }
 
-    /// The flags that every command about this log takes.
+    /// The command-line flags that select this log.
     pub(crate) fn flags(&self) -> [String; 4] {
         let flag = |path: PathBuf| path.to_str().unwrap().to_owned();
         ["--data".into(), flag(self.data()), "--keyring".into(), flag(self.dir.join("keyring.json"))]
@@ -97,12 +97,12 @@ impl Author {
         self.log.as_ref().unwrap()
     }
 
-    /// The node stops: its log is closed in good order.
+    /// Stops the node and closes its log cleanly.
     pub(crate) fn stop(&mut self) {
         self.log.take().unwrap().close().unwrap();
     }
 
-    /// Stops and starts again: what follows lies in a segment of its own.
+    /// Restarts the node, so that later entries go into a new segment.
     pub(crate) fn restart(&mut self) {
         self.stop();
         self.open();
@@ -113,7 +113,7 @@ impl Author {
         self.open();
     }
 
-    /// A leader of the next term begins.
+    /// Starts a new leader's term.
     pub(crate) fn lead(&mut self) {
         self.term += 1;
         let index = self.append(EntryBody::Blank);
@@ -121,7 +121,7 @@ impl Author {
         self.note(index);
     }
 
-    /// Appends entries that a later leader takes back.
+    /// Appends entries that a later leader truncates.
     pub(crate) fn be_overruled(&mut self) {
         let keep = LogPosition { term: self.term, index: self.next - 1 };
         self.write(EntryBody::Batch(stamped(Timestamp::ZERO, b"never committed").into()));
@@ -132,12 +132,13 @@ impl Author {
         self.lead();
     }
 
-    /// Appends an entry of which nobody knows whether it was committed.
+    /// Appends an entry that is not known to be committed.
     pub(crate) fn leave_open(&mut self) {
         self.write(EntryBody::Batch(stamped(Timestamp::ZERO, b"not known committed").into()));
     }
 
-    /// Entries up to here were purged and came in a snapshot, those before it are not in this log; what it lacks.
+    /// Installs a snapshot of `other` and purges the log up to it. Returns the range of entries that this log now
+    /// lacks.
     pub(crate) fn take_snapshot_of(&mut self, other: &mut Author) -> Gap {
         self.stop();
         self.open();
@@ -152,7 +153,7 @@ impl Author {
         gap
     }
 
-    /// Fills a gap with what `other` holds, as a node does.
+    /// Fills a gap with entries from `other`, as a node does.
     pub(crate) fn fill(&self, gap: Gap, other: &Author) {
         let keys = || self.keyring.segment_keys().unwrap();
         let begin = EmptyLogPolicy::DangerAlwaysBegin;
@@ -207,7 +208,7 @@ impl Author {
         applied
     }
 
-    /// Commits an event of a version to come, with others around it; this version's fold passes over it.
+    /// Commits an event from a future version between two known events. This version's projector skips it.
     pub(crate) fn commit_unknown(&mut self, kind: u16, before: &Event, after: &Event) -> LogIndex {
         let mut batch = self.batch();
         batch.push(before).unwrap();
@@ -227,13 +228,13 @@ impl Author {
         assert_eq!(self.tell(event), Outcome::Accepted);
     }
 
-    /// The head of all that was committed.
+    /// The checkpoint of all committed entries.
     pub(crate) fn head(&self) -> Checkpoint {
         let (size, root) = (self.tree.size(), self.tree.frontier().root());
         Checkpoint { cluster: self.keyring.cluster, generation: Some(1), size, root }
     }
 
-    /// The cluster signs its log; the checkpoint's size.
+    /// Commits a signed checkpoint, and returns its size.
     pub(crate) fn checkpoint(&mut self) -> u64 {
         let head = self.head();
         let signature = head.signature(&self.keyring.checkpoint_key);
@@ -242,7 +243,7 @@ impl Author {
         size
     }
 
-    /// Raft needs nothing any more of what is committed; a segment that begins afterwards says so.
+    /// Marks all committed entries as no longer needed by Raft. The next segment records this.
     pub(crate) fn purge(&mut self) {
         let at = LogPosition { term: self.term, index: self.next - 1 };
         let (done, word) = channel();
@@ -250,7 +251,7 @@ impl Author {
         word.recv().unwrap().unwrap();
     }
 
-    /// The last entry.
+    /// The index of the last entry.
     pub(crate) fn index(&self) -> LogIndex {
         self.next - 1
     }

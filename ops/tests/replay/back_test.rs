@@ -1,4 +1,4 @@
-//! A log judged by other scenarios and policies, from the command line, and what is kept so that the next try reads less.
+//! Tests back-testing of scenarios and policies from the command line, and the signal cache that speeds up later runs.
 
 use crate::author::Author;
 use crate::story::{Fleet, Unit, fleet};
@@ -83,7 +83,7 @@ fn stored_signals_give_the_same_result_as_the_log_in_every_case() {
     assert_eq!(written(), before, "and nothing was made again");
 
     let middle = (author.index() / 2).to_string();
-    // Of an index within a segment, stored signals know the time only as that of the segment's end.
+    // For an index inside a segment, the signal cache knows only the time at which that segment ends.
     let without_end = |mut report: Value| {
         let end = report.as_object_mut().unwrap().remove("until").unwrap();
         (report, end.as_u64().unwrap())
@@ -120,7 +120,7 @@ fn stored_signals_give_the_same_result_as_the_log_in_every_case() {
         assert_eq!(files().len(), segments, "made anew after harm {harm}");
     }
 
-    // The node goes on.
+    // The node resumes writing.
     author.restart_stopped();
     honest.observed(&mut author);
     replayed(&mut author, 9);

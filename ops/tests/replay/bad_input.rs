@@ -1,4 +1,5 @@
-//! Folders that are no log, of another cluster, half-copied, damaged, or being written.
+//! Tests directories that contain no log, belong to another cluster, are partly copied or damaged, or are being
+//! written.
 
 use crate::author::Author;
 use crate::story::{Unit, fleet, found};
@@ -23,7 +24,7 @@ pub(crate) fn copy_log(from: &Author, to: &Path) {
     }
 }
 
-/// The index that an error says can still be read.
+/// Extracts the last readable index from an error message.
 fn readable(stderr: &str) -> u64 {
     let (_, rest) = stderr.split_once("--until ").unwrap_or_else(|| panic!("says nothing to do: {stderr}"));
     rest.split('.').next().unwrap().parse().unwrap()
@@ -50,7 +51,7 @@ fn a_folder_without_a_log_is_refused_and_says_what_was_expected() {
     assert_eq!(muster(&["replay", keyring, file]).code, 2, "no folder at all");
 }
 
-/// As a log on a full disk is.
+/// This happens when stderr goes to a file on a full disk.
 #[test]
 fn an_error_that_cannot_be_printed_keeps_its_exit_code() {
     let full = || std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
@@ -111,7 +112,7 @@ fn damage_is_named_by_file_and_offset_and_what_lies_before_it_can_be_read() {
         assert_eq!(ran.code, 5, "{verb:?}: {}", ran.stderr);
         assert!(ran.stderr.contains(path(&damaged)), "{verb:?}: {}", ran.stderr);
     }
-    // The last entries lie behind it, and nothing else is read for them.
+    // The last entries come after the damage, and `tail` reads nothing before them.
     let ran = muster(&["log", "tail", data, folder, keyring, file, "-n", "2"]);
     assert_eq!((ran.code, ran.stdout.lines().count()), (0, 2), "{}", ran.stderr);
 }

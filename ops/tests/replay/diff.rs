@@ -1,4 +1,4 @@
-//! What changed, for whom, and by which entry.
+//! Tests `muster replay diff`: what changed, for which devices, and which entry caused it.
 
 use crate::author::Author;
 use crate::story::{Unit, by_hand, code, fleet, found};
@@ -63,7 +63,7 @@ fn two_nodes_folders_that_hold_the_same_are_equal_and_others_part_at_a_named_ent
         found(author);
         units.push(Unit::alive(author, 1));
     }
-    // Batches name the node that made them, so the same things done on two nodes are different entries.
+    // A batch records the node that created it, so the same events on two nodes produce different entries.
     first.restart();
     second.restart();
     let keyring = first.dir.join("keyring.json");

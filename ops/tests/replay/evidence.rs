@@ -1,4 +1,4 @@
-//! The log as evidence: proofs for somebody who has the public key alone, and what gives an altered log away.
+//! Tests tamper evidence: proofs that need only the public key, and the detection of an altered log.
 
 use crate::author::Author;
 use crate::bad_input::flip;
@@ -21,7 +21,7 @@ use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The story of `fleet`, signed by its cluster in the middle and near the end; closed in good order.
+/// The cleanly closed log of `fleet`, with checkpoints in the middle and near the end.
 pub(crate) struct Signed {
     pub(crate) fleet: Fleet,
     /// Sizes of its checkpoints.
@@ -105,7 +105,8 @@ fn a_changed_byte_anywhere_in_a_nodes_folder_is_found_and_named_by_file_and_offs
     for (number, file) in files.iter().enumerate() {
         let length = std::fs::metadata(file).unwrap().len() as usize;
         let is_last_log = file.starts_with(author.data().join("log")) && number + 2 == files.len();
-        // Headers byte by byte, in the first file and the snapshot; elsewhere here and there, the ends included.
+        // Corrupt the first file and the snapshot densely to cover their headers. Sample the other files, including
+        // their ends.
         let step = if number <= 1 || file.extension().is_some_and(|end| end == "snap") { 3 } else { 11 };
         let header = (0..length.min(160)).step_by(step);
         let body = (160..length).step_by((length / 24).max(1)).chain([length - 1]);
@@ -116,7 +117,7 @@ fn a_changed_byte_anywhere_in_a_nodes_folder_is_found_and_named_by_file_and_offs
             let torn = said["torn_tail"].as_str().unwrap_or_default();
             let named = said["fault"].as_str().unwrap_or_default();
             let found = (code == 5 && named.contains(path(file)) && named.contains("offset"))
-                // Nothing after it says that the very last frame ever reached the disk; it is told all the same.
+                // Nothing proves that the last frame was ever durable, so it is reported as an incomplete write.
                 || (is_last_log && torn.contains(path(file)) && torn.contains("offset"));
             assert!(found, "byte {at} of {} ({length}): {code} {said_all}", file.display());
             flip(file, at);
@@ -127,7 +128,7 @@ fn a_changed_byte_anywhere_in_a_nodes_folder_is_found_and_named_by_file_and_offs
     assert_eq!(verify(author, &[]).0, 0, "all was put back");
 }
 
-/// A node that starts again far behind the others applies old entries, and may sign them before it is near.
+/// A node that restarts far behind the others applies old entries, and may sign them before it catches up.
 #[test]
 fn a_head_that_was_signed_long_before_it_was_committed_is_judged_by_its_root_all_the_same() {
     let dir = tempfile::tempdir().unwrap();
@@ -153,7 +154,7 @@ fn a_head_that_was_signed_long_before_it_was_committed_is_judged_by_its_root_all
     assert!(said["fault"].as_str().unwrap().contains("was signed"), "{said}");
 }
 
-/// Writes the whole log anew as somebody does who holds the segment keys, with one entry changed.
+/// Rewrites the whole log with one entry changed, as an attacker with the segment keys could.
 pub(crate) fn rewrite(author: &Author, to: &Path, change: impl Fn(&mut LogEntry)) {
     let keys = || author.keyring.segment_keys().unwrap();
     let reader = LogReader::open(Arc::new(OsDisk), author.data().join("log"), keys()).unwrap();
@@ -170,7 +171,7 @@ pub(crate) fn rewrite(author: &Author, to: &Path, change: impl Fn(&mut LogEntry)
     log.close().unwrap();
 }
 
-/// Nobody ever ordered what this entry orders.
+/// Changes the expiration of this entry's command, which makes it a command that nobody issued.
 fn hide_order(entry: &mut LogEntry) {
     let EntryBody::Batch(payload) = &entry.body else { panic!("no batch") };
     let (stamp, bytes) = split_stamp(payload).unwrap();
@@ -238,7 +239,7 @@ fn an_entry_altered_between_two_checkpoints_is_placed_between_them() {
     let author = &signed.fleet.author;
     let altered = dir.path().join("altered");
     let [from, to] = signed.sizes;
-    // The stamp of an entry of which no checkpoint is made before the second one.
+    // Change the timestamp of an entry that only the second checkpoint covers.
     let late = to - 1;
     rewrite(author, &altered, |entry| {
         if entry.at.index == late
@@ -288,7 +289,7 @@ fn a_checkpoint_that_somebody_kept_finds_a_log_that_was_rolled_back_or_written_a
     assert!(ran.stderr.contains(path(&kept)) && ran.stderr.contains("signature"), "{}", ran.stderr);
 }
 
-/// Proves from the folder, and checks with the public file alone.
+/// Creates a proof from the data directory, and verifies it with only the public key file.
 fn shown(author: &Author, asked: &[&str], since: &[&str]) -> Value {
     let flags = author.flags();
     let proof = author.dir.join("a.proof");
@@ -342,7 +343,7 @@ fn growth_is_proven_from_one_checkpoint_of_the_cluster_to_another_and_a_changed_
     let author = &signed.fleet.author;
     let [data, folder, keyring, file] = &author.flags();
     let older = dir.path().join("older.checkpoint");
-    // What an auditor kept from the time of the first one.
+    // The copy that an auditor kept from the time of the first checkpoint.
     let earlier = dir.path().join("earlier/log");
     std::fs::create_dir_all(&earlier).unwrap();
     for number in 1..4 {

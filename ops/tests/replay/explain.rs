@@ -1,4 +1,4 @@
-//! The whole story of a device, from files.
+//! Tests reading the complete history of a device from log files.
 
 use crate::author::Author;
 use crate::story::{Unit, by_hand, fleet, found};

@@ -1,4 +1,4 @@
-//! Tables for other programs: the same rows in every format, whole or not at all.
+//! Tests `muster replay export`: every format has the same rows, and a file is written completely or not at all.
 
 use crate::author::Author;
 use crate::story::{Fleet, Unit, fleet, found};
@@ -209,7 +209,7 @@ fn an_interrupted_export_to_stdout_does_not_say_that_nothing_was_written() {
     let mut child = child.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut rows = BufReader::new(child.stdout.take().unwrap()).lines();
     rows.next().unwrap().unwrap();
-    // It waits for who reads, so it is in the middle.
+    // The export is blocked on its reader, so it is still in progress.
     let pid = child.id().to_string();
     assert!(std::process::Command::new("kill").args(["-INT", &pid]).status().unwrap().success());
     assert!(rows.count() > 0);
@@ -218,7 +218,7 @@ fn an_interrupted_export_to_stdout_does_not_say_that_nothing_was_written() {
     assert_eq!(ended.status.code(), Some(130), "{said}");
     assert!(said.contains("interrupted; the output is incomplete"), "{said}");
 
-    // It ends also if nobody reads its rows any more.
+    // The export also exits if nothing reads its output anymore.
     let mut child = command(&["replay", "export", "--table", "heartbeats", data, folder, keyring, file]);
     let mut child = child.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut rows = BufReader::new(child.stdout.take().unwrap()).lines();

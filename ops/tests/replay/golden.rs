@@ -1,8 +1,8 @@
-//! Logs that versions of muster have written: every later one reads them, and gives them the same meaning.
+//! Golden logs written by earlier versions. Every later version must read them and derive the same state.
 //!
-//! `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p muster golden` writes a log for this version if there is none; one that is
-//! there is never touched, but the digest of this version's level is written beside it. Its keyring guards nothing else.
-//! The digest of a released level never changes.
+//! `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p muster golden` writes a log for this version if there is none. It never
+//! modifies an existing log, but records the digest for this version's feature level next to it. The keyrings of these
+//! logs protect nothing else. The digest of a released feature level never changes.
 
 use crate::author::Author;
 use crate::story::{LOT, STATION, Unit, by_hand, code, found, record};
@@ -54,7 +54,7 @@ fn write_log(dir: &Path) -> Value {
     honest.resume(&mut author);
     honest.observed(&mut author);
     honest.drain(&mut author, 5);
-    // Its own code again, which level 7 takes for a root that nothing demands.
+    // The device enters its own code again. Feature level 7 treats this as a new root session that nothing required.
     honest.activate(&mut author, code(1));
     honest.observed(&mut author);
     move_licenses(&mut author, &owner, &heir);
@@ -99,7 +99,7 @@ fn refuse(author: &mut Author) {
     let (at, source) = (Timestamp::from_millis(author.now), || "eu.attic-9".parse().unwrap());
     let forged =
         RejectionCount { source: source(), reason: RejectionReason::NotAuthentic, device: None, count: 40 };
-    // More than level 5 let pass before it raised a flag, and fewer than level 6 does.
+    // Enough rejections to raise a flag at feature level 5, but not at level 6.
     let guessed =
         RejectionCount { source: source(), reason: RejectionReason::CodeRefused, device: None, count: 9 };
     let entries = vec![forged, guessed];
@@ -141,7 +141,7 @@ fn flags(dir: &Path) -> [String; 4] {
     ["--data".into(), flag("data"), "--keyring".into(), flag("keyring.json")]
 }
 
-/// A device's and a lot's secret under the next key.
+/// Re-encrypts a device secret and a lot secret with the next key.
 fn rewrap(author: &mut Author, device: DeviceId) {
     let anew = |byte| Wrapped { key: 2, salt: [byte; 16], sealed: vec![byte; 48] };
     author.accept(SecretsRewrapped {
@@ -174,7 +174,7 @@ fn replays_to_its_pinned_digest(version: &str) {
     let pinned: Value = serde_json::from_slice(&std::fs::read(dir.join("digest.json")).unwrap()).unwrap();
     let [data, folder, keyring, file] = &flags(&dir);
     let said = muster_json(&["replay", data, folder, keyring, file]);
-    // Level 10 was the last to fold this log by other rules. Every later version gives its digest.
+    // Feature level 10 was the last to change how this log is applied. Every later version produces its digest.
     let digest = pinned["later"].get("10").unwrap_or(&pinned["digest"]);
     assert_eq!((&said["applied"], &said["digest"]), (&pinned["index"], digest));
     let verified = muster_json(&["log", "verify", data, folder, keyring, file]);
@@ -186,7 +186,7 @@ fn golden_log_of_level_9_holds_every_kind_that_the_version_knew() {
     holds_every_kind_of("0.1-level-9", 9);
 }
 
-/// Kinds that come with a later version belong into that version's golden log.
+/// Event kinds from a later version belong in that version's golden log.
 #[track_caller]
 fn holds_every_kind_of(version: &str, level: u16) {
     let [data, folder, keyring, file] = &flags(&golden(version));

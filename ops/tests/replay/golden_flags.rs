@@ -1,4 +1,5 @@
-//! Until scenarios are adopted the fold finds what version 0.1 found, under the same names: people and orders refer to them.
+//! Until scenarios are adopted, the projector must raise the same flags as version 0.1, with the same IDs, because
+//! operators and commands refer to them.
 
 use crate::{muster, path};
 use serde_json::{Value, json};

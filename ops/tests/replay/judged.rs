@@ -1,7 +1,8 @@
-//! What a released version made of its log: what became of each event, which flags it raised, what was ordered, how
-//! devices stood. A log is judged the same for ever.
+//! Checks that this version interprets a log as the released version did: the same event outcomes, flags, commands and
+//! device states. The interpretation of a log must never change.
 //!
-//! The tables in each folder `judged` were exported by the version that wrote the log. Later ones may say more, and nothing else.
+//! The tables in each `judged` directory were exported by the version that wrote the log. Later versions may add
+//! information, but not change any.
 
 use crate::{muster, path};
 use serde_json::Value;
@@ -30,7 +31,7 @@ fn the_attacks_on_each_recorded_release_are_judged_as_it_did() {
     }
 }
 
-/// Exports each table that `judged` holds.
+/// Exports each table that is in `judged`, and compares the two.
 fn is_judged_so(data: &Path, keyring: &Path, judged: &Path, as_then: fn(&Value) -> Value) {
     for file in judged.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
         let table = file.file_stem().unwrap().to_str().unwrap();
@@ -47,7 +48,8 @@ fn is_judged_so(data: &Path, keyring: &Path, judged: &Path, as_then: fn(&Value) 
     }
 }
 
-/// A field's value as release `be4b88a` wrote it. There two names in the data of events had two types.
+/// Converts a field's value to the format of release `be4b88a`, in which two names in the event data each had two
+/// types.
 fn as_released(value: &Value) -> Value {
     let mut value = value.clone();
     for (now, then) in [("from_device", "from"), ("mismatched_bits", "mismatched")] {

@@ -1,4 +1,4 @@
-//! Key-encryption keys rotated in the keyring's file, while the log under the old ones stays as it is.
+//! Tests that rotating key-encryption keys in the keyring file leaves the log under the old keys unchanged.
 
 use crate::author::Author;
 use crate::story::{Unit, found};
@@ -58,7 +58,7 @@ fn what_would_lose_history_or_lock_nodes_out_is_refused_and_the_file_stays() {
         (&["retire", "--purpose", "segment", "--key", "1"], "history"),
         (&["retire", "--purpose", "session", "--key", "2"], "seals what is new"),
         (&["retire", "--purpose", "session", "--key", "9"], "no key 9"),
-        // The second of two is refused: neither is done.
+        // The second purpose is rejected, so neither is applied.
         (&["promote", "--purpose", "device", "--purpose", "session"], "no key is staged"),
     ] {
         let ran = muster(&[&["keys"][..], arguments, &[keyring, file]].concat());

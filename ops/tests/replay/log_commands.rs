@@ -1,4 +1,4 @@
-//! `muster log`: entries one by one, the last ones, and all of them counted.
+//! Tests `muster log cat`, `tail` and `stat`.
 
 use crate::author::Author;
 use crate::story::{Unit, fleet, found};
@@ -40,7 +40,7 @@ fn tail_follows_a_running_node_across_its_restart() {
     let mut author = Author::begin(dir.path());
     found(&mut author);
     let mut unit = Unit::alive(&mut author, 1);
-    // What was committed reaches the file for sure when the log is closed.
+    // Closing the log guarantees that the committed entries are in the file.
     author.restart();
     let [data, folder, keyring, file] = &author.flags();
     let mut child = command(&["log", "tail", data, folder, keyring, file, "--json", "--follow", "-n", "1"])

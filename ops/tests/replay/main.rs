@@ -1,4 +1,4 @@
-//! History from the command line: the real program over logs that the real writer wrote.
+//! Tests the history commands by running the real binary on logs from the real log writer.
 
 #![allow(clippy::unwrap_used, reason = "a story that meets an error has failed")]
 
@@ -26,14 +26,14 @@ mod what_if;
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// What a command did.
+/// The result of running a command.
 struct Ran {
     code: i32,
     stdout: String,
     stderr: String,
 }
 
-/// The program, without anything of the caller's environment that it reads.
+/// A command for the binary, without the environment variables that it would read.
 fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_muster"));
     command.args(arguments).env_remove("MUSTER_CONTEXT").env_remove("MUSTER_NODE_CONFIG");
@@ -46,7 +46,7 @@ fn muster(arguments: &[&str]) -> Ran {
     Ran { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
 }
 
-/// It must succeed; returns its JSON.
+/// Runs a command that must succeed, and returns its JSON output.
 #[track_caller]
 fn muster_json(arguments: &[&str]) -> serde_json::Value {
     let mut with_json = arguments.to_vec();

@@ -1,4 +1,4 @@
-//! Logs that are made to measure with: what nodes would have written, and nothing half-written.
+//! Tests `muster log make`: it writes what nodes would have written, and leaves no partial output.
 
 use crate::{command, muster, muster_json, path};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! The state at any moment is the one that the live node had.
+//! Tests that the replayed state at any point equals the state that the running node had.
 
 use crate::author::Author;
 use crate::bad_input::copy_log;
@@ -36,7 +36,7 @@ fn a_time_means_the_last_entry_that_is_not_later() {
         (Timestamp::from_millis(stamp).to_string(), &quiet["digest"]),
         (Timestamp::from_millis(stamp + 3_600_000).to_string(), &quiet["digest"]),
         ("2025-10-10 23:00".to_owned(), &ended["digest"]),
-        // A day is all of it.
+        // A day is included in full.
         (last_day.to_string()[..10].to_owned(), &ended["digest"]),
         ("2025-10-09T12:00:00+02:00".to_owned(), &quiet["digest"]),
     ] {

@@ -1,10 +1,10 @@
-//! How far a long command is: told on stderr where somebody asked or looks, never in the answer.
+//! Tests progress reporting: it goes to stderr on request or on a TTY, and never into the output.
 
 use crate::evidence::{Signed, signed};
 use crate::muster;
 use serde_json::Value;
 
-/// Commands that read whole logs, with what they need beside the log.
+/// Commands that read entire logs, with their other arguments.
 const LONG: [&[&str]; 10] = [
     &["log", "verify"],
     &["log", "stat"],
@@ -29,7 +29,7 @@ fn run(signed: &Signed, command: &[&str], more: &[&str]) -> crate::Ran {
     ran
 }
 
-/// The percentages told, in their order.
+/// The reported percentages, in order.
 fn percents(stderr: &str) -> Vec<u64> {
     stderr.lines().map(|line| line.split_once(" % read, log index ").unwrap().0.parse().unwrap()).collect()
 }
@@ -54,7 +54,7 @@ fn a_long_command_shows_its_progress_on_request_and_not_in_its_answer() {
     }
 }
 
-/// As many folders as there are make up the whole, and each pass over them its part.
+/// The total covers all directories, and each pass over them counts for its share.
 #[test]
 fn what_is_read_to_its_end_ends_near_a_hundred_percent_with_several_folders_too() {
     let dir = tempfile::tempdir().unwrap();

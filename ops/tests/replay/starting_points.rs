@@ -1,4 +1,5 @@
-//! Commands begin at the last starting point before their span, and answer as they do from the first entry.
+//! Tests that commands start at the last replay snapshot before their range, and produce the same output as from the
+//! first entry.
 
 use crate::archive::{history, retire};
 use crate::author::Author;
@@ -17,7 +18,7 @@ fn run(author: &Author, command: &str) -> Ran {
     muster(&words.collect::<Vec<_>>())
 }
 
-/// The lines of its answer, without what measures the run.
+/// The lines of a command's output, without the performance measurements.
 #[track_caller]
 fn answer(author: &Author, command: &str) -> Vec<Value> {
     let ran = run(author, command);
@@ -30,7 +31,7 @@ fn answer(author: &Author, command: &str) -> Vec<Value> {
     lines
 }
 
-/// Pins a point before each of these entries; the files of all points.
+/// Pins a replay snapshot before each of these entries, and returns the files of all snapshots.
 fn pin(author: &Author, before: impl IntoIterator<Item = u64>) -> Vec<PathBuf> {
     let flags: String = before.into_iter().map(|index| format!(" --before {index}")).collect();
     let report = answer(author, &format!("log index{flags}")).remove(0);
@@ -38,7 +39,7 @@ fn pin(author: &Author, before: impl IntoIterator<Item = u64>) -> Vec<PathBuf> {
     points.iter().map(|point| point["file"].as_str().unwrap().into()).collect()
 }
 
-/// Each command that reads a span, for one that begins at a moment.
+/// Every command that reads a range of the log, starting at `since`.
 fn commands(since: &str, last: u64, dir: &Path) -> Vec<String> {
     let (settings, device) = (dir.join("other.toml"), provisioned(2).device);
     std::fs::write(&settings, "restrict_clones = false\n").unwrap();

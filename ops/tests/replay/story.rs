@@ -1,4 +1,4 @@
-//! What happens to a small fleet: burned, activated, heard, cloned, restricted, reinstated.
+//! Builds the history of a small fleet: provisioning, activation, heartbeats, cloning, restriction and reinstatement.
 
 use crate::author::Author;
 use events::batch::HeartbeatRow;
@@ -20,7 +20,7 @@ use projector::{Outcome, WantOperation};
 pub(crate) const LOT: LotId = LotId::from_bytes([1; 4]);
 pub(crate) const STATION: StationId = StationId::from_bytes([2; 4]);
 
-/// A terminal as far as the log knows it.
+/// A terminal, as recorded in the log.
 pub(crate) struct Unit {
     pub(crate) device: DeviceId,
     pub(crate) slot: u32,
@@ -106,7 +106,7 @@ impl Unit {
         Unit { device, slot, epoch: 0, sequence: 0, random: unit * 1000, number: 0 }
     }
 
-    /// Burned, activated and heard once.
+    /// A terminal that is provisioned and activated, and has sent one heartbeat.
     pub(crate) fn alive(author: &mut Author, unit: u32) -> Self {
         let mut this = Unit::burned(author, unit);
         this.activate(author, code(unit));
@@ -172,7 +172,7 @@ impl Unit {
         (self.epoch, self.sequence) = (epoch, 0);
     }
 
-    /// The next heartbeat, told as an event.
+    /// Commits the next heartbeat as an event.
     pub(crate) fn observed(&mut self, author: &mut Author) -> LogIndex {
         self.sequence += 1;
         self.number += 1;
@@ -192,7 +192,7 @@ impl Unit {
         author.index()
     }
 
-    /// The next heartbeat, which brings what an outage kept the terminal from saying.
+    /// Commits the next heartbeat, with the heartbeats that the terminal spooled during an outage.
     pub(crate) fn drain(&mut self, author: &mut Author, bodies: u32) {
         self.sequence += 1;
         let missed = self.number + 1..=self.number + bodies;
@@ -241,8 +241,8 @@ impl Unit {
         }
     }
 
-    /// Two hold one secret: heartbeats of one sequence and other content, until policy restricts the device. Returns
-    /// the log index of the order.
+    /// Simulates a clone: sends heartbeats with the same sequence number but different content, until a policy
+    /// restricts the device. Returns the log index of that command.
     pub(crate) fn be_cloned(&mut self, author: &mut Author) -> LogIndex {
         while author.fold.wanted_operations().is_empty() {
             self.observed(author);
@@ -275,12 +275,12 @@ fn boot(n: u32) -> BootId {
     BootId::from_bytes(bytes)
 }
 
-/// Everything that a test wants to look back at.
+/// The log, and the devices and indices that tests refer to.
 pub(crate) struct Fleet {
     pub(crate) author: Author,
     pub(crate) honest: Unit,
     pub(crate) cloned: Unit,
-    /// Before the clone spoke.
+    /// A log index before the clone's first message.
     pub(crate) quiet: LogIndex,
     pub(crate) ordered: LogIndex,
 }

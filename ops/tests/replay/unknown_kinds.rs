@@ -1,4 +1,4 @@
-//! Events of a version to come: a live node halts, who only reads may pass over them, counted.
+//! Tests events from a future version: a running node halts, but offline readers may skip and count them.
 
 use crate::author::Author;
 use crate::story::{Unit, by_hand, found};
@@ -57,7 +57,7 @@ fn replay_halts_at_an_unknown_kind_unless_a_flag_allows_to_skip_it() {
     assert_eq!(stat["events"]["unknown kind 60000"]["count"], 1);
 }
 
-/// A log with one event of a kind to come, in one entry with the end of a flag.
+/// A log with one event of a future kind, in the same entry that closes a flag.
 fn log_to_come(dir: &std::path::Path) -> Author {
     let mut author = Author::begin(dir);
     found(&mut author);
@@ -104,7 +104,7 @@ fn with_other_settings_the_same_events_are_skipped_and_the_others_still_count() 
     let dir = tempfile::tempdir().unwrap();
     let author = log_to_come(dir.path());
     let [data, folder, keyring, file] = &author.flags();
-    // The flag is raised earlier, and so has another id there.
+    // With these settings, the flag is raised earlier and therefore has a different ID.
     let other = dir.path().join("other.toml");
     std::fs::write(&other, "replay = { capacity = 3, leak_every_ms = 6000 }\n").unwrap();
     let said = muster_json(&[

@@ -1,4 +1,4 @@
-//! One log under two settings: what would have been, for whom, and why.
+//! Tests comparing one log under two sets of settings: what would differ, for which devices, and why.
 
 use crate::author::Author;
 use crate::story::{Fleet, Unit, by_hand, fleet, found};
@@ -97,7 +97,7 @@ fn a_fleet_that_automation_did_not_want_to_restrict_would_have_been() {
     let ordered = unit.be_cloned(&mut author);
     unit.obey(&mut author, ordered);
     author.stop();
-    // The breaker of the first stops everything, so that nothing is restricted; the second is as live nodes are.
+    // In the first settings, the circuit breaker blocks every restriction. The second are those of running nodes.
     let file = settings(dir.path(), "[breaker]\nalways_allowed = 0\nfleet_permille = 0\n");
     let said = diff(&author, path(&file), "default");
     let changes = said["devices"][0]["changes"].as_array().unwrap();

@@ -1,4 +1,4 @@
-//! `muster cluster backup` and `adopt-archive`: one node's files, on its machine.
+//! `muster cluster backup` and `adopt-archive`: commands that work on one node's files, on that node's host.
 
 use crate::cli::Global;
 use crate::cli::answer::fields;
@@ -103,7 +103,7 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
     let options = TakeOptions { config: &config, keyring: &keyring, keys: &keys, full: arguments.full, now };
     let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
     let upload = arguments.upload.as_deref().map_or(Ok(()), |program| upload(program, &new.backup.dir));
-    // Also after a failed upload, so that an outage of the remote store does not fill the disk.
+    // Prune even after a failed upload, so that an outage of the remote store does not fill the disk.
     let pruned = match (arguments.keep_last, arguments.keep_daily) {
         (None, None) => Ok(Vec::new()),
         (last, daily) => store.prune(KeepPolicy { last: last.unwrap_or(0), daily: daily.unwrap_or(0) }),
@@ -150,7 +150,7 @@ fn upload(program: &Path, backup: &Path) -> Result<()> {
             ),
         )
     };
-    // Standard output is for the report.
+    // Redirect the program's output to stderr, because stdout is reserved for the report.
     match Command::new(program).arg(backup).stdout(std::io::stderr()).status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(failed(status.to_string())),

@@ -10,7 +10,7 @@ use control::output::say;
 use nodes::api::shapes::{Done, SetHeartbeatInterval, Status};
 use nodes::config::HEARTBEAT_MS;
 
-/// A longer interval is slow to undo, so a person must confirm it.
+/// A longer interval is slow to undo, so the operator must confirm it.
 const CONFIRM_ABOVE_MILLIS: u32 = 10 * 60_000;
 
 /// Change the heartbeat interval of the running cluster

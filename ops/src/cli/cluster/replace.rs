@@ -1,4 +1,4 @@
-//! `muster cluster replace`: creates the files of new nodes, which a backup is then restored to.
+//! `muster cluster replace`: creates the files for replacement nodes, onto which the operator then restores a backup.
 
 use super::{even, host_and_region, model_node};
 use crate::cli::Global;

@@ -1,4 +1,5 @@
-//! `muster cluster restore`: checks what it needs, shows what it will keep and lose, and fills a node's data directory.
+//! `muster cluster restore`: checks the preconditions, shows what will be kept and lost, and restores a node's data
+//! directory.
 
 use super::backup::{BackupReport, load, with_code, with_progress};
 use crate::cli::Global;

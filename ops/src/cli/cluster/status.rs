@@ -14,7 +14,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// One node's answer, or the reason why there is none.
+/// One node's status, or the reason why it is unavailable.
 #[derive(Serialize)]
 struct NodeStatus {
     url: String,
@@ -26,15 +26,15 @@ struct NodeStatus {
 
 #[derive(Serialize)]
 struct ClusterStatus {
-    /// The leader that a majority of the voters agrees on; none without one.
+    /// The leader that a majority of the voters agrees on, if any.
     leader: Option<u64>,
     /// All nodes that answered have the same digest at the latest common index.
     digests_equal: bool,
-    /// All nodes that answered have the same receivers of webhooks.
+    /// All nodes that responded have the same webhook receivers.
     webhooks_equal: bool,
     regions: Vec<RegionStatus>,
     nodes: Vec<NodeStatus>,
-    /// The worst first.
+    /// Health issues, most severe first.
     troubles: Vec<ClusterTrouble>,
 }
 
@@ -60,7 +60,7 @@ pub(super) async fn status(global: &Global) -> Result<()> {
     }
 }
 
-/// Whether nothing stops automation, not even for one lot or region.
+/// Whether automation is running for all lots and regions.
 fn runs(status: &Status) -> bool {
     status.automation.running && !status.breaker.open && status.stopped_parts.is_empty()
 }
@@ -182,7 +182,7 @@ fn human_recovery(reached: &[&Status]) -> String {
     backup.into_iter().chain(restore).collect()
 }
 
-/// Whether an upgrade is under way.
+/// Describes the upgrade in progress, if any.
 fn human_upgrade(reached: &[&Status]) -> String {
     let upgraded = reached.iter().filter(|status| status.level.is_some());
     let Some(newest) = upgraded.max_by_key(|status| status.applied) else { return String::new() };

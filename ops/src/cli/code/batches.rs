@@ -1,4 +1,4 @@
-//! Code batches and resellers, with their counts.
+//! Lists code batches and resellers, with their code counts.
 
 use crate::cli::Global;
 use anyhow::Result;

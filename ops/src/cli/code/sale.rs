@@ -1,4 +1,4 @@
-//! The codes of an order or a batch.
+//! Commands for the codes of an order or a batch.
 
 use crate::cli::answer::fields;
 use crate::cli::license::code_in;

@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct UnsentNote {
-    /// For a person who finds the note.
+    /// Instructions for a user who opens the marker file.
     pub(super) what_to_do: String,
     pub(super) batch: CodeBatchId,
     pub(super) reference: Option<String>,
 }
 
 impl UnsentNote {
-    /// The note beside this file of codes, if there is one.
+    /// Reads the marker file of this code file, if there is one.
     pub(super) fn read(codes: &Path) -> Result<Option<UnsentNote>> {
         let note = beside(codes);
         if !note.exists() {
@@ -34,7 +34,8 @@ impl UnsentNote {
         write_secret(&beside(codes), &serde_json::to_vec_pretty(self)?)
     }
 
-    /// The codes are valid now. A note that cannot be removed only leads to a needless `--resume`.
+    /// Removes the marker once the codes are valid. Errors are ignored, because a leftover marker only causes an
+    /// unnecessary `--resume`.
     pub(super) fn remove(codes: &Path) {
         let _ = std::fs::remove_file(beside(codes));
     }

@@ -146,7 +146,7 @@ async fn standing(api: &Api, device: DeviceId) -> Option<String> {
     Some(format!("{device} is {}", explanation.sentence))
 }
 
-/// The line that repeats `--for` or `--within`.
+/// An output line that echoes the duration from `--for` or `--within`.
 fn lasts(order: &OrderOperation) -> String {
     order
         .for_seconds
@@ -194,7 +194,7 @@ struct RefusedLine {
     why: String,
 }
 
-/// A device of the list, and its line.
+/// A line number in the list, and the device on that line.
 pub(super) type ListedDevice = (usize, DeviceId);
 
 async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOperation) -> Result<()> {
@@ -202,7 +202,7 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
     let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
         let request = |devices| OrderMany { devices, order: order.clone() };
         match post_part(api, "/v1/operations", request, some, totals).await {
-            // A node of an earlier version takes orders for single devices only.
+            // Older nodes accept commands only for one device at a time.
             Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
                 one_by_one(api, some, order, totals).await
             }
@@ -212,7 +212,8 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
     for_list(global, (file, consent, is_harmful), (order.kind.as_str(), &lasts(order)), send).await
 }
 
-/// Sends the devices of a file in parts, and prints the totals with `note` after them. `name` is the command.
+/// Sends the devices from a file in batches, and prints the totals followed by `note`. `name` is the name of the
+/// command.
 pub(super) async fn for_list(
     global: &Global,
     (file, consent, is_harmful): (&Path, Consent, bool),
@@ -238,7 +239,7 @@ pub(super) async fn for_list(
     fail_if_refused(totals.refused.len(), devices.len(), "device")
 }
 
-/// Sends one request about these devices.
+/// Sends one request for a batch of devices.
 pub(super) async fn post_part<T: Serialize>(
     api: &Api,
     path: &str,
@@ -321,7 +322,7 @@ mod tests {
             in_lines(&totals, OperationKind::Restrict),
             "restrict was already applied to 1 device, so nothing changed"
         );
-        // The first answer was lost.
+        // The first response was lost.
         totals.note((2, device), answer(true), true);
         let first = "restrict issued for 1 device; already applied to 1";
         assert_eq!(in_lines(&totals, OperationKind::Restrict), first);

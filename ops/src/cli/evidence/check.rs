@@ -31,7 +31,7 @@ pub(crate) struct CheckArguments {
 #[derive(Serialize)]
 struct CheckReport {
     cluster: ClusterId,
-    /// None in a checkpoint of an older version.
+    /// `None` for a checkpoint from an older version.
     generation: Option<Generation>,
     /// The number of entries that the checkpoint covers.
     size: u64,

@@ -1,4 +1,4 @@
-//! `muster log checkpoint`: signs the head of the log, by the cluster or from a directory.
+//! `muster log checkpoint`: asks the cluster to sign a checkpoint, or signs one offline from a data directory.
 
 use super::history::{FolderHistory, not_proven};
 use super::put;

@@ -1,4 +1,4 @@
-//! The Merkle tree of the logs in directories.
+//! Provides the Merkle tree of a log that is read from data directories.
 
 use crate::cli::Global;
 use crate::cli::progress::Progress;
@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Directories of one cluster as one history.
+/// The directories of one cluster, read as a single log.
 pub(super) struct FolderHistory<'a> {
     global: &'a Global,
     shows_progress: bool,
@@ -40,7 +40,7 @@ impl<'a> FolderHistory<'a> {
     }
 
     pub fn tree(&self) -> LogTree<'_, &Self> {
-        // The index in an archive covers more than its segments.
+        // An archive's hash index covers more entries than its segments contain.
         let size_max = match self.index.dirs.iter().all(|dir| dir.join(MANIFEST_FILE).exists()) {
             true => {
                 self.readers.iter().filter_map(LogReader::last_committed).max().map_or(0, |last| last + 1)

@@ -1,4 +1,4 @@
-//! `muster log prove`: proves that an entry or one item of it is in the log, or that the log only grew.
+//! `muster log prove`: creates an inclusion proof for an entry or one of its items, or a consistency proof.
 
 use super::history::{FolderHistory, not_proven};
 use super::{open_note, put, read_document};
@@ -64,7 +64,7 @@ pub(crate) async fn prove(global: &Global, arguments: ProveArguments) -> Result<
     put(global, arguments.out.as_deref(), &proof, size)
 }
 
-/// The request to a node. The node checks the older checkpoint; only its size is read here.
+/// Builds the query for a node. Only the size of the older checkpoint is read here; the node verifies it.
 fn query(arguments: &ProveArguments, since: Option<&str>) -> Result<String> {
     Ok(match (arguments.index, arguments.item, since) {
         (Some(index), Some(item), _) => format!("/v1/proofs?index={index}&item={item}"),

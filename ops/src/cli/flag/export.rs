@@ -1,4 +1,4 @@
-//! `muster flag export`: findings for a SIEM.
+//! `muster flag export`: exports flags for a SIEM.
 
 use super::ListArguments;
 use crate::cli::Global;
@@ -16,7 +16,7 @@ use nodes::api::shapes::{Cursor, FlagPage};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Flags of one page.
+/// Flags per request.
 const FLAGS_AT_ONCE: usize = 1_000;
 
 /// Export flags for a SIEM as JSON Lines, in log order
@@ -77,14 +77,14 @@ async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result
             break;
         }
     }
-    // What happened while the pages were read is in some of them only. It is left to the next run.
+    // Only some pages reflect the changes that happened during pagination, so leave those changes to the next run.
     told.retain(|told| told.index <= through);
     told.sort_by_key(|told| told.index);
     Ok(told)
 }
 
-/// The kinds that this version does not know, by the ids of their flags; a known kind takes their place in the page. The next
-/// run goes on behind these flags, so they must not be left out.
+/// Replaces each flag kind that this version does not know with a known one, and returns the original kinds by flag ID.
+/// These flags must not be skipped, because the next run continues after them.
 fn take_unknown_kinds(page: &mut Value) -> BTreeMap<String, String> {
     let take = |flag: &mut Value| {
         let kind = flag["kind"].as_str().filter(|kind| kind.parse::<FlagKind>().is_err())?.to_owned();

@@ -1,4 +1,4 @@
-//! `muster flag report`: an attack in a few lines, or the numbers of a month.
+//! `muster flag report`: prints a short summary of each attack, or monthly statistics.
 
 use crate::cli::Global;
 use crate::cli::moments::moment;
@@ -33,7 +33,7 @@ pub(crate) struct ReportArguments {
     month: Option<String>,
 }
 
-/// The text stays as it is, since the cluster's clock says which month is `this`.
+/// Validates the month but keeps it as text, because `this` is resolved with the cluster's clock.
 fn month(text: &str) -> Result<String, String> {
     Month::read(text, now()).map(|_| text.to_owned())
 }

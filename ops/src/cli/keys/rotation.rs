@@ -121,7 +121,7 @@ fn rotate(
     })
 }
 
-/// Another command that changes the keyring waits for the lock, so that neither loses the other's key.
+/// Locks and reads the keyring, so that concurrent commands do not overwrite each other's keys.
 fn read_to_change(path: &Path) -> Result<(File, Keyring)> {
     Ok((lock_folder(folder_of(path))?, read_keyring(path)?))
 }

@@ -1,4 +1,4 @@
-//! `muster license change`: changes of many licenses, from a list or for a whole order or batch.
+//! `muster license change`: changes many licenses at once, from a list or for a whole order or batch.
 
 use crate::cli::lists::{Consent, by_reason, fail_if_refused};
 use crate::cli::{Global, Signature, now};
@@ -52,7 +52,7 @@ pub(crate) struct ChangeArguments {
     signature: Signature,
 }
 
-/// A row, with its line if it is from a file.
+/// A row, with its line number if it comes from a file.
 type NumberedRow = (Option<usize>, LicenseRow);
 
 #[derive(Serialize)]
@@ -100,7 +100,7 @@ pub(in crate::cli) async fn void_codes(
     send(global, &api, (&lines, "code"), consent, Signature { reason, by: String::new() }).await
 }
 
-/// `change` for each code of the sale that it applies to.
+/// Builds a copy of `change` for each code in the sale to which it applies.
 async fn lines_of(api: &Api, sale: &Sale, change: &LicenseRow) -> Result<Vec<NumberedRow>> {
     let codes = sale.codes(api).await?;
     if codes.is_empty() {

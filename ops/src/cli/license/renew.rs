@@ -57,7 +57,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: RenewArguments) -
                 })
             };
             let millis = seconds.saturating_mul(1_000);
-            // Checks the number of days before it contacts the cluster.
+            // Validate the number of days before contacting the cluster.
             checked(now.plus_millis(millis))?;
             extend(api, license, millis, |end| checked(end).map(request)).await?
         }
@@ -68,7 +68,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: RenewArguments) -
     report(global, &done, &format!("{license} ends {ends}"))
 }
 
-/// Adds time to a license. If somebody else changes it meanwhile, the time is added to what that left.
+/// Extends a license. After a concurrent change, the time is added to the new end date.
 async fn extend(
     api: &Api,
     license: LicenseId,
@@ -116,8 +116,8 @@ fn last_change(license: &LicenseView) -> LogIndex {
     license.moves.last().map_or(license.created, |last| last.index)
 }
 
-/// The time that this renewal added to a license that ended at `from` when it was read. That is less than was asked for if a
-/// cluster of an earlier version let another renewal come between.
+/// The time that this renewal added, where `from` is the end date that was read before it. This can be less than
+/// requested, because an older cluster allows another renewal in between.
 fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
     let mut before = from;
     for moved in &done.license.moves {
@@ -125,7 +125,7 @@ fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
             LicenseMove::Renewed { expires } if moved.index == done.index => {
                 return expires.millis_since(before);
             }
-            // What came before a cancellation does not count any more.
+            // Ignore renewals from before a cancellation.
             LicenseMove::Renewed { .. } if moved.cancelled => before = from,
             // An undo, a refund or the end of a pause can move the end back, so only the latest one counts.
             LicenseMove::Renewed { expires } => before = from.max(expires),

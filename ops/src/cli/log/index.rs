@@ -23,7 +23,7 @@ use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What stays free on the disk for a node that writes its log there, in bytes.
+/// Disk space to leave free, in bytes, for a node that writes its log to the same disk.
 const RESERVE_BYTES: u64 = 1 << 30;
 
 /// Create replay snapshots, so that history queries do not have to start at the first log entry
@@ -137,7 +137,7 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     global.format().print(&IndexReport { starting_points, bytes, removed }, human)
 }
 
-/// Completes the hashes for proofs in a data directory, unless its node runs and does that itself.
+/// Computes the missing Merkle hashes in a data directory, unless its node is running and does so itself.
 fn index_tree(
     data: &Path,
     keyring: &Keyring,

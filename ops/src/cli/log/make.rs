@@ -1,4 +1,4 @@
-//! `muster log make`: generates a log for measurements.
+//! `muster log make`: generates a log for benchmarks.
 
 use crate::cli::Global;
 use crate::cli::interrupt::Interrupt;

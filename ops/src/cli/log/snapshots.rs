@@ -44,7 +44,8 @@ pub(super) fn heads(
                     stored.index
                 ));
             }
-            // An older or newer version wrote it. It is intact, but a node with other rules does not use it.
+            // Another version wrote this snapshot. It is intact, but a node at a different feature level does not use
+            // it.
             Err(SnapshotError::OtherLevel(_)) => {}
             Err(error) => faults.push(format!("{from}: {error}")),
         }

@@ -1,4 +1,4 @@
-//! `muster log tail`: the last entries, and new ones.
+//! `muster log tail`: prints the last entries, and optionally follows the log.
 
 use super::{Gap, Line, LogArguments};
 use crate::cli::Global;
@@ -11,7 +11,7 @@ use nodes::storage::log_reader::{History, LogReader};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The pause before the log is read again.
+/// The polling interval for `--follow`.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
@@ -29,7 +29,7 @@ pub(crate) struct TailArguments {
 pub(super) async fn run(global: &Global, arguments: TailArguments) -> Result<()> {
     let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.log.keyring)?)?;
     let mut reader = open_log(&arguments.log.data, &keyring)?;
-    // The newest segment tells where the last entries are, so that a long log need not be read from its beginning.
+    // Locate the last entries from the newest segment, to avoid reading a long log from the start.
     if let Some(end) = reader.last_committed() {
         reader = reader.starting_near((end + 1).saturating_sub(arguments.lines as u64));
     }

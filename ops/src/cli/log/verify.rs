@@ -79,14 +79,14 @@ struct VerifyReport {
     /// The number of entries in the Merkle tree and its root in base64, as in a checkpoint; none if the history has a
     /// gap.
     tree: Option<(u64, String)>,
-    /// The heads from checkpoints in the log, given checkpoints, and snapshots.
+    /// The checks of the tree heads from logged checkpoints, checkpoint files and snapshots.
     heads: Vec<HeadCheck>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     nodes: Vec<NodeComparison>,
-    /// Entries up to this one are archived, and in none of the directories.
+    /// Entries up to this index are archived, and are in none of the given directories.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_through: Option<LogIndex>,
-    /// What could not be checked without them.
+    /// What could not be checked without the archived entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     unchecked: Option<String>,
     /// The errors that report an archive with segments from two different histories.
@@ -106,7 +106,7 @@ struct VerifyReport {
 struct NodeComparison {
     url: String,
     node: Option<NodeId>,
-    /// The number of digests that both know.
+    /// The number of indices for which both have a digest.
     compared: u64,
     /// The first index at which they differ.
     differs_at: Option<LogIndex>,
@@ -175,8 +175,8 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let unchecked = archived_through.map(|through| unchecked(through, &folders));
     progress.end();
 
-    // The directory's own check may already have reported why the history ended. It has not if the cause is a difference
-    // between directories.
+    // The per-directory check may already have reported why reading stopped, unless the cause is a difference between
+    // directories.
     let is_reported = |broken: &String| {
         folders.iter().flat_map(|folder| &folder.fault_places).any(|place| broken.starts_with(place.as_str()))
     };
@@ -236,7 +236,7 @@ fn mixed_archives(data: &[PathBuf]) -> Vec<String> {
 /// Each log is read separately, and then as a part of the whole history.
 const PASSES: u64 = 2;
 
-/// Reads checkpoints from files, and refuses one with a wrong signature at once.
+/// Reads checkpoint files, and fails immediately on an invalid signature.
 fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Vec<ExpectedHead>> {
     let open = |path: &PathBuf| {
         let from = path.display().to_string();

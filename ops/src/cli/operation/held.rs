@@ -1,4 +1,4 @@
-//! `muster operation held`, `release` and `drop`: steps that the breaker holds.
+//! `muster operation held`, `release` and `drop`: manage the steps that the circuit breaker is blocking.
 
 use crate::cli::lists::{Consent, FlagResults};
 use crate::cli::{Global, Signature};
@@ -73,9 +73,9 @@ pub(super) async fn list(global: &Global, arguments: &HeldArguments) -> Result<(
 
 #[derive(Clone, Copy)]
 pub(super) enum Decision {
-    /// Lets automation take held steps: those of one policy if the conditions name one.
+    /// Lets automation run the held steps, limited to one policy if the filters specify one.
     Release,
-    /// Closes the findings for which steps are held.
+    /// Closes the flags that have held steps.
     Drop,
 }
 

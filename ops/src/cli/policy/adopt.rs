@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Without `--since`, policies are tested on this much history, and a node gets this much time for it.
+/// Without `--since`, the back-test covers this much history, and the node gets the time limit below.
 const HISTORY_MILLIS: u64 = 30 * 86_400_000;
 const HISTORY_WITHIN: Duration = Duration::from_secs(10);
 
@@ -59,12 +59,12 @@ pub(crate) struct AdoptArguments {
     test: TestArguments,
 }
 
-/// What a file of policies would change, and what it would do at once.
+/// What a policy file would change, and its immediate effects.
 #[derive(Default, Serialize)]
 struct PolicyPlan {
     policies: Vec<Policy>,
     changes: Vec<RuleChange>,
-    /// Kinds of findings that have a policy now, and would have none.
+    /// Flag kinds that have a policy now, but would no longer have one.
     unanswered: Vec<FlagKind>,
     /// Policies that have no effect yet, because every scenario that they name is experimental.
     on_trial: Vec<String>,
@@ -92,7 +92,7 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
     planned.test(&api, &in_force, text, test).await?;
     let too_much = planned.preview.devices > planned.preview.allowed;
     global.print(&planned, |planned| {
-        // The plan shows new ones whole.
+        // Leave out new policies, because the plan already prints them in full.
         let is_new = |policy: &&Policy| {
             planned.changes.iter().any(|change| change.change == "new" && change.name == policy.name)
         };
@@ -119,7 +119,7 @@ async fn plan(api: &Api, in_force: &RulesInForce, file: &Path, text: String) -> 
 }
 
 impl PolicyPlan {
-    /// Tests the policies with the scenarios in force. A history that cannot be tested stops no adoption.
+    /// Tests the policies with the active scenarios. If history cannot be tested, the adoption can still proceed.
     async fn test(
         &mut self,
         api: &Api,
@@ -158,7 +158,7 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
             )
         })??,
     };
-    // A node of an earlier version answers so.
+    // Older nodes report this condition as `through == 0`.
     ensure!(report.through > 0, "the node lacks the oldest entries of its log");
     Ok(report)
 }
@@ -193,7 +193,7 @@ async fn refuse_idle(api: &Api, scenarios: &ScenarioSet, file: &Path, text: &str
     PolicyTargets { scenarios, lots }.check(text).map_err(|error| at(file, &error))
 }
 
-/// The policies by name, with their fields in words.
+/// The policies by name, with their fields formatted for display.
 fn fields(policies: &[Policy]) -> BTreeMap<String, Fields> {
     let fields = |policy: &Policy| {
         let steps = policy.ladder.iter().zip(1..);

@@ -1,4 +1,4 @@
-//! `muster replay at`: the state at a moment.
+//! `muster replay at`: shows the state at a point in the log.
 
 use super::{human_counts, human_skipped};
 use crate::cli::Global;

@@ -69,7 +69,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
         }
         Comparison::Settings(from, to) => {
             let (mut left, mut progress) = files.open(global, span)?;
-            // Gets the entries that the other fold reads.
+            // This projector has no log of its own; it receives the entries that `left` reads.
             let mut right = Fold::new(Logs::new(Vec::new())).skipping_unknown(files.skip_unknown);
             if arguments.since.is_some() {
                 left.run_before(span, |fold| progress.show(fold))?;
@@ -99,7 +99,7 @@ fn comparison(arguments: &DiffArguments) -> Result<Comparison> {
     let wrong = |why: String| coded(USAGE, why);
     let (from, to) = (PathBuf::from(&arguments.from), PathBuf::from(&arguments.to));
     let is_settings = |named: &str, path: &Path| named == DEFAULT_SETTINGS || path.is_file();
-    // A path that does not exist is an error, and not a moment.
+    // Report a path that does not exist as an error, instead of parsing it as a point in the log.
     for (named, path) in [(&arguments.from, &from), (&arguments.to, &to)] {
         if !is_settings(named, path) && !path.is_dir() && moment(named).is_err() {
             let why = match looks_like_a_file(named) {

@@ -88,7 +88,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     let Some(file) = arguments.out else {
         let out = BufWriter::new(std::io::stdout());
         return match export.to_writer(&mut fold, Box::new(out)) {
-            // As `| head` expects.
+            // A closed pipe is not an error, so that `| head` works.
             Err(error) if is_broken_pipe(&error) => Ok(()),
             other => other.map(|_| {
                 warn_of_damage(&fold.compensated_damage());
@@ -119,7 +119,8 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     })
 }
 
-/// How typed times were understood. Release 0.1.0 took a day after `--until` for its beginning, and its scripts now get a day more.
+/// Describes how the time arguments were interpreted. Release 0.1.0 read a day in `--until` as the start of that day,
+/// so scripts written for it now get one more day.
 fn period_in_words(since: Option<Moment>, until: Option<Moment>) -> Option<String> {
     [since, until].iter().find(|moment| matches!(moment, Some(Moment::Time(_))))?;
     let from = since.map_or_else(|| "the first entry".to_owned(), |since| since.to_string());
@@ -130,7 +131,7 @@ fn period_in_words(since: Option<Moment>, until: Option<Moment>) -> Option<Strin
     Some(format!("exporting from {from} through {through}{hint}"))
 }
 
-/// A device that the log does not have gives no rows, like one to which nothing happened.
+/// Warns about devices that are not in the log, which would otherwise look like devices without activity.
 fn warn_of_unknown(fold: &Fold, devices: &[DeviceId]) {
     for device in devices.iter().filter(|device| fold.state().slot_of(device).is_none()) {
         say(&format!(
@@ -162,7 +163,7 @@ fn format_of(arguments: &ExportArguments) -> Result<FileFormat> {
     }
 }
 
-/// A misspelt kind would give an empty table.
+/// Rejects unknown kinds, because a typo would otherwise produce an empty table.
 fn check_kinds(arguments: &ExportArguments) -> Result<()> {
     let known: Vec<&str> = match arguments.table {
         Table::Events => Event::NAMES.to_vec(),

@@ -1,4 +1,4 @@
-//! `muster replay what-if`: what other scenarios and policies would have found and done in a log.
+//! `muster replay what-if`: back-tests other scenarios and policies against a log.
 
 use crate::cli::Global;
 use crate::cli::back_test::{SignalOptions, back_test, back_test_from_state, refuse_nothing};

@@ -30,7 +30,7 @@ use simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// Findings of a new scenario that are shown.
+/// How many flags are shown for a new scenario.
 const FOUND_SHOWN: usize = 3;
 
 #[derive(Args)]
@@ -100,7 +100,7 @@ pub(super) async fn adopt(
     }
 }
 
-/// Returns none if the rules in force changed meanwhile.
+/// Returns `None` if the active rules changed in the meantime.
 async fn show_and_adopt(
     global: &Global,
     api: &Api,
@@ -152,7 +152,8 @@ fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &AdoptionArguments) 
     must.or_else(|| (how.dry_run || how.since.is_some() || !how.data.is_empty()).then_some(false))
 }
 
-/// The report of a test on history, or why no node could make one. A node reads its whole log, so this may take long.
+/// Returns the back-test report, or the reason why no node could run the test. This can be slow, because the node reads
+/// its entire log.
 async fn test(
     global: &Global,
     api: &Api,
@@ -171,9 +172,9 @@ async fn test(
         return Ok((Some(report), None));
     }
     let asked = TryScenarios { since: how.since, text: Some(set.text()), policies: None };
-    // Only one node is to read its whole log.
+    // Send the request only once, so that only one node reads its entire log.
     let error = match api.patient().post_once("/v1/scenarios/back-test", &asked).await {
-        // A node of an earlier version answers so if it lacks the beginning of its log.
+        // Older nodes respond this way if they lack the beginning of their log.
         Ok(BackTestReport { through: 0, .. }) => {
             let why = format!("nothing was tested: the node lacks the oldest entries of its log; {UNTESTED}");
             refused(REFUSED, Some(RefusalCode::Declined), why)
@@ -236,7 +237,7 @@ fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) 
     text
 }
 
-/// One scenario: what differs, what it finds, and what follows.
+/// Describes one scenario: what changed, what it detects, and the resulting actions.
 fn human_change(
     RuleChange { name, change, fields }: &RuleChange,
     now: Option<&Scenario>,

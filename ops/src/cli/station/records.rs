@@ -1,4 +1,4 @@
-//! `muster station records`: makes records for boards that are sold already, from a list of their serial numbers.
+//! `muster station records`: creates identity records for boards that are already sold, from a list of serial numbers.
 
 use super::terminal::parse_kind_and;
 use crate::cli::answer::fields;
@@ -41,7 +41,7 @@ pub(crate) struct RecordsArguments {
     raw_components: bool,
 }
 
-/// Checks the whole list first. After an interruption the same command goes on.
+/// Validates the whole list first. After an interruption, running the same command again resumes the work.
 pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     let RecordsArguments { dir, list, out, columns, raw_components } = arguments;
     let (text, mut station) = (read_list(list)?, super::open(dir)?);
@@ -114,7 +114,7 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     global.answer(answer, &text)
 }
 
-/// The rows that earlier lists have left in the index.
+/// The rows that earlier runs wrote to the index file.
 fn earlier_rows(file: &Path) -> Result<Vec<[String; 3]>> {
     if !file.exists() {
         return Ok(Vec::new());
@@ -125,7 +125,7 @@ fn earlier_rows(file: &Path) -> Result<Vec<[String; 3]>> {
     Ok(rows.iter().map(|row| [0, 1, 2].map(|column| row.cell(column).to_owned())).collect())
 }
 
-/// Of several rows of one device, the last one counts.
+/// Writes the index file, keeping only the last row for each device.
 fn write_index(file: &Path, rows: Vec<[String; 3]>) -> Result<()> {
     let last: BTreeMap<_, _> = rows.iter().enumerate().map(|(at, [device, ..])| (device, at)).collect();
     let mut index = csv::Writer::from_writer(Vec::new());

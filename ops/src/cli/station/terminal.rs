@@ -48,8 +48,8 @@ pub(crate) struct TerminalArguments {
 }
 
 impl TerminalArguments {
-    /// Burns with `work`, unless a value has an unusual spelling that this station never burned. `work` gets the hardware
-    /// key that `key_helper` has proven.
+    /// Provisions the terminal by calling `work`, unless a component value has an unusual format that this station has
+    /// never provisioned. `work` receives the hardware key that `key_helper` has proven.
     pub(super) fn burn<T>(
         &self,
         key_helper: Option<&str>,
@@ -90,7 +90,8 @@ impl TerminalArguments {
         Ok(burned)
     }
 
-    /// The record decides, whatever the spelling of the values is. An unusual one is named if it may be why they differ.
+    /// Verifies the terminal against its record, regardless of the format of the component values. Warns about an
+    /// unusual format if it could explain a mismatch.
     pub(super) fn verify(&self) -> Result<VerifiedUnit> {
         let (board, values) = self.connect()?;
         let verified =
@@ -105,7 +106,7 @@ impl TerminalArguments {
         verified
     }
 
-    /// The board that has the fuses, unless this machine does, and the values of the components.
+    /// Returns the connection to the board (`None` if the fuses are on this machine), and the component values.
     fn connect(&self) -> Result<(Option<Rc<Board>>, Vec<Value>)> {
         let Some(command) = &self.board else {
             return Ok((None, read_values(&self.components)?));

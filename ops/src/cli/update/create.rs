@@ -102,7 +102,7 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
     })
 }
 
-/// The phases and times of a request, in words.
+/// Describes the phases and times of a request.
 fn understood(body: &CreateUpdate) -> Vec<String> {
     let plan = body.plan.clone().unwrap_or_default();
     let first = format!("first      chosen devices for {}", times::in_words(plan.first_seconds.into()));

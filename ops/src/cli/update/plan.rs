@@ -44,12 +44,12 @@ pub(super) struct PlanArguments {
 struct Windows(Vec<UpdateWindow>);
 
 impl PlanArguments {
-    /// The file with the first devices, if there is one.
+    /// Reads the file of canary devices, if one was given.
     pub(super) fn first_list(&self) -> Result<Option<DeviceList>> {
         self.first_file.as_deref().map(DeviceList::read).transpose()
     }
 
-    /// None if no flag was given, because older nodes only know rollouts without a plan.
+    /// `None` if no flag was given, because older nodes support only rollouts without a plan.
     pub(super) fn plan(self, first_list: Option<&DeviceList>) -> Option<PlanUpdate> {
         let mut first_devices = self.first;
         first_devices.extend(first_list.into_iter().flat_map(DeviceList::ids));

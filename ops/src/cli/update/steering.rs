@@ -1,4 +1,4 @@
-//! `muster update devices` and `group`: the devices of a rollout, and those that get one first.
+//! `muster update devices` and `group`: lists the devices of a rollout, and manages groups of canary devices.
 
 use crate::cli::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::time_text::when;
@@ -128,7 +128,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
             consent.ask(global, &format!("Add {} devices to the group {group}?", thousands(joined.len())))?;
         }
         let change = ChangeGroup { joined, left, by: Some(by), reason };
-        // One request, however many devices: all of them join, or none.
+        // Use a single request for any number of devices, so that the change is atomic.
         let done: Result<Done> = api.patient().post(&format!("/v1/groups/{group}"), &change).await;
         let done = done.map_err(|refused| match &list {
             Some(list) => list.explain(refused),
@@ -140,7 +140,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
         });
     }
     let wanted = group.iter().map(|name| ("group", name.clone()));
-    // The table of all groups has no devices.
+    // The table of all groups does not list their devices.
     let are_counted = group.is_none() && global.format() == Format::Human;
     let query: Vec<_> = wanted.chain(are_counted.then(|| ("devices", false.to_string()))).collect();
     let groups = pages::all::<DeviceGroups>(&api, "/v1/groups", &query).await?;

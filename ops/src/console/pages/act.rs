@@ -1,26 +1,27 @@
-//! One thing that a person can do: its name, what the customer notices, and its form. A page shows it open if it is the
-//! next step, else folded under its name, and not at all to a reader without the right.
+//! An action that a user can take: its name, its effect on the customer, and its form. A page shows the action expanded
+//! if it is the next step and collapsed otherwise, and hides it from users without the permission.
 
 use super::forms::Forms;
 use maud::{Markup, html};
 use nodes::config::Right;
 
 pub(super) struct Act {
-    /// Its place on the page, and the id of its form.
+    /// Its anchor on the page, and the ID of its form.
     pub(super) id: &'static str,
     /// The form goes to `/act/<action>`.
     pub(super) action: &'static str,
     /// Also the text of its button.
     pub(super) name: &'static str,
     pub(super) right: Right,
-    /// It takes something from a customer, or may give something to a pirate.
+    /// The action takes something away from a customer, or may benefit a pirate.
     pub(super) is_risky: bool,
     pub(super) effect: Markup,
     pub(super) fields: Markup,
 }
 
 impl Act {
-    /// The act as the next step. Only the first of them has a coloured button, and never a risky one.
+    /// Renders the action expanded, as a next step. Only the first one gets a colored button, and only if it is not
+    /// risky.
     pub(super) fn open(&self, forms: &Forms, is_first: bool) -> Markup {
         html! {
             div.step id=(self.id) {

@@ -1,4 +1,5 @@
-//! The attacks on the first screen: what happens, who is hit, what muster did, what comes next, and where to decide.
+//! The list of attacks on the overview page: what is happening, who is affected, what muster did and will do next, and
+//! links to pending decisions.
 
 use super::bulk::in_words;
 use super::cases::subject;
@@ -21,35 +22,35 @@ use projector::{CaseStanding, CaseView, LadderView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The latest flags and cases that are read. The numbers of flags come from the state, and count all.
+/// How many recent flags and cases are read. The flag counts come from the state, and are not subject to this limit.
 const LATEST: usize = 200;
 /// The time limit for each list. Most flags of a long history are closed.
 const LOOK_FOR: Duration = Duration::from_millis(300);
 const SUBJECTS_SHOWN: usize = 3;
-/// Requests side by side. A node gives each caller only a few places.
+/// The number of concurrent requests. A node allows each caller only a few.
 const ASKED_AT_ONCE: usize = 4;
 
 /// All open flags of one kind.
 pub(super) struct Attack {
     kind: FlagKind,
     count: u32,
-    /// Only scenarios on trial found it, so that nothing follows.
+    /// Only experimental scenarios detected the attack, so no policy responds to it.
     is_on_trial: bool,
     latest: Timestamp,
     /// The latest subjects, with the labels that are known.
     subjects: Vec<(FlagSubject, Option<String>)>,
-    /// What automation took, whether only copies lost it, and in how many of the latest cases.
+    /// The number of recent cases by automated step, and by whether the step affected only copies.
     taken: BTreeMap<(OperationKind, bool), usize>,
     asks: usize,
-    /// Steps that the breaker holds.
+    /// Steps that the circuit breaker is blocking.
     held: usize,
-    /// Where the latest subject without a case stands.
+    /// The escalation state of the most recent subject that has no case.
     ladder: Option<LadderView>,
-    /// What the latest devices have in common, if there are many, and how many of them were looked at.
+    /// If many devices are involved: how many recent ones were examined, and what they have in common.
     common: Option<(usize, Vec<SharedProperty>)>,
 }
 
-/// Reads what is behind the open flags. `open` has the number of each kind, `now` is the log's time.
+/// Fetches the details of the open flags. `open` has the count for each kind, and `now` is the log time.
 pub(super) async fn read(api: &Api, open: &BTreeMap<FlagKind, u32>, now: Timestamp) -> Vec<Attack> {
     if open.values().all(|count| *count == 0) {
         return Vec::new();
@@ -77,11 +78,11 @@ pub(super) async fn read(api: &Api, open: &BTreeMap<FlagKind, u32>, now: Timesta
         if let Some(flag) = flag.filter(|_| !attack.is_answered() && !attack.is_over(now)) {
             let detail = api.get::<FlagDetail>(&format!("/v1/flags/{flag}")).await.ok();
             let ladders = detail.into_iter().flat_map(|detail| detail.ladders);
-            // Flags of one subject share the ladder of a policy.
+            // For each policy, all flags of a subject share one escalation state.
             let acting = ladders.filter(|ladder| !ladder.simulate);
             attack.ladder = acting.min_by_key(|ladder| ladder.flag != flag);
         }
-        // It reads many devices, so only for the worst attack.
+        // This reads many devices, so do it only for the most severe attack.
         if at == 0 && !attack.is_over(now) {
             let devices: BTreeSet<DeviceId> =
                 attack.subjects.iter().filter_map(|(subject, _)| subject.device()).collect();
@@ -92,7 +93,7 @@ pub(super) async fn read(api: &Api, open: &BTreeMap<FlagKind, u32>, now: Timesta
     futures::stream::iter(asked).buffered(ASKED_AT_ONCE).collect().await
 }
 
-/// The first items of a list. The screen shows the rest if one cannot be read.
+/// The first items of a list. If the list cannot be read, the rest of the page is still shown.
 async fn latest<P: ListPage>(api: &Api, path: &str, query: Query<'_>) -> Vec<P::Item> {
     pages::first::<P>(api, path, query, LATEST, LOOK_FOR).await.unwrap_or_default()
 }
@@ -114,7 +115,7 @@ fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView])
     let mut taken = BTreeMap::new();
     for case in cases.iter().filter(|case| case.standing == CaseStanding::InForce) {
         if let Some(step) = case.step {
-            // An owner who lost nothing needs no way back.
+            // `way_back` is empty if the owner lost nothing, and only copies were affected.
             *taken.entry((step, case.way_back.is_empty())).or_default() += 1;
         }
     }
@@ -139,18 +140,18 @@ fn without_case(kind: FlagKind, flags: &[FlagView], cases: &[CaseView]) -> Optio
 }
 
 impl Attack {
-    /// The worst attack comes first: people must decide, automation took something, nothing was taken, it is on trial.
+    /// The sort key, most severe first: awaiting a decision, acted on by automation, not acted on, experimental.
     fn weight(&self) -> (bool, bool, bool, std::cmp::Reverse<u32>) {
         let waits = self.asks + self.held > 0;
         (self.is_on_trial, !waits, self.taken.is_empty(), std::cmp::Reverse(self.count))
     }
 
-    /// Whether automation took something, or wants to.
+    /// Whether automation has taken a step, or has one that is held or awaits approval.
     fn is_answered(&self) -> bool {
         self.asks + self.held > 0 || !self.taken.is_empty()
     }
 
-    /// Nothing was taken, nothing waits for people, and nothing new was found for a day, or nothing follows at all.
+    /// Whether the attack is experimental, or has no taken or pending step and no new detection for a day.
     fn is_over(&self, now: Timestamp) -> bool {
         self.is_on_trial || (!self.is_answered() && now.millis_since(self.latest) > DAY_MILLIS)
     }
@@ -180,7 +181,8 @@ impl Attack {
     }
 }
 
-/// What automation did, after “Muster”. `of_copy`: the legitimate terminals go on.
+/// The step that automation took, as a phrase to follow “Muster”. `of_copy` means that the legitimate terminals keep
+/// their service.
 fn did(step: OperationKind, of_copy: bool, count: usize) -> String {
     let copies = || format!("{} {}", thousands(count), if count == 1 { "copy" } else { "copies" });
     let devices = || if of_copy { copies() } else { counted(count, "device") };
@@ -194,12 +196,12 @@ fn did(step: OperationKind, of_copy: bool, count: usize) -> String {
     }
 }
 
-/// How many kinds of attack go on, or wait for people.
+/// The number of attack kinds that are ongoing or await a decision.
 pub(super) fn serious(attacks: &[Attack], now: Timestamp) -> usize {
     attacks.iter().filter(|attack| !attack.is_over(now)).count()
 }
 
-/// Those that go on, then the names of the others.
+/// Renders the ongoing attacks, followed by the names of the others.
 pub(super) fn list(attacks: &[Attack], now: Timestamp) -> Markup {
     let (others, present): (Vec<_>, Vec<_>) = attacks.iter().partition(|attack| attack.is_over(now));
     html! {

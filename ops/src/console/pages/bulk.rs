@@ -1,5 +1,5 @@
-//! Helps with many cases at once: how many there are of each kind, what their devices have in common, and a box for all
-//! cases of a list, also those that are not shown.
+//! Support for deciding many cases at once: counts by kind, what the devices have in common, and a checkbox that
+//! selects all cases in a list, including those that are not shown.
 
 use super::finding::attack;
 use control::api::Api;
@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use projector::view::FlagSubject;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Nothing if there are few cases, or all are different.
+/// Renders nothing if there are few cases, or they have nothing in common.
 pub(super) async fn overview(api: &Api, waiting: &PendingDecisions, kind: Option<&str>) -> Markup {
     let items = || {
         let cases = waiting.cases.iter().map(|item| (item.what.kind, &item.what.subject));
@@ -66,7 +66,8 @@ pub(super) fn count(items: usize) -> String {
     format!("{}{more}", thousands(items))
 }
 
-/// Selects every case of `list` up to the log index `newest`, so that nobody decides what was opened later.
+/// A checkbox that selects every case in `list` up to log index `newest`, so that cases opened later are not decided
+/// unseen.
 pub(super) fn every((list, is_chosen): (&str, bool), items: usize, kind: &str, newest: u64) -> Markup {
     html! {
         input type="hidden" name="kind" value=(kind);

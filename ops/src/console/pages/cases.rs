@@ -1,4 +1,4 @@
-//! The page of cases that wait for a decision, the worst first, with their evidence. Several can be decided at once.
+//! The page of cases that await a decision, most severe first, with their evidence. Several can be decided at once.
 
 use super::bulk::{self, overview};
 use super::finding::{attack, title};
@@ -26,10 +26,10 @@ use projector::{AskView, CaseStanding, CaseView};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
-/// The most cases on the page. After a decision the next ones are shown.
+/// The maximum number of cases on the page. The next ones appear after a decision.
 pub(in crate::console) const SHOWN: usize = 50;
 const EVIDENCE_SHOWN: usize = 6;
-/// What the button does.
+/// Explains the Confirm button.
 pub(super) const CONFIRM: &str =
     "“Confirm” only records that the detection was correct. The restriction still expires as scheduled.";
 
@@ -62,7 +62,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(conditions): 
     Ok(page(&console, "/cases", "Cases", &main))
 }
 
-/// The lists of this screen; `present` is the path of the one that is shown.
+/// The tabs of this page; `present` is the path of the active one.
 pub(super) fn tabs(present: &str, kind: Option<&str>) -> Markup {
     let of_kind = kind.map(|kind| form_urlencoded::byte_serialize(kind.as_bytes()).collect::<String>());
     let with = |start: &str| of_kind.as_ref().map_or_else(String::new, |kind| format!("{start}kind={kind}"));
@@ -91,13 +91,13 @@ fn head(kind: Option<&str>, is_decided: bool) -> Markup {
     }
 }
 
-/// The name of a kind of attack, as the first screen shows it.
+/// The name of an attack kind, as the overview shows it.
 fn name_of(kind: &str) -> String {
     let known = FlagKind::ALL.iter().find(|known| known.as_str() == kind);
     known.map_or_else(|| words(kind), |kind| attack(*kind).to_owned())
 }
 
-/// The boxes and buttons of one list. A reader without the right gets neither.
+/// The checkboxes and buttons of one list. They are hidden from users without the permission.
 pub(super) struct Choice<'a> {
     pub(super) may: bool,
     fields: Fields<'a>,
@@ -147,7 +147,7 @@ fn open(
         html! { @if count > SHOWN && forms.may(Right::Many) { (bulk::every((list, is_ticked), count, &conditions.kind, newest.unwrap_or_default())) } }
     };
     let newest_of = |cases: &[&WithHistory<CaseView>]| cases.iter().map(|item| item.what.opened).max();
-    // Restoring a copied device serves the copy too.
+    // Restoring service to a cloned device also restores it to the clone.
     let has_copies = taken.iter().any(|item| item.what.kind == FlagKind::Clone);
     html! {
         @if waiting.cases.is_empty() && waiting.findings.is_empty() && held.steps.is_empty() {
@@ -236,7 +236,7 @@ fn one(item: &WithHistory<CaseView>, choice: &Choice, now: Timestamp) -> Markup 
     }
 }
 
-/// When a restriction ends by itself.
+/// Shows when a restriction expires.
 pub(super) fn ends(until: Timestamp) -> Markup {
     html! { @if until > Timestamp::ZERO { "This expires at " strong { (time(until)) } "." } @else { strong { "This does not expire." } } }
 }

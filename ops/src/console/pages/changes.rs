@@ -1,4 +1,4 @@
-//! Who did what, the latest first, with filters by person, day and device.
+//! The audit log, newest first, with filters by user, day and device.
 
 use super::labels::Labels;
 use super::parts::{address, sentence, table, time};
@@ -19,7 +19,7 @@ use serde::Deserialize;
 /// Changes on one page of the list.
 const SHOWN: usize = 50;
 
-/// As typed; empty is no condition.
+/// The filters as the user typed them. An empty value matches everything.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(in crate::console) struct Filter {

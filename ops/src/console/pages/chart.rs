@@ -1,4 +1,4 @@
-//! Draws bar charts as SVG, so that they need no script. A text beside them has the same information.
+//! Renders bar charts as SVG, so that they need no script. Each chart has a text alternative with the same information.
 
 use super::parts::short_number;
 use control::output::thousands;
@@ -7,11 +7,11 @@ use events::time::Timestamp;
 use maud::{Markup, html};
 use std::fmt::Write as _;
 
-/// Width of a bar with its gap, and height of the plot, in units of the drawing, which the page scales.
+/// The width of a bar including its gap, and the height of the plot, in SVG units that the page scales.
 const BAR: u64 = 10;
 const GAP: u64 = 2;
 const HEIGHT: u64 = 1_000;
-/// The least height of a bar, so that small values stay visible.
+/// The minimum height of a bar, so that small values stay visible.
 const SEEN_MIN: u64 = 14;
 /// The number of bars. A new cluster has empty ones.
 const HOURS: usize = 48;
@@ -77,7 +77,7 @@ fn class_of(part: &Part) -> String {
     format!("part-{}", part.color + 1)
 }
 
-/// One path per part, with all of its bars on top of the bars of earlier parts.
+/// One SVG path per part, with its bars stacked on those of the earlier parts.
 fn shapes(series: &Series, before: usize, top: u64) -> Vec<String> {
     let mut under = vec![0_u64; series.values.len()];
     let height = |sum: u64| match sum {
@@ -128,7 +128,7 @@ pub(super) fn small_chart(values: &[u64], what: &str) -> Markup {
     }
 }
 
-/// A region has no underscore in its name; a kind of flag may.
+/// Region names contain no underscores, but flag kinds may.
 fn in_words(part: &Part) -> String {
     part.name.replace('_', " ")
 }
@@ -153,7 +153,7 @@ pub(super) fn share<'a>(parts: impl Iterator<Item = (&'a str, u64)>, whole: u64)
     }
 }
 
-/// The lowest round number that is at least `highest` and has a whole half.
+/// The smallest round number that is at least `highest` and divisible by two.
 fn ceiling(highest: u64) -> u64 {
     const STEPS: [u64; 10] = [10, 12, 16, 20, 24, 30, 40, 50, 60, 80];
     if highest <= STEPS[0] {
@@ -164,7 +164,7 @@ fn ceiling(highest: u64) -> u64 {
     all.find(|&step| step >= highest).unwrap_or(highest)
 }
 
-/// A time, as short as this step allows.
+/// Formats a time as briefly as the step size allows.
 fn moment(at: Timestamp, step: u64) -> String {
     const MONTHS: [&str; 12] =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];

@@ -1,4 +1,4 @@
-//! The page of one code: what became of it, and what support can do with it.
+//! The page of one activation code: its status, and the actions available to support staff.
 
 use super::act::Act;
 use super::forms::{Forms, hidden};
@@ -17,7 +17,7 @@ use maud::{Markup, html};
 use nodes::api::shapes::{FoundBy, FoundDevice, FoundLicense, SearchResult};
 use nodes::config::Right;
 
-/// The address has the code's id, from which nobody can derive the code.
+/// The URL contains the code's ID, from which the code cannot be derived.
 pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
     let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
     let answer = search(&console.api, &id.to_string()).await?;
@@ -99,7 +99,7 @@ fn facts(sold: &FoundLicense) -> Markup {
     }
 }
 
-/// For a code that nobody has redeemed. If a device has refused it, applying it comes first.
+/// The actions for an unredeemed code. If the code was rejected on a device, applying it is listed first.
 fn acts(forms: &Forms, code: LicenseId, sold: &FoundLicense) -> Vec<Act> {
     let act = |id: &'static str, name, right, effect: &str, fields: Markup| Act {
         id,

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use control::output::Column;
 use provisioning::table::{BYTE_ORDER_MARK, shown};
 
-/// `name` goes into a header, so it must not contain text that people wrote.
+/// `name` is used in an HTTP header, so it must not contain user-supplied text.
 pub(super) fn download<T>(name: &str, items: &[T], columns: &[Column<T>]) -> Result<Response, PageError> {
     let bytes = encode(items, columns).map_err(anyhow::Error::from)?;
     let disposition = format!("attachment; filename=\"{name}.csv\"");

@@ -31,7 +31,7 @@ use projector::view::{
 };
 use projector::{CaseStanding, CaseView, DecisionView};
 
-/// The number of latest orders that are shown.
+/// How many recent commands are shown.
 const ORDERS_SHOWN: usize = 8;
 
 pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<String>) -> Page {
@@ -96,7 +96,7 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, plans: &[Plan], n
 }
 
 fn explained(why: &Explanation, next: Option<Markup>, summary: &DeviceSummary, now: Timestamp) -> Markup {
-    // What was refused before the last accepted message does not matter any more.
+    // Rejections from before the last accepted message are no longer relevant.
     let matters = |refused: &&RefusedView| {
         refused.last > summary.last_heard && now.millis_since(refused.last) < DAY_MILLIS
     };
@@ -126,8 +126,8 @@ fn unfinished(update: &UnfinishedUpdate, now: Timestamp) -> Markup {
     }
 }
 
-/// A case that is not over: what the customer notices, why, and until when. Buttons decide it. The way back of a copied
-/// device is only in its next step, which asks the safe question first.
+/// Renders an open case: its effect on the customer, the reason, its end, and buttons to decide it. For a cloned
+/// device, restoring service is offered only in the next-step panel, which first verifies the caller.
 fn open_case(forms: &Forms, device: DeviceId, case: &CaseView) -> Markup {
     let (ask, is_copied) = (case.asks.as_ref().filter(|ask| !ask.settled), case.kind == FlagKind::Clone);
     let (right, buttons): (_, &[_]) = match ask {
@@ -160,7 +160,7 @@ fn decided(decision: &DecisionView) -> Markup {
     html! { (verdict(decision.decision)) " by " bdi { (decision.by) } ": " bdi { (decision.reason) } }
 }
 
-/// A customer may read out the number of a case that is over.
+/// Lists ended cases, because a customer may quote the number of one.
 fn ended_cases(cases: &[CaseView]) -> Markup {
     let item = |case: &CaseView| {
         html! {
@@ -179,7 +179,7 @@ fn ended_cases(cases: &[CaseView]) -> Markup {
     list_panel("Earlier cases", ended.map(item).collect())
 }
 
-/// The latest first. Consecutive lines of routine are folded into one.
+/// The device history, newest first. Consecutive routine lines are collapsed into one.
 fn history(story: &Story, flags: &[FlagView]) -> Markup {
     let is_evidence = |line: &StoryLine| flags.iter().any(|flag| flag.evidence.contains(&line.index));
     let is_routine = |line: &StoryLine| line.routine && !is_evidence(line);

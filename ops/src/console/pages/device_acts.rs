@@ -1,4 +1,4 @@
-//! What people can do with one device.
+//! The actions that a user can take on a device.
 
 use super::act::Act;
 use super::forms::{Forms, hidden};
@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use nodes::config::Right;
 use projector::view::{DeviceSummary, HardwareKeyView, ServiceReason};
 
-/// The kind in the form, the name, and what the customer notices.
+/// The command kind in the form, its display name, and its effect on the customer.
 type Order = (&'static str, &'static str, &'static str);
 
 pub(super) const REINSTATE: Order = (
@@ -42,7 +42,8 @@ const KEEP: Order =
     ("restrict", "Restrict indefinitely", "The restriction lasts until someone reinstates the device.");
 const REVOKE: Order = ("revoke", "Revoke", "Stops all service until someone reinstates the device.");
 
-/// The most likely act first. `ends`: the restriction ends by itself. `is_copied`: several terminals use the identity.
+/// The actions, most likely first. `ends` means that the restriction expires, and `is_copied` that several terminals
+/// use the identity.
 pub(super) fn device_acts(forms: &Forms, summary: &DeviceSummary, ends: bool, is_copied: bool) -> Vec<Act> {
     if summary.service.as_ref().is_some_and(|service| service.reason == Some(ServiceReason::Stolen)) {
         return vec![mark_found(forms, summary.device), label(forms, summary)];
@@ -129,7 +130,7 @@ pub(super) fn order(forms: &Forms, device: DeviceId, order @ (kind, name, effect
     }
 }
 
-/// Ends the ban of a device's connection. `how` has the fields of the `action` that does it.
+/// Lifts the ban on a device's connection. `how` has the form fields for `action`.
 pub(super) fn let_in(
     forms: &Forms,
     device: DeviceId,
@@ -147,7 +148,7 @@ pub(super) fn let_in(
     }
 }
 
-/// Allows the step that a policy asks for.
+/// Approves the pending step of a policy.
 pub(super) fn approve(forms: &Forms, device: DeviceId, case: &str) -> Act {
     Act {
         id: "approve",

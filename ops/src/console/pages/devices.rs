@@ -1,4 +1,4 @@
-//! The list of devices, to which the numbers on the first screen are linked.
+//! The device list, to which the counts on the overview page link.
 
 use super::labels::named;
 use super::parts::{address, sentence, since, source_link, table, words};
@@ -17,17 +17,17 @@ use std::time::{Duration, Instant};
 
 /// Devices on one page of the list.
 const SHOWN: usize = 50;
-/// The time limit for a search. A rare condition may need many requests in a large fleet.
+/// The time limit for a search. A filter with few matches may need many requests in a large fleet.
 const LOOK_FOR: Duration = Duration::from_millis(700);
 
-/// The list's conditions, from its URL.
+/// The list's filters, from its URL.
 type Conditions = Vec<(String, String)>;
 
 pub(in crate::console) async fn show(
     State(console): Shared,
     Query(mut conditions): Query<Conditions>,
 ) -> Page {
-    // Every condition is an id, a name or a state, which have no capitals.
+    // Every filter value is an ID, a name or a state, all of which are lowercase.
     conditions.iter_mut().filter(|(name, _)| name != "after").for_each(|(_, value)| *value = key(value));
     conditions.retain(|(_, value)| !value.is_empty());
     let mut warning = None;
@@ -113,7 +113,7 @@ fn filter(conditions: &Conditions) -> Markup {
     }
 }
 
-/// Who a device is, how it stands, and where and when it was heard last: the first four cells of its row.
+/// The first four cells of a device's row: its identity, its state, and where and when it was last seen.
 pub(super) fn first_cells(device: &DeviceSummary, now: Timestamp) -> Markup {
     html! {
         td { (named(device.device, device.label.as_deref())) }

@@ -1,4 +1,4 @@
-//! The search for everything that a customer can read out. A single result is opened at once.
+//! Searches by any identifier that a customer can provide. A single result opens immediately.
 
 use super::code::{order_page, screen as code};
 use super::forms::Forms;
@@ -25,7 +25,7 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     }
     match search(&console.api, words).await {
         Ok(answer) => match only_device(&answer) {
-            // Who reads out a code asks what became of it.
+            // A user who searches for a code wants to see its status.
             _ if only_code(&answer).is_some() => screen(&console, words, &answer).into_response(),
             Some(device) => Redirect::to(&place(device, &answer)).into_response(),
             None => match only_order(&answer) {
@@ -37,7 +37,7 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     }
 }
 
-/// The page of a thing that has no name but its id.
+/// The page of an object that can be found only by its ID.
 fn page_of(id: &str) -> Option<String> {
     let flag = || Some(format!("/flag/{}", id.parse::<FlagId>().ok()?));
     let rollout = || Some(format!("/rollouts/{}", id.parse::<RolloutId>().ok()?));
@@ -46,7 +46,7 @@ fn page_of(id: &str) -> Option<String> {
     flag().or_else(rollout).or_else(lot).or_else(batch)
 }
 
-/// The page of a device; if it was found by the number of a case, the place of this case.
+/// The URL of a device's page, with the anchor of a case if the device was found by that case number.
 fn place(device: DeviceId, answer: &SearchAnswer) -> String {
     let case = answer.found.iter().find_map(|found| found.case);
     case.map_or_else(|| format!("/device/{device}"), |case| format!("/device/{device}#case-{case}"))
@@ -63,7 +63,7 @@ fn only_order(answer: &SearchAnswer) -> Option<String> {
     order_page(first.license.as_ref()?).filter(|_| is_one && (first.whole || !answer.more))
 }
 
-/// The code that the words are, perhaps with a typing error.
+/// The code that the search terms match, possibly with a typo.
 fn only_code(answer: &SearchAnswer) -> Option<(&SearchResult, &FoundLicense)> {
     let [found] = &(if answer.found.is_empty() { &answer.similar } else { &answer.found })[..] else {
         return None;

@@ -1,4 +1,5 @@
-//! The page of one flag: what was found, who took part, what automation does about it, and whether it was right.
+//! The page of one flag: what was detected, the participants, the automated response, and whether it is a true
+//! positive.
 
 use super::cases::subject;
 use super::devices::first_cells;
@@ -33,7 +34,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<St
     ))
 }
 
-/// An attack of this kind, in words that need no manual.
+/// A plain-language name for an attack of this kind.
 pub(super) const fn attack(kind: FlagKind) -> &'static str {
     match kind {
         FlagKind::Clone => "Copied devices",
@@ -53,7 +54,8 @@ pub(super) const fn attack(kind: FlagKind) -> &'static str {
     }
 }
 
-/// What a flag says, in one line. Only a device is “this terminal”. `label` is that of its device.
+/// A one-line summary of a flag. “This terminal” is used only if the subject is a device, and `label` is that device's
+/// label.
 pub(super) fn title(flag: &FlagView, label: Option<&str>) -> String {
     flag.says().map(|text| headline(&text, label)).unwrap_or_else(|| {
         let text = match flag.subject {
@@ -110,7 +112,7 @@ fn screen(forms: &Forms, detail: &FlagDetail, labels: &Labels, now: Timestamp) -
     }
 }
 
-/// The steps of the policy; the present one stands out.
+/// The steps of the policy, with the current one highlighted.
 fn steps(ladder: &LadderView) -> Markup {
     html! {
         p.steps {
@@ -123,7 +125,7 @@ fn steps(ladder: &LadderView) -> Markup {
     }
 }
 
-/// Whom each step hits. The terminals of a source are named, since they need not have taken part.
+/// The devices that each step affects. For a NATS user, its terminals are listed, because they may not be participants.
 fn hits(detail: &FlagDetail) -> Markup {
     let is_source = matches!(detail.flag.subject, FlagSubject::Source(_));
     html! {
@@ -195,7 +197,7 @@ fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) 
     }
 }
 
-/// Whether the flag is right. An open one can be closed, too.
+/// The form that marks a flag as a true or false positive. An open flag can also be closed.
 fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
     let is_open = flag.cleared.is_none();
     html! {

@@ -1,4 +1,4 @@
-//! What the forms of a page need to know: what their reader may do, and what was typed into one that was refused.
+//! Context for rendering a page's forms: the user's permissions, and the input of a rejected form.
 
 use crate::console::Console;
 use crate::console::form::Form;
@@ -23,7 +23,7 @@ impl<'a> Forms<'a> {
         Forms { may: Box::new(|right| console.may(right)), refused }
     }
 
-    /// Of a reader with these rights, after the form `refused`.
+    /// The context for a user with these permissions, after the form `refused` was rejected.
     #[cfg(test)]
     pub(super) fn example(rights: &'a [Right], refused: &str) -> Self {
         Forms {
@@ -36,7 +36,7 @@ impl<'a> Forms<'a> {
         (self.may)(right)
     }
 
-    /// `id` tells the form from the others on its page.
+    /// `id` distinguishes the form from the others on its page.
     pub(super) fn fields<'b>(&'b self, id: &'b str) -> Fields<'b> {
         Fields { id, typed: self.refused.as_ref().filter(|form| form.get("form") == id) }
     }
@@ -47,17 +47,17 @@ impl<'a> Fields<'a> {
         self.typed.is_some()
     }
 
-    /// What was typed into a field, or else `usual`.
+    /// The user's input for a field, or else `usual`.
     pub(super) fn value(self, name: &str, usual: &'a str) -> &'a str {
         self.typed.map_or(usual, |form| form.get(name))
     }
 
-    /// Whether this box was ticked.
+    /// Whether this checkbox was checked.
     pub(super) fn has(self, name: &'static str, value: &str) -> bool {
         self.typed.is_some_and(|form| form.all(name).any(|ticked| ticked == value))
     }
 
-    /// Names the form. The page's script does not replace a part that has `data-typed`.
+    /// Identifies the form. The page's script does not refresh an element that has `data-typed`.
     pub(super) fn id(self) -> Markup {
         html! { input type="hidden" name="form" value=(self.id) data-typed[self.is_refused()]; }
     }

@@ -1,4 +1,4 @@
-//! Steps that automation would take if the breaker did not hold them. A person releases or drops those that the page shows.
+//! The automated steps that the circuit breaker is blocking. An operator can release or drop those that the page shows.
 
 use super::cases::{Choice, subject};
 use super::finding::attack;
@@ -15,10 +15,10 @@ use nodes::api::shapes::HeldPage;
 use nodes::config::Right;
 use projector::HeldStep;
 
-/// The most steps on the page. After an answer the next ones are shown.
+/// The maximum number of steps on the page. The next ones appear after a decision.
 const SHOWN: usize = 50;
 
-/// The first held steps, perhaps only for flags of one kind. Nodes of an earlier version have no such list.
+/// The first held steps, optionally only for flags of one kind. Older nodes do not have this list.
 pub(super) async fn read_held(api: &Api, kind: Option<&str>) -> Result<HeldPage> {
     let mut query = vec![("limit", SHOWN.to_string())];
     query.extend(kind.map(|kind| ("kind", kind.to_owned())));
@@ -26,7 +26,7 @@ pub(super) async fn read_held(api: &Api, kind: Option<&str>) -> Result<HeldPage>
     Ok(catch_refusal(api.get_where("/v1/operations/held", &query).await)?.unwrap_or(none))
 }
 
-/// Nothing if the breaker holds no step. `choose` is the link that selects all steps of the list.
+/// Renders nothing if no step is held. `choose` is the link that selects all steps in the list.
 pub(super) fn held_form(
     forms: &Forms,
     held: &HeldPage,

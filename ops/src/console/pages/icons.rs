@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-/// The lines of each icon, in a square of 24.
+/// The strokes of each icon, on a 24×24 grid.
 const SHAPES: [(&str, &str); 12] = [
     ("now", "M3 12h4l3-8 4 16 3-8h4"),
     ("cases", "M4 13 6.5 5h11L20 13v6H4zM4 13h5l1 3h4l1-3h5"),

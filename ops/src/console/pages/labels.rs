@@ -1,4 +1,4 @@
-//! The labels of devices that a list names only by their ids.
+//! Looks up the labels of devices for lists that contain only device IDs.
 
 use super::parts::device_link;
 use control::api::Api;
@@ -9,16 +9,16 @@ use nodes::api::shapes::DeviceDetail;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Requests side by side. A node gives each caller only a few places.
+/// The number of concurrent requests. A node allows each caller only a few.
 const ASKED_AT_ONCE: usize = 4;
-/// After this time the page shows the ids of the rest.
+/// The time limit for the lookups. The remaining devices are shown by ID.
 const LOOK_FOR: Duration = Duration::from_millis(400);
 
 #[derive(Default)]
 pub(super) struct Labels(BTreeMap<DeviceId, String>);
 
 impl Labels {
-    /// Asks for each device once.
+    /// Fetches each device once.
     pub(super) async fn of(api: &Api, devices: BTreeSet<DeviceId>) -> Self {
         let asked = devices.into_iter().map(|device| async move {
             let detail = api.get::<DeviceDetail>(&format!("/v1/devices/{device}")).await.ok()?;
@@ -44,7 +44,7 @@ impl Labels {
     }
 }
 
-/// A device as people know it: the label on its case, then its id.
+/// Renders a device as the label printed on the terminal, followed by its ID.
 pub(super) fn named(device: DeviceId, label: Option<&str>) -> Markup {
     html! {
         @if let Some(label) = label { strong { a href={ "/device/" (device) } { (label) } } " " }

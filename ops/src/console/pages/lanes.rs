@@ -1,4 +1,5 @@
-//! Draws the holders of one identity as lanes over time. If lanes overlap, two terminals used it.
+//! Draws a timeline with one lane for each terminal that used an identity. Overlapping lanes mean that two terminals
+//! used it at once.
 
 use super::parts::{standing, time};
 use control::views::holders::proof_of;
@@ -7,7 +8,7 @@ use maud::{Markup, html};
 use projector::view::HolderView;
 
 const WIDTH: u64 = 1_000;
-/// The least width of a lane, so that it stays visible.
+/// The minimum width of a lane, so that it stays visible.
 const WIDTH_MIN: u64 = 12;
 
 pub(super) fn lanes(holders: &[HolderView]) -> Markup {

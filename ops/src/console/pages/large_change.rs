@@ -1,4 +1,4 @@
-//! Bulk changes: the question before one, its page, and its lines on other screens.
+//! Renders bulk changes: the confirmation page, the page of one change, and the summaries on other pages.
 
 use super::forms::{Forms, hidden};
 use super::labels::Labels;
@@ -18,7 +18,7 @@ use nodes::api::shapes::LargeChangePage;
 use nodes::config::Right;
 use projector::view::{Impact, LargeChangeStanding, LargeChangeStep, LargeChangeView};
 
-/// Who looks at the buttons of a change.
+/// The user for whom the buttons of a change are rendered.
 pub(super) struct Reader<'a> {
     pub(super) forms: Forms<'a>,
     name: String,
@@ -31,7 +31,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// `form` is the packed form that led to the question; the answer goes to the same `path`.
+/// The confirmation page. `form` is the encoded original form, and the confirmation is posted to the same `path`.
 pub(in crate::console) fn question(
     console: &Console,
     impact: &Impact,
@@ -103,14 +103,14 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
     }
 }
 
-/// Nothing from nodes of an earlier version, or if the reader may not see them.
+/// Returns an empty list if the nodes are older, or if the user may not see bulk changes.
 pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<LargeChangeView> {
     let mut query = vec![("limit", limit.to_string())];
     query.extend(only_current.then(|| ("current", "true".to_owned())));
     api.get_where::<LargeChangePage>("/v1/large-changes", &query).await.unwrap_or_default().large_changes
 }
 
-/// Those that wait or can be undone, each with its buttons.
+/// The changes that are pending or can be undone, each with its buttons.
 pub(super) fn current(changes: &[LargeChangeView], reader: &Reader, now: Timestamp) -> Markup {
     html! {
         @if !changes.is_empty() {
@@ -152,7 +152,7 @@ pub(super) fn list(changes: &[LargeChangeView], reader: &Reader, now: Timestamp)
     }
 }
 
-/// Whom it hit, or would hit.
+/// Describes the devices that the change affected, or would affect.
 pub(super) fn says(change: &LargeChangeView) -> String {
     match change.standing {
         LargeChangeStanding::Done | LargeChangeStanding::Undone => change.impact.says.clone(),

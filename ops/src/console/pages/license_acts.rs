@@ -1,4 +1,4 @@
-//! What people can do with the license of a device.
+//! The actions that a user can take on a device's license.
 
 use super::act::Act;
 use super::forms::{Forms, hidden};
@@ -13,10 +13,10 @@ use nodes::api::shapes::CodePage;
 use nodes::config::Right;
 use projector::view::{CodeKind, LicenseState, LicenseView, UnusedCode};
 
-/// The plans of this many of the latest batches are offered.
+/// The plan selector offers the plans of this many recent batches.
 const BATCHES_READ: usize = 500;
 
-/// Makes the acts for the license of one device.
+/// Builds the actions for the license of one device.
 pub(super) struct LicenseActs<'a> {
     pub(super) forms: &'a Forms<'a>,
     pub(super) device: DeviceId,
@@ -24,7 +24,7 @@ pub(super) struct LicenseActs<'a> {
 }
 
 impl LicenseActs<'_> {
-    /// Those that fit its state, the most common call first.
+    /// The actions that apply to the license's state, most commonly requested first.
     pub(super) fn all(&self, license: &LicenseView, plans: &[Plan]) -> Vec<Act> {
         let (runs, has_end) = (license.state != LicenseState::Expired, license.expires != Timestamp::ZERO);
         let is_suspended = license.state == LicenseState::Suspended && license.paused_until.is_none();
@@ -199,7 +199,7 @@ pub(super) fn move_here(forms: &Forms, device: DeviceId) -> Act {
     }
 }
 
-/// The plans that were sold lately, each once.
+/// The distinct plans that were sold recently.
 pub(super) async fn sold_plans(api: &Api) -> Vec<Plan> {
     let query = [("descending", "true".to_owned()), ("limit", BATCHES_READ.to_string())];
     let batches =

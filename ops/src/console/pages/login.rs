@@ -1,4 +1,4 @@
-//! The page on which a person of a team logs in, and the button that logs out.
+//! The login page and the logout button of a team console.
 
 use super::frame;
 use super::parts::{address, sentence};
@@ -6,7 +6,7 @@ use axum::response::Html;
 use maud::{Markup, html};
 
 tokio::task_local! {
-    /// Who is logged in, for the frame of every page. A console for one person has nobody.
+    /// The logged-in user, for the page layout. It is not set in a single-user console.
     pub(in crate::console) static LOGGED_IN: String;
 }
 
@@ -24,7 +24,7 @@ pub(in crate::console) fn page(ways: LoginWays, next: &str, problem: Option<&str
             h1 { "Log in" }
             @if let Some(problem) = problem { p.said.bad role="alert" { (sentence(problem)) } }
             @if ways.provider {
-                // A link, since the content policy lets no form lead to another site.
+                // This is a link, because the content security policy forbids forms that lead to another site.
                 p { a.button #provider href=(address("/login/provider", [("next", next)])) { "Log in with your company account" } }
             }
             @if ways.token {

@@ -1,4 +1,4 @@
-//! The people and programs that made changes. An admin revokes and restores their logins here.
+//! Lists the users and programs that have made changes. An admin can revoke and restore their logins here.
 
 use super::changes::tabs;
 use super::forms::Forms;

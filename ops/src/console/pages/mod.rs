@@ -1,4 +1,4 @@
-//! The screens. This file has the parts that all of them share.
+//! The console's pages. This file has the layout that they share.
 
 mod act;
 mod attacks;
@@ -49,7 +49,7 @@ use maud::{DOCTYPE, Markup, html};
 /// A page, or an error.
 pub(super) type Page = Result<Html<String>, PageError>;
 
-/// A page that could not be made, because no node answers or the role is not sufficient.
+/// A page could not be rendered, because no node responds or the user's role is insufficient.
 pub(super) struct PageError(anyhow::Error);
 
 impl From<anyhow::Error> for PageError {
@@ -78,12 +78,12 @@ const SCREENS: [(&str, &str, &str); 8] = [
     ("/sales", "Sales", "sales"),
 ];
 
-/// A whole page of the screen at `path`.
+/// Renders a complete page in the section at `path`.
 fn page(console: &Console, path: &str, title: &str, main: &Markup) -> Html<String> {
     page_with_words(console, path, title, "", main)
 }
 
-/// The same, with words in the search field.
+/// As `page`, with `words` in the search field.
 fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main: &Markup) -> Html<String> {
     let is_refresh = IS_REFRESH.try_get().unwrap_or_default();
     let said = if is_refresh { None } else { console.said.lock().take() };
@@ -104,8 +104,8 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
     )
 }
 
-/// Says that the state is old, or which nodes did not answer, so that nobody looks for another reason of a slow page. The first
-/// screen lists both as problems.
+/// A notice that the state is stale or that some nodes did not respond, which explains a slow page. The overview lists
+/// both as health issues.
 fn silent_nodes(console: &Console, path: &str) -> Markup {
     let urls = if path == "/" { Vec::new() } else { console.api.silent_nodes() };
     let names: Vec<_> = urls.iter().map(|url| url.trim_start_matches("https://")).collect();
@@ -171,14 +171,14 @@ fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
     Html(page.into_string())
 }
 
-/// Refuses a browser, which therefore gets no links to the screens.
+/// The error page for an unauthorized browser, without navigation links.
 pub(super) fn refused(status: StatusCode, why: &str) -> Response {
     (status, frame("Error", &html! {}, &error(why))).into_response()
 }
 
-/// An error in the place of a page.
+/// An error page.
 fn missing(status: StatusCode, why: &str) -> Response {
-    // Once a node answers again, the page's script shows the page.
+    // The page's script loads the real page once a node responds again.
     let comes_back = (status == StatusCode::BAD_GATEWAY).then_some("");
     let main = html! { div data-live=[comes_back] data-error=[comes_back] { (error(why)) } };
     (status, frame("Error", &navigation("", ""), &main)).into_response()

@@ -1,4 +1,4 @@
-//! The form that starts a rollout. The offer is signed elsewhere, where the update key is.
+//! The form that starts a rollout. The offer is signed beforehand, on the machine that has the update key.
 
 use super::forms::Fields;
 use control::output::thousands;

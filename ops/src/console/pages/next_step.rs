@@ -1,4 +1,5 @@
-//! The next step for a device. The cluster lists typed actions, the safest first, and each becomes its form.
+//! The recommended next step for a device. The cluster returns structured actions, safest first, and this module
+//! renders a form for each.
 
 use super::act::Act;
 use super::device_acts::{
@@ -14,7 +15,7 @@ use projector::view::{Explanation, LicenseView, NextAction, NextActionKind as Ki
 
 pub(super) struct NextStep {
     words: String,
-    /// Several terminals use the identity, so the caller may hold a copy.
+    /// Several terminals use the identity, so the caller may have a clone.
     is_copied: bool,
     acts: Vec<Act>,
 }
@@ -56,18 +57,19 @@ impl NextStep {
             })
         };
         let acts: Vec<_> = why.actions.iter().filter_map(act).collect();
-        // A device whose update failed works, so the cluster has no text for that action.
+        // A device still works after a failed update, so the cluster provides no text for that action.
         let retry = "the device is still running its previous firmware; fix the cause, then retry the update";
         let words = why.next_step.clone().or_else(|| (!acts.is_empty()).then(|| retry.to_owned()))?;
         Some(NextStep { words, is_copied, acts })
     }
 
-    /// Whether it has the form of this act, so that the page needs no second one.
+    /// Whether the panel includes this action's form, so that the page does not repeat it.
     pub(super) fn has(&self, act: &Act) -> bool {
         self.acts.iter().any(|own| own.id == act.id)
     }
 
-    /// What a liar could ask for is folded, below the question that he cannot answer.
+    /// Actions that would help the owner of a clone are collapsed, below a question that only the real customer can
+    /// answer.
     pub(super) fn show(&self, forms: &Forms) -> Markup {
         let helps_a_liar = |act: &&Act| self.is_copied && ["reinstate", "license-reissue"].contains(&act.id);
         let (folded, open): (Vec<_>, Vec<_>) = self.acts.iter().partition(helps_a_liar);

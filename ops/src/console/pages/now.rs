@@ -1,4 +1,4 @@
-//! The overview: whether there are problems, and where to look. Each number is linked to its list.
+//! The overview page, which shows any problems and where to look. Each count links to its list.
 
 use super::attacks::{self, Attack};
 use super::chart::{chart, share};
@@ -20,9 +20,9 @@ use nodes::config::Right;
 use nodes::troubles::Severity;
 use projector::view::{BreakerView, LargeChangeView, PLAYS, ServiceReason};
 
-/// *Commands* has the others.
+/// How many bulk changes are shown. The Commands page has the rest.
 const CHANGES_SHOWN: usize = 5;
-/// For this time a loss of service is the headline.
+/// How long a loss of service stays in the headline.
 const NEWS_MILLIS: u64 = 3_600_000;
 const ALL_IS_WELL: &str = "No issues";
 
@@ -61,7 +61,7 @@ fn screen(
     }
 }
 
-/// A loss of service that a person caused lately, or else the changes that wait.
+/// A recent loss of service that an operator caused, or else the pending bulk changes.
 fn news(changes: &[LargeChangeView], now: Timestamp) -> Option<String> {
     let is_news = |change: &&LargeChangeView| {
         let made = change.confirmed.as_ref().unwrap_or(&change.asked).at;
@@ -75,7 +75,7 @@ fn news(changes: &[LargeChangeView], now: Timestamp) -> Option<String> {
     changes.iter().find(is_news).map(large_change::says).or(waiting)
 }
 
-/// The state in a few words: problems of the cluster, kinds of attack, then what waits for people.
+/// A short summary, in order of priority: health issues, kinds of attack, then pending decisions.
 fn headline(now: &Overview, attacks: &[Attack]) -> Option<String> {
     let count_of = |count: usize, one: &str, many: &str| {
         (count > 0).then(|| format!("{count} {}", if count == 1 { one } else { many }))
@@ -140,7 +140,7 @@ fn devices(now: &Overview) -> Markup {
     }
 }
 
-/// Nothing from nodes that do not count it.
+/// Renders nothing if the nodes do not report service counts.
 fn service(now: &Overview) -> Markup {
     let counts = &now.charts.service;
     let dark = || counts.iter().filter(|(reason, _)| *reason != PLAYS);
@@ -226,7 +226,7 @@ fn flags(now: &Overview) -> Markup {
     }
 }
 
-/// Automation stops by itself if it restricts too many devices. A person can stop it, too, and let it go on.
+/// The circuit breaker stops automation if it restricts too many devices. An operator can also stop and resume it.
 fn automation(now: &Overview, forms: &Forms) -> Markup {
     let BreakerView { open, tripped, period, until, .. } = now.breaker;
     let is_stopped = open || tripped;

@@ -1,4 +1,4 @@
-//! What automation and people ordered, the latest first, and whether the devices obeyed.
+//! Lists automated and manual commands, newest first, and whether the devices carried them out.
 
 use super::cases::tabs;
 use super::labels::Labels;
@@ -13,9 +13,9 @@ use nodes::api::shapes::{Cursor, OperationPage};
 use projector::view::OperationView;
 use serde::Deserialize;
 
-/// Orders on one page of the list.
+/// Commands per page.
 const SHOWN: usize = 50;
-/// Bulk changes above its first page.
+/// How many bulk changes are shown above the first page.
 const CHANGES_SHOWN: usize = 20;
 
 #[derive(Default, Deserialize)]

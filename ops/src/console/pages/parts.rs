@@ -1,4 +1,4 @@
-//! Small parts of pages: numbers, times, texts with commands.
+//! Small page components: numbers, times, and text that contains commands.
 
 use control::output::thousands;
 use events::ids::{DeviceId, SourceId};
@@ -8,7 +8,7 @@ use events::vocabulary::shared::{Legitimacy, OperationKind};
 use maud::{Markup, html};
 use projector::view::OperationView;
 
-/// Longer names of sources are cut.
+/// Longer names of NATS users are truncated.
 const SOURCE_CHARS: usize = 22;
 
 /// How often something happened, such as `once` or `12 times`.
@@ -62,7 +62,7 @@ fn ago(stamp: Timestamp, now: Timestamp) -> String {
     }
 }
 
-/// The state of a device, as a coloured word.
+/// The state of a device, as a colored word.
 pub(super) fn standing(state: Legitimacy) -> Markup {
     html! { span class={ "state " (state) } { (state) } }
 }
@@ -83,7 +83,7 @@ pub(super) fn brief(text: &str) -> String {
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Who took part in something: a device, or the name of anything else.
+/// Renders a participant: a device, or the name of any other subject.
 pub(super) fn participant(who: &str) -> Markup {
     match who.parse() {
         Ok(device) => device_link(device),
@@ -109,7 +109,7 @@ fn capitalized(text: &str) -> String {
     format!("{first}{}", letters.as_str())
 }
 
-/// A link to the devices of a source. The name of a terminal's own source contains its long id.
+/// A link to the devices of a NATS user (source). The name of a terminal's own user contains its full ID.
 pub(super) fn source_link(source: &SourceId) -> Markup {
     let name = source.as_str();
     let short = name.get(..SOURCE_CHARS).filter(|_| name.len() > SOURCE_CHARS + 1);
@@ -118,12 +118,12 @@ pub(super) fn source_link(source: &SourceId) -> Markup {
     }
 }
 
-/// A name of the API in normal spelling, such as `lot leak`.
+/// Spells an API identifier as words, such as `lot leak`.
 pub(super) fn words(name: &str) -> String {
     name.replace(['_', '-'], " ")
 }
 
-/// The buttons that do the same as a command, and the screen that shows the same, with its place if that is on another page.
+/// For each CLI command: the equivalent button or page, and its URL if it is on another page.
 const BUTTONS: [(&str, &str, &str); 20] = [
     ("muster case decide", "Restore service", ""),
     ("muster source unban", "Lift the ban", ""),
@@ -147,12 +147,12 @@ const BUTTONS: [(&str, &str, &str); 20] = [
     ("drop", "Drop", ""),
 ];
 
-/// Formats a text with commands between backticks and RFC 3339 times. A command for which the console has a button becomes
-/// the button's name, linked to its place, and a step of automation is written in words.
+/// Formats text that contains commands in backticks and RFC 3339 times. A command that has an equivalent button is
+/// replaced by a link to that button, and an automated step is spelled out in words.
 pub(super) fn prose(text: &str) -> Markup {
     let button = |command: &str| BUTTONS.iter().find(|(start, ..)| command.starts_with(start));
     let is_step = |part: &str| OperationKind::ALL.iter().any(|step| step.as_str() == part);
-    // A command is run, a button is pressed.
+    // Change "run" to "press" where a button replaces the command.
     let text = BUTTONS.iter().fold(text.to_owned(), |text, (command, ..)| {
         text.replace(&format!("run `{command}"), &format!("press `{command}"))
     });
@@ -173,7 +173,7 @@ pub(super) fn prose(text: &str) -> Markup {
     }
 }
 
-/// Beginnings of history lines that use terms of the protocol, and what a page says in their place.
+/// Prefixes of history lines that use protocol terms, and their plain-language replacements.
 const PLAIN_EVENTS: [(&str, &str); 8] = [
     ("burned at ", "provisioned at the factory"),
     ("activated: epoch ", "activated with a code"),
@@ -188,7 +188,7 @@ const PLAIN_EVENTS: [(&str, &str); 8] = [
     ),
 ];
 
-/// What happened to a device, without ids, log indices and epochs. The whole line is its tooltip.
+/// A history line without IDs, log indices and epochs. The full line is shown as a tooltip.
 pub(super) fn event_text(what: &str) -> Markup {
     if let Some((_, plain)) = PLAIN_EVENTS.iter().find(|(start, _)| what.starts_with(start)) {
         return html! { span title=(what) { (plain) } };
@@ -201,7 +201,7 @@ pub(super) fn event_text(what: &str) -> Markup {
     }
 }
 
-/// Who or what caused an order.
+/// Who or what issued a command.
 pub(super) fn cause(cause: &Cause) -> Markup {
     html! {
         @match cause {
@@ -211,7 +211,7 @@ pub(super) fn cause(cause: &Cause) -> Markup {
     }
 }
 
-/// Why messages of a device were refused, for people who do not know the protocol.
+/// Explains a rejection reason to users who do not know the protocol.
 pub(super) fn refusal(reason: &str) -> &str {
     match reason {
         "MALFORMED" => "Malformed message",
@@ -230,8 +230,8 @@ pub(super) fn refusal(reason: &str) -> &str {
     }
 }
 
-/// Writes `2026-11-22T14:34:00.123Z` as `2026-11-22 14:34:00`, on one line. For a text that may hold words of people, in which
-/// backticks mean nothing.
+/// Formats `2026-11-22T14:34:00.123Z` as `2026-11-22 14:34:00`, without a line break. Use this for text that may
+/// contain user input, where backticks have no special meaning.
 pub(super) fn with_times(text: &str) -> Markup {
     html! {
         @for (at, word) in text.split(' ').enumerate() {
@@ -242,13 +242,13 @@ pub(super) fn with_times(text: &str) -> Markup {
     }
 }
 
-/// An RFC 3339 time at the beginning of a word, and the signs after it.
+/// Splits a word into a leading RFC 3339 time and the characters after it.
 fn split_time(word: &str) -> Option<(&str, &str)> {
     let end = word.find('Z').filter(|end| *end >= 19)? + 1;
     (word.as_bytes().get(10) == Some(&b'T') && word.is_char_boundary(19)).then(|| word.split_at(end))
 }
 
-/// The same, as a complete sentence.
+/// As `prose`, formatted as a complete sentence.
 pub(super) fn sentence(text: &str) -> Markup {
     let end = if text.ends_with(['.', '!', '?']) { "" } else { "." };
     html! { (prose(&capitalized(text))) (end) }
@@ -274,7 +274,7 @@ pub(super) fn list_panel(title: &str, items: Vec<Markup>) -> Markup {
     html! { @if !items.is_empty() { section.panel { h2 { (title) } ul.plainlist { @for item in items { (item) } } } } }
 }
 
-/// Whether the device obeyed an order.
+/// Whether the device carried out a command.
 pub(super) fn settlement(order: &OperationView) -> Markup {
     html! { @match order.settled { Some(settled) => span.state { (settled.settlement) }, None => span.state.suspect { "pending" } } }
 }

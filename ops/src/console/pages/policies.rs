@@ -1,4 +1,4 @@
-//! The policies in force: what automation does about which flags.
+//! Shows the active policies, which define the automated responses to flags.
 
 use super::parts::{sentence, time, words};
 use control::output::{joined, thousands};
@@ -33,7 +33,7 @@ pub(super) fn policies(policies: &Policies) -> Markup {
     }
 }
 
-/// The flags that a policy answers.
+/// The flags that a policy responds to.
 fn answers(policy: &Policy) -> String {
     let kinds: Vec<_> = policy.flags.iter().map(|kind| words(kind.as_str())).collect();
     let mut text =

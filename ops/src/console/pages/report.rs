@@ -1,4 +1,4 @@
-//! The report of a month, for the screen and for paper.
+//! The monthly report, for screen and print.
 
 use super::chart::{share, whole_chart};
 use super::parts::{address, sentence, table, time};
@@ -20,7 +20,7 @@ const TILES: [Figure; 4] = [
     ("Time from attack to decision", median_to_decision),
 ];
 
-/// A part of a chart: its name, its colour, and its value.
+/// A part of a chart: its name, its color, and its value.
 type ChartPart = (&'static str, usize, fn(&FindingCounts) -> u32);
 
 const VERDICTS: [ChartPart; 3] = [

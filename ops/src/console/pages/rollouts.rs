@@ -1,4 +1,4 @@
-//! The page of rollouts: the state of each, with buttons to control it. Below them are open orders.
+//! The rollouts page: the state of each rollout, with buttons to control it, followed by the open commands.
 
 use super::forms::Forms;
 use super::labels::Labels;
@@ -18,7 +18,7 @@ use nodes::api::shapes::{DeviceGroups, OperationPage, UpdateList};
 use nodes::config::Right;
 use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
 
-/// The number of open orders that are shown.
+/// How many open commands are shown.
 const ORDERS_SHOWN: usize = 10;
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {

@@ -28,7 +28,7 @@ use serde::Deserialize;
 /// Codes on one page.
 pub(in crate::console) const SHOWN: usize = 200;
 
-/// The action in the API, its name, and the right that it needs.
+/// The action in the API, its display name, and the permission that it needs.
 const ACTIONS: [(&str, &str, Right); 7] = [
     ("renew", "Renew until the date", Right::License),
     ("cancel", "Cancel on the date", Right::License),
@@ -51,7 +51,7 @@ impl PageStart {
     }
 }
 
-/// An address names an order by one of its codes, since a reference may be a customer's name.
+/// A URL identifies an order by the ID of one of its codes, because a reference may be a customer's name.
 pub(in crate::console) async fn reference_of(api: &Api, code: &str) -> Result<(LicenseId, String)> {
     let id: LicenseId = code.parse()?;
     let found = search(api, &id.to_string()).await?.found;
@@ -116,7 +116,7 @@ pub(in crate::console) async fn batch(
     Ok(page(&console, "/sales", "Batch", &main))
 }
 
-/// `kind` is the first part of the page's path, and the field by which the form names it.
+/// `kind` is both the first segment of the page's path and the name of the form field that contains `id`.
 async fn list(
     console: &Console,
     forms: &Forms<'_>,

@@ -17,7 +17,7 @@ use projector::view::{CodeBatchView, ResellerView};
 use serde::Deserialize;
 
 const BATCHES_SHOWN: usize = 50;
-/// The export has all.
+/// How many resellers are shown. The export includes all of them.
 const RESELLERS_SHOWN: usize = 200;
 
 #[derive(Default, Deserialize)]
@@ -38,7 +38,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
     let mut resellers = pages::all::<ResellerPage>(&console.api, "/v1/resellers", &[]).await?;
     resellers.retain(|one| selection.reseller.as_ref().is_none_or(|name| same(&one.reseller, name)));
     resellers.sort_by_key(|one| std::cmp::Reverse(one.issued));
-    // A page of the API searches only a part of the batches.
+    // Each API request scans only some of the batches, so keep paging until the list is full.
     let (mut batches, mut after) = (Vec::new(), selection.after.clone());
     while batches.len() < BATCHES_SHOWN {
         let mut query = selection.conditions();

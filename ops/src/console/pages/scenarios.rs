@@ -1,5 +1,5 @@
-//! The page of scenarios, which detect attacks: how often each finds something, and how often people called it wrong.
-//! They can be edited here, tested on the log and on the legitimate fleet, and adopted.
+//! The page of detection rules (scenarios), with their counts of flags and false positives. A user can edit the rules
+//! here, test them against the log and the simulated legitimate fleet, and adopt them.
 
 use super::chart::small_chart;
 use super::forms::{Fields, Forms};
@@ -31,17 +31,17 @@ const FINDINGS_SHOWN: usize = 20;
 /// The edited set, and the result of its test.
 struct Draft<'a> {
     text: &'a str,
-    /// The log index of the adoption that was in force when the person last saw this page.
+    /// The log index of the adoption that was active when the user loaded this page.
     since: Option<LogIndex>,
     report: Result<BackTestReport, TestFailure>,
-    /// Whom it hits in the legitimate fleet; none if the set cannot be read.
+    /// The set's effect on the simulated legitimate fleet; `None` if the set cannot be parsed.
     honest_fleet: Option<Markup>,
 }
 
 /// Why there is no result.
 struct TestFailure {
     why: String,
-    /// The set is sound, but no node can test it.
+    /// The set is valid, but no node can test it.
     may_be_adopted: bool,
 }
 
@@ -94,7 +94,7 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
     Ok(page(&console, "/scenarios", "Detection rules", &main))
 }
 
-/// Whom a set would hit among legitimate terminals, with the policies in force.
+/// The effect of a set on the simulated legitimate fleet, under the active policies.
 async fn on_honest_fleet(
     console: &Console,
     known: &ScenariosInForce,
@@ -120,7 +120,7 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
     let of_scenarios = known.scenarios.iter().map(|scenario| (scenario, scenario.status.as_str()));
     let mut scenarios: Vec<_> =
         of_scenarios.chain(known.proven.iter().map(|proof| (proof, "proven"))).collect();
-    // What found something comes first.
+    // List scenarios that have raised flags first.
     scenarios.sort_by_key(|(scenario, _)| std::cmp::Reverse((scenario.open, scenario.raised)));
     let text = draft.map(|draft| draft.text).or(adopted.map(|adopted| adopted.text.as_str()));
     html! {
@@ -171,7 +171,7 @@ fn row(scenario: &ScenarioStanding, status: &str, charts: &Charts) -> Markup {
                 @if !scenario.says.is_empty() { br; small { (sentence(&in_general(&scenario.says))) } }
             }
             td.minor { span.state.suspect[status == "experimental"] { (status) } }
-            // The chart counts the kind, which other scenarios may raise, too.
+            // The chart counts all flags of this kind, including those that other scenarios raised.
             td.minor { @if scenario.raised > 0 { (drawn(scenario.raises.as_str(), charts)) } }
             td.number { @if scenario.raised == 0 { span.quiet { "0" } } @else { (format!("{:.1}", scenario.raised_per_day)) } }
             td.number { @if scenario.open == 0 { span.quiet { "0" } } @else { (thousands(scenario.open)) } }
@@ -184,7 +184,7 @@ fn row(scenario: &ScenarioStanding, status: &str, charts: &Charts) -> Markup {
     }
 }
 
-/// What a finding says, with general words in the places for names and numbers.
+/// A flag's message template, with generic words in place of names and numbers.
 fn in_general(says: &str) -> String {
     let places = [("{count}", "N"), ("{address}", "an address")];
     let text = places.iter().fold(says.to_owned(), |text, (place, word)| text.replace(place, word));
@@ -225,7 +225,7 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
     }
 }
 
-/// Without `fields` the reader may only test.
+/// `fields` is `None` if the user may test but not adopt.
 fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -> Markup {
     let Some(fields) = fields else {
         return html! { p.quiet { "An analyst or an operator can adopt these rules." } };

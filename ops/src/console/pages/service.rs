@@ -1,4 +1,4 @@
-//! Whether a device may play, from the typed `service` of the API.
+//! Shows whether a device is allowed service, based on the API's structured `service` field.
 
 use super::parts::{standing, time};
 use control::views::search::service_text;
@@ -6,7 +6,7 @@ use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
 use projector::view::{CustomerAction, DeviceSummary, PLAYS, Service, ServiceReason};
 
-/// Green only if the device may play. Its legitimacy is added where it says more.
+/// Green only if the device is allowed service. Its legitimacy is shown too if that adds information.
 pub(super) fn status(legitimacy: Legitimacy, service: Option<&Service>) -> Markup {
     let Some(service) = service else { return standing(legitimacy) };
     html! {
@@ -15,7 +15,7 @@ pub(super) fn status(legitimacy: Legitimacy, service: Option<&Service>) -> Marku
     }
 }
 
-/// A device that was given a license, and has not fetched it, is not green yet.
+/// A device that has been given a license is not green until it has fetched it.
 pub(super) fn device_status(device: &DeviceSummary) -> Markup {
     match &device.service {
         Some(service) if service.may_play && device.epoch == 0 && device.pending.is_empty() => {

@@ -1,4 +1,4 @@
-//! The part of the device list about one source: whether it may connect, and the buttons that change this.
+//! The panel about one NATS user (source) in the device list: whether it may connect, and buttons to ban and unban it.
 
 use super::finding::title;
 use super::forms::{Forms, hidden};
@@ -14,11 +14,11 @@ use projector::view::FlagView;
 /// Open flags of the source that are shown.
 const FLAGS_SHOWN: usize = 5;
 
-/// How long a ban can last, in seconds; nothing is without end.
+/// The choices for the duration of a ban, in seconds. An empty value means a permanent ban.
 const LASTS: [(&str, &str); 4] =
     [("3600", "for an hour"), ("86400", "for a day"), ("604800", "for a week"), ("", "indefinitely")];
 
-/// Nothing if the list is not about one source of one region.
+/// Renders nothing unless the list is filtered to one source in one region.
 pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp) -> Markup {
     let Some(source) = name.and_then(|name| name.parse::<SourceId>().ok()).filter(|id| id.region().is_some())
     else {
@@ -64,7 +64,7 @@ pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp
     }
 }
 
-/// Why somebody may want to ban it.
+/// The open flags that might justify a ban.
 fn accused(flags: &[FlagView], now: Timestamp) -> Markup {
     html! {
         @if !flags.is_empty() {

@@ -1,4 +1,4 @@
-//! Finds a person's name and jobs in what the provider says about them.
+//! Derives a user's name and roles from the identity provider's claims.
 
 use super::config::OidcConfig;
 use anyhow::{Result, anyhow, bail, ensure};
@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 const EMAIL: &str = "email";
 
 pub(super) struct Claims {
-    /// Those of the ID token.
+    /// The claims in the ID token.
     pub signed: Map<String, Value>,
-    /// These only fill gaps.
+    /// The claims from the UserInfo endpoint, used only where the ID token lacks them.
     pub user_info: Map<String, Value>,
 }
 
@@ -24,7 +24,7 @@ impl OidcConfig {
         self.groups_claim.as_deref().unwrap_or("groups")
     }
 
-    /// At many providers people can type any address into their profile.
+    /// Many providers let users enter any email address in their profile.
     fn needs_verified_email(&self) -> bool {
         self.name_claim() == EMAIL && !self.trust_unverified_email
     }
@@ -78,7 +78,7 @@ impl Claims {
         claim(&self.signed, name).or_else(|| claim(&self.user_info, name))
     }
 
-    /// A verification counts only for the address that it stands beside.
+    /// `email_verified` applies only to the address in the same set of claims.
     fn email_verified(&self) -> Option<bool> {
         let email = self.get(EMAIL)?.as_str()?;
         [&self.signed, &self.user_info].into_iter().find_map(|claims| {

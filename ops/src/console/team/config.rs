@@ -1,4 +1,4 @@
-//! `console.toml`: the address of a team's console, and how people log in. Paths in it are relative to the file.
+//! `console.toml`: the address and login methods of a team console. Paths are relative to the file.
 
 use anyhow::{Result, ensure};
 use control::exit::usage;
@@ -18,7 +18,7 @@ const SESSION_SECONDS_MAX: u64 = 7 * 86_400;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TeamConfig {
-    /// The address in people's browsers. After loading it is spelled as browsers spell an origin.
+    /// The URL that users open. Loading normalizes it to the form that browsers send as the origin.
     #[serde(rename = "url")]
     pub origin: String,
     pub(super) listen: SocketAddr,
@@ -28,7 +28,7 @@ pub struct TeamConfig {
     pub(super) idle_seconds: u64,
     #[serde(default = "number::<43_200>", deserialize_with = "span::seconds")]
     pub(super) session_seconds: u64,
-    /// Whether people may log in with a personal token; by default only if there is no provider.
+    /// Whether users may log in with a personal token; by default, only if there is no identity provider.
     pub(super) tokens: Option<bool>,
     pub(super) oidc: Option<OidcConfig>,
 }
@@ -40,16 +40,16 @@ pub(super) struct OidcConfig {
     pub(super) client_id: String,
     pub(super) client_secret_file: Option<PathBuf>,
     pub(super) ca_file: Option<PathBuf>,
-    /// Besides `openid`.
+    /// Scopes to request in addition to `openid`.
     pub(super) scopes: Option<Vec<String>>,
     pub(super) name_claim: Option<String>,
     #[serde(default)]
     pub(super) trust_unverified_email: bool,
     pub(super) groups_claim: Option<String>,
-    /// The jobs of each value of that claim.
+    /// The roles granted for each value of the groups claim.
     #[serde(default)]
     pub(super) groups: BTreeMap<String, Vec<Job>>,
-    /// The jobs of each name.
+    /// The roles granted to each user name.
     #[serde(default)]
     pub(super) people: BTreeMap<String, Vec<Job>>,
 }

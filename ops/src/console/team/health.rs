@@ -1,4 +1,4 @@
-//! Health checks for load balancers. They need no login, and say nothing about the cluster.
+//! Health checks for load balancers. They need no login, and reveal nothing about the cluster.
 
 use axum::Router;
 use axum::extract::State;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// Anybody can ask, so the nodes are asked at most this often.
+/// The endpoint is unauthenticated, so the nodes are queried at most this often.
 const CACHED_FOR: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(4);
 

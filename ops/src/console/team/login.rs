@@ -25,12 +25,13 @@ use nodes::entropy::OsEntropy;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// A person has this long for the pages of the provider.
+/// The time limit for completing a login at the identity provider.
 const LOGIN_SECONDS: u64 = 600;
 const FORM_BYTES_MAX: usize = 8 * 1024;
-/// A longer address is not remembered during the login: it would not fit into the cookie.
+/// A longer return URL is dropped, because it would not fit in the cookie.
 const NEXT_BYTES_MAX: usize = 2_000;
-/// Each tab of a browser has a cookie for its login. Older ones are removed, since they make every request longer.
+/// Each browser tab has its own cookie for a login in progress. Older ones are removed, because they add to the size of
+/// every request.
 const LOGINS_AT_ONCE: usize = 8;
 
 type Shared = State<Arc<Team>>;
@@ -127,7 +128,7 @@ impl Team {
         format!("{}-{}", self.login_cookie, state.chars().take(8).collect::<String>())
     }
 
-    /// Opens a session if the nodes accept the caller of `api`. It takes the place of the browser's earlier one.
+    /// Opens a session if the nodes accept the credentials of `api`. It replaces the browser's previous session.
     async fn log_in(&self, api: Result<Api>, headers: &HeaderMap, next: &str) -> Response {
         let opened = async {
             let api = api?.for_pages();
@@ -169,13 +170,14 @@ fn fields(RawQuery(query): RawQuery) -> Form {
     Form::read(query.unwrap_or_default().as_bytes())
 }
 
-/// The page that follows a login. After the console's origin, such a path cannot lead to another site.
+/// The path to return to after a login. Appended to the console's origin, it cannot redirect to another site.
 fn own_path(next: &str) -> &str {
     let is_path = next.starts_with('/') && next.bytes().all(|byte| byte.is_ascii_graphic());
     if is_path && next.len() <= NEXT_BYTES_MAX { next } else { "/" }
 }
 
-/// `Lax`, so that the way back from the provider and a link in a ticket have it. No GET request changes anything.
+/// Uses `SameSite=Lax`, so that the cookie is sent with the redirect from the provider and with links from a ticket.
+/// This is safe because no GET request changes anything.
 fn cookie(name: &str, value: &str, seconds: Option<u64>) -> String {
     let age = seconds.map_or_else(String::new, |seconds| format!("; Max-Age={seconds}"));
     format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{age}")

@@ -1,11 +1,12 @@
-//! `muster console --serve`: one console for a team, over TLS.
+//! `muster console --serve`: a shared console for a team, over TLS.
 //!
 //! ```text
 //!   Host and Origin are ours? ─▶ /login: provider or token ─▶ the nodes accept the caller? ─▶ session, cookie
 //!                             └▶ cookie of a session ─▶ the nodes still accept the caller? ─▶ the pages of this session
 //! ```
 //!
-//! The console decides no right. It sends a person's own token, or names the person that the provider proved.
+//! The console makes no authorization decisions. It forwards the user's own token to the nodes, or tells them which
+//! user the identity provider has authenticated.
 
 mod claims;
 mod config;
@@ -51,9 +52,9 @@ pub struct Team {
     origin: String,
     listen: SocketAddr,
     tls: TlsFiles,
-    /// With the console's own credentials, which may name a person.
+    /// The identity provider, and a client with the console's own credentials, which may act on behalf of a user.
     provider: Option<(Provider, Api)>,
-    /// It has no credentials, so that a bad token cannot fall back on the console's certificate.
+    /// A client without credentials, so that an invalid token cannot fall back to the console's certificate.
     for_tokens: Option<Api>,
     health: Arc<health::Health>,
     sessions: Sessions,
@@ -74,7 +75,8 @@ impl Team {
             }
             provider = Some((new, service));
         }
-        // `__Host-` keeps other hosts of the domain from setting it. Cookies ignore the port, so it is in the name.
+        // The `__Host-` prefix stops other hosts in the domain from setting the cookie. Cookies are not scoped by port,
+        // so the name includes it.
         let port = reqwest::Url::parse(&origin)?.port_or_known_default().unwrap_or_default();
         Ok(Team {
             origin,
@@ -97,7 +99,7 @@ impl Team {
         let team = Arc::new(self);
         let routes = login::routes().merge(super::files()).fallback(page);
         let app = routes.layer(from_fn_with_state(team.clone(), admit)).with_state(team.clone());
-        // A load balancer checks an address, so these routes answer under any host name.
+        // Load balancers check by address, so these routes accept any host name.
         let app = health::routes(team.health.clone()).merge(app);
         let mut served = serve_https(listener, team.tls.clone(), CONNECTIONS_MAX, app).map_err(usage)?;
         Ok(async move {
@@ -115,7 +117,8 @@ impl Team {
     }
 }
 
-/// A node of an earlier version ignores the person. With any other role, everybody would have that role there.
+/// Checks that the context has the role `console`. Older nodes ignore the forwarded user, so with any other role, every
+/// user would get that role on those nodes.
 async fn check_service(service: &Api) -> Result<()> {
     let what_to_do =
         "OpenID Connect login requires a context with the role console, and nodes of this version";
@@ -128,7 +131,7 @@ async fn check_service(service: &Api) -> Result<()> {
 }
 
 async fn admit(State(team): State<Arc<Team>>, request: Request, next: Next) -> Response {
-    // HTTP/2 has the host in the address.
+    // HTTP/2 sends the host in the URI's authority.
     let host = request.uri().authority().map(|host| host.as_str());
     let host = host.or_else(|| request.headers().get(HOST)?.to_str().ok()).unwrap_or_default();
     let host = host.strip_suffix(":443").unwrap_or(host);
@@ -144,7 +147,7 @@ async fn admit(State(team): State<Arc<Team>>, request: Request, next: Next) -> R
     response
 }
 
-/// Everything that needs a session.
+/// Handles all requests that need a session.
 async fn page(State(team): State<Arc<Team>>, request: Request) -> Response {
     let is_stream = request.uri().path() == "/live";
     let is_script = is_stream || request.headers().contains_key(REFRESH);
@@ -163,7 +166,7 @@ async fn page(State(team): State<Arc<Team>>, request: Request) -> Response {
             );
         }
     };
-    // A page that stays open on an empty desk does not keep its session.
+    // Automatic refreshes do not keep a session alive, so an unattended page times out.
     if !is_script {
         session.keep_alive();
     }

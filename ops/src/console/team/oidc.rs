@@ -1,7 +1,8 @@
-//! Login by OpenID Connect: the authorization code flow with PKCE, state and nonce.
+//! OpenID Connect login: the authorization code flow with PKCE, state and nonce.
 //!
-//! The browser keeps one random secret in a cookie, and state, nonce and verifier are derived from it. So a code works only in
-//! the browser that asked for it, and a stranger who begins many logins takes no memory.
+//! The browser stores one random secret in a cookie, from which the state, nonce and verifier are derived. An
+//! authorization code therefore works only in the browser that requested it, and an attacker who starts many logins
+//! consumes no server memory.
 
 use super::claims::Claims;
 use super::config::OidcConfig;
@@ -29,11 +30,11 @@ use zeroize::Zeroizing;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
-/// The provider's addresses and keys are read again after this time.
+/// How long the provider's endpoints and keys are cached.
 const METADATA_KEPT_FOR: Duration = Duration::from_secs(60);
 /// A signature by an unknown key makes the console read the keys again, at most this often.
 const KEYS_READ_EVERY: Duration = Duration::from_secs(5);
-/// Only signatures that need the provider's private key.
+/// Only asymmetric algorithms, which need the provider's private key.
 const SIGNATURES: [CoreJwsSigningAlgorithm; 7] = [
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha256,
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha384,
@@ -59,7 +60,7 @@ pub(super) struct Provider {
     redirect: RedirectUrl,
     http: reqwest::Client,
     metadata: Mutex<Option<(Instant, CoreProviderMetadata)>>,
-    /// When a signature last made it read the keys again.
+    /// When an unknown signing key last caused the keys to be fetched again.
     keys_read: Mutex<Option<Instant>>,
 }
 
@@ -90,7 +91,7 @@ impl Provider {
         })
     }
 
-    /// The address at the provider to which the browser with this secret goes.
+    /// The provider's authorization URL for the browser with this secret.
     pub(super) async fn begin(&self, secret: &str) -> Result<String> {
         let client = self.client().await?;
         let (state, nonce) = (CsrfToken::new(derived("state", secret)), Nonce::new(derived("nonce", secret)));
@@ -107,7 +108,7 @@ impl Provider {
         derived("state", secret)
     }
 
-    /// Redeems a code, and returns the person and the id of their account.
+    /// Redeems an authorization code, and returns the user and their account ID.
     pub(super) async fn finish(&self, secret: &str, code: &str) -> Result<(Person, String)> {
         let (client, send) = (self.client().await?, |request| send(self.http.clone(), request));
         let request = client.exchange_code(AuthorizationCode::new(code.to_owned()))?;
@@ -145,7 +146,7 @@ impl Provider {
         Ok((person, HEXLOWER.encode(&account)))
     }
 
-    /// Checks the signature, issuer, audiences, end and nonce of the ID token, and returns its subject.
+    /// Verifies the signature, issuer, audiences, expiration and nonce of the ID token, and returns its subject.
     fn verify(
         &self,
         client: &Client,

@@ -16,13 +16,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// One more login of a name ends its oldest session.
+/// Beyond this limit, a new login ends the user's oldest session.
 const SESSIONS_PER_NAME: usize = 10;
 
 pub(super) struct Sessions {
     idle: Duration,
     longest: Duration,
-    /// By the digest of the cookie, so that the time of a look-up says nothing about a cookie.
+    /// Keyed by the digest of the cookie, so that lookup timing reveals nothing about a cookie.
     open: Mutex<HashMap<[u8; 32], Arc<Session>>>,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Session {
     pub(super) name: String,
     pub(super) pages: Router,
     console: Arc<Console>,
-    /// As the nodes said at the login.
+    /// The value that the nodes reported at login.
     revoked_index: LogIndex,
     idle: Duration,
     ends_at_the_latest: Instant,
@@ -43,7 +43,7 @@ impl Sessions {
         Sessions { idle, longest, open: Mutex::default() }
     }
 
-    /// Returns the value of its cookie.
+    /// Opens a session, and returns the value of its cookie.
     pub(super) fn open(&self, api: Api, identity: Identity) -> Zeroizing<String> {
         let (name, revoked_index, now) = (identity.name.clone(), identity.revoked_index, Instant::now());
         let console = Console::of_reader(api, name.clone(), None);
@@ -78,7 +78,7 @@ impl Sessions {
 }
 
 impl Session {
-    /// The person did something. An ended session stays ended.
+    /// Records user activity. This does not revive an ended session.
     pub(super) fn keep_alive(&self) {
         let (mut ends, now) = (self.ends.lock(), Instant::now());
         if now < *ends {
@@ -94,7 +94,8 @@ impl Session {
         Instant::now() >= *self.ends.lock()
     }
 
-    /// Asks the nodes, and ends the session if its login was revoked. If none answers it goes on: no page can be made then.
+    /// Queries the nodes, and ends the session if its login was revoked. If no node responds, the session continues,
+    /// since no page can be rendered anyway.
     pub(super) async fn is_valid(&self) -> bool {
         match self.console.api.identity().await {
             Ok(identity) if identity.revoked_index > self.revoked_index => self.end(),

@@ -32,25 +32,25 @@ pub(super) struct Folder {
     pub uncommitted: u64,
     pub gaps: Vec<(LogIndex, LogIndex)>,
     pub torn_tail_bytes: u64,
-    /// Where the incomplete end begins.
+    /// Where the incomplete last write begins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub torn_tail: Option<String>,
     pub snapshots: u64,
     /// Events of unknown kinds, by kind. A newer version wrote them, and their contents are not checked.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unknown: BTreeMap<u16, u64>,
-    /// The last entry that retention removed from it, or that was moved out of this archive.
+    /// The last entry that retention removed from this directory, or that was moved out of this archive.
     #[serde(skip)]
     pub archived_through: Option<LogIndex>,
     /// The oldest files of this archive, if they were moved.
     #[serde(skip)]
     pub absent: Option<MissingSegments>,
-    /// The sizes of the signed checkpoints in it.
+    /// The tree sizes of the signed checkpoints in this log.
     #[serde(skip)]
     pub sizes: BTreeSet<u64>,
     #[serde(skip)]
     pub faults: Vec<String>,
-    /// How the reader of the whole history describes the same errors.
+    /// The prefixes with which the combined-log reader reports the same errors.
     #[serde(skip)]
     pub fault_places: Vec<String>,
     #[serde(skip)]
@@ -58,7 +58,7 @@ pub(super) struct Folder {
 }
 
 impl Folder {
-    /// The small files beside the segments of both logs.
+    /// Reads the small metadata files next to the segments of both logs.
     pub(super) fn read_notes(&mut self, keyring: &Keyring) -> Result<()> {
         let keys = keyring.segment_keys()?;
         for folder in [LOG_FOLDER, BACKFILL_FOLDER] {
@@ -117,7 +117,7 @@ impl Folder {
     }
 }
 
-/// An error, and how the reader of the whole history begins its message about it.
+/// An error, and the prefix with which the combined-log reader reports it.
 struct Fault {
     why: String,
     place: String,
@@ -138,7 +138,7 @@ impl Fault {
 }
 
 enum CheckedItem {
-    /// With its events of unknown kinds.
+    /// An entry, with the counts of its events of unknown kinds.
     Entry(LogIndex, BTreeMap<u16, u64>),
     Gap(LogIndex, LogIndex),
 }

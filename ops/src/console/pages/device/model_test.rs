@@ -26,11 +26,11 @@ use std::net::Ipv4Addr;
 
 const TERMINALS: usize = 6;
 const ROUNDS: usize = 40;
-/// The heartbeat interval, and the one-second step in which the simulation delivers.
+/// The heartbeat interval, plus the simulation's one-second delivery step.
 const FOLLOWS_WITHIN: u64 = 61_000;
 const MINUTE: u64 = 60_000;
 
-/// What the terminal must follow: the service, and the license with its plan.
+/// The state that the terminal must converge to: the service, and the license with its plan.
 type Expected = (Service, Option<(LicenseId, String, Vec<String>)>);
 
 struct Model {
@@ -41,7 +41,7 @@ struct Model {
     chance: Chance,
     codes: Vec<ActivationCode>,
     customers: Vec<Customer>,
-    /// For the message of a failure.
+    /// The steps so far, for the failure message.
     steps: Vec<String>,
 }
 
@@ -50,7 +50,7 @@ struct Customer {
     expected: Option<Expected>,
     /// When `expected` changed last, or the terminal was restarted or given a code.
     since: Timestamp,
-    /// The last license token that it had, which a player keeps trying.
+    /// The terminal's last license token, which a player keeps trying to use.
     identity: Option<Identity>,
     access_token: Option<String>,
 }
@@ -255,7 +255,7 @@ impl Model {
         Some(grant)
     }
 
-    /// Returns the reason on which all agree.
+    /// Returns the service reason on which all components agree.
     fn check(&mut self, terminal: usize, seed: u64) -> &'static str {
         let (session, detail) = (self.open_session(terminal), self.detail(terminal));
         let (service, socket) =
@@ -359,7 +359,7 @@ fn api_console_agent_and_authorizer_agree_after_one_heartbeat_interval() {
             }
         }
     }
-    // A banned terminal hears nothing, and no operation changes hardware.
+    // A banned terminal receives no messages, and no operation changes hardware.
     let expected = [
         "cancelled",
         "expired",
