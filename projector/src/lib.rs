@@ -1,22 +1,23 @@
-//! The projector of the log: pure and deterministic. The same log gives the same bytes of state on every node.
+//! The projector: a pure, deterministic state machine that derives all state from the log. The same log produces the
+//! same state on every node, byte for byte.
 //!
-//! Each layer knows only those below it:
+//! Each layer uses only the layers below it:
 //!
 //! ```text
-//!   view      what nodes, the API and commands are told: types of their own, made from the state
-//!   history   snapshots, digests, invariants; folds that try other rules on notes of the past
-//!   apply     one committed entry changes the state, and gives outcomes (what to answer) and effects (what else to do)
-//!               detect/  what the protocol proves and scenarios count      decide/  what policy does about it
-//!   state     what is stored, and its index
-//!   rules     what people write: scenarios, policies and settings, as text and as values
+//!   view      read models for nodes, the API and commands, with their own types
+//!   history   snapshots, digests, invariants; back-tests of other rules on past events
+//!   apply     the state transition for one committed entry; returns outcomes (replies) and effects (other actions)
+//!               detect/  raises flags from protocol proofs and scenarios      decide/  runs policies
+//!   state     the stored state and its index
+//!   rules     parsers and types for scenarios (detection rules), policies and settings
 //!
-//!   features, vocabulary, text, parallel: small things that all of them use
+//!   features, vocabulary, text, parallel: small utilities that all layers use
 //! ```
 //!
 //! [`Projector`] is the interface: `apply` entries in order, carry out the effects, and read the state.
 //!
-//! This crate is pure: no clock, entropy, file or network; time is the leader's stamp in each entry. Nothing iterates
-//! in hash order.
+//! This crate uses no clock, entropy, files or network. Its only time is the leader's timestamp in each entry. Nothing
+//! iterates in hash order.
 
 mod apply;
 pub mod features;

@@ -1,4 +1,5 @@
-//! Randomness that a seed repeats. SplitMix64 (Steele, Lea, Flood 2014) is no cipher: nothing here is secret.
+//! Seeded, reproducible random numbers. SplitMix64 (Steele, Lea, Flood 2014) is not cryptographically secure, but
+//! nothing here is secret.
 
 use nodes::entropy::Entropy;
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ impl Chance {
         Chance(seed)
     }
 
-    /// Each `stream` of a seed is another sequence.
+    /// Each `stream` of a seed is a separate sequence.
     pub fn of_stream(seed: u64, stream: u64) -> Self {
         let mut chance = Chance(seed);
         chance.0 = chance.number() ^ stream.wrapping_mul(0xd6e8_feb8_6659_fd93);
@@ -27,7 +28,7 @@ impl Chance {
         mixed ^ (mixed >> 31)
     }
 
-    /// Below `bound`; 0 if that is 0.
+    /// A number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.number() % bound.max(1)
     }
@@ -36,7 +37,7 @@ impl Chance {
         least + self.below(most.saturating_sub(least) + 1)
     }
 
-    /// As `between`, where each order of magnitude is as likely as another.
+    /// Like `between`, but each order of magnitude is equally likely.
     pub fn spread(&mut self, least: u64, most: u64) -> u64 {
         let doublings = u64::from((most / least.max(1)).max(1).ilog2());
         let at = least << self.below(doublings + 1);
@@ -48,7 +49,7 @@ impl Chance {
         self.below(1_000) < permille
     }
 
-    /// Below `length`. If that is 0, it is 0 and nothing is drawn.
+    /// An index below `length`. If `length` is 0, returns 0 without drawing a number.
     pub fn index(&mut self, length: usize) -> usize {
         if length == 0 { 0 } else { self.below(length as u64) as usize }
     }
@@ -91,7 +92,7 @@ impl TryRng for Chance {
 
 impl TryCryptoRng for Chance {}
 
-/// What the nodes of a world draw from.
+/// The entropy source of a world's nodes.
 pub(crate) struct SeededEntropy(Mutex<Chance>);
 
 impl SeededEntropy {

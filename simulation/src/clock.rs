@@ -9,7 +9,7 @@ pub(crate) const MINUTE: u64 = 60 * SECOND;
 pub(crate) const HOUR: u64 = 60 * MINUTE;
 pub(crate) const DAY: u64 = 24 * HOUR;
 
-/// When every fleet begins.
+/// The start time of every simulation.
 const START: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
 /// The clock of all nodes of a world.

@@ -1,5 +1,5 @@
-//! Two nodes, one log, and a leader that may fail. The log is a list, since raft has tests of its own. Each node has the
-//! real ingress and its own projector, which applies the log with its own delay.
+//! A simulated cluster: two nodes, one log, and a leader that may fail. The log is a plain list, because Raft has its
+//! own tests. Each node has the real ingress and its own projector, which applies the log with its own delay.
 
 use crate::chance::{Chance, SeededEntropy};
 use crate::clock::WorldClock;
@@ -44,7 +44,7 @@ pub(crate) struct Cluster {
     gate: bool,
     /// Entries that not all nodes have applied.
     log: VecDeque<Entry>,
-    /// Entries before those of `log`.
+    /// The number of entries before those in `log`.
     forgotten: LogIndex,
     stamp: Timestamp,
     /// The boot number of operators' batches. It is random, so that the projector does not take them for repetitions.
@@ -155,7 +155,7 @@ impl Cluster {
         self.leader = Some(node);
     }
 
-    /// A node restarts: it keeps its projector, as from its disk, and loses everything else.
+    /// Restarts a node. It keeps its projector, as if restored from disk, and loses everything else.
     pub fn restart(&mut self, node: usize) {
         let Node { fold, networks, number, .. } = &self.nodes[node];
         let parts = parts(&self.keyring, fold, networks, &self.clock, &self.entropy, *number, self.gate);
@@ -174,7 +174,7 @@ impl Cluster {
         }
     }
 
-    /// Does the leader's own work: it orders what policy wants, or else commits the time.
+    /// Does the leader's own work: issues the commands that policies request, or else commits a timestamp.
     pub fn lead(&mut self) {
         let Some(leader) = self.leader else { return };
         let wanted = self.nodes[leader].fold.read(|fold| fold.wanted_operations());
@@ -210,7 +210,7 @@ impl Cluster {
         self.nodes.iter().for_each(|node| node.networks.note(&[(device, network)]));
     }
 
-    /// Reads the leader's fold, which has every committed entry.
+    /// Reads the leader's projector, which has applied every committed entry.
     pub fn read<T>(&self, reader: impl FnOnce(&Projector) -> T) -> T {
         self.nodes[self.leader.unwrap_or(0)].fold.read(reader)
     }

@@ -43,7 +43,7 @@ struct Member {
     is_connected: bool,
     /// When the agent's next timer is due.
     due: Option<u64>,
-    /// What the agent handed out last, with the number of tokens that it had received by then.
+    /// The identity that the agent last returned, with the number of tokens that it had received by then.
     identity: Option<(u32, Identity)>,
 }
 
@@ -180,7 +180,8 @@ impl DrivenFleet {
         self.members[terminal].terminal.lose_writes();
     }
 
-    /// Puts a chip into the terminal; none is one that has failed. The agent learns at its next start that it has one.
+    /// Installs a security chip in the terminal; `None` simulates a failed chip. The agent detects the chip at its next
+    /// start.
     pub fn set_chip(&mut self, terminal: usize, key: Option<SoftwareKey>) {
         self.members[terminal].terminal.chip = Some(key);
     }
@@ -222,7 +223,7 @@ impl DrivenFleet {
         self.type_this_code(terminal, self.base.codes[self.members[terminal].original].clone());
     }
 
-    /// What the agent's socket answers; none if the terminal is off.
+    /// The state that the agent's socket reports, or `None` if the terminal is off.
     #[must_use]
     pub fn screen(&self, terminal: usize) -> Option<TerminalState> {
         let one = &self.members[terminal].terminal;

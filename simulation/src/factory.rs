@@ -1,5 +1,5 @@
-//! One lot and its burned units. All worlds share them, since burning costs much P-384 arithmetic and does not depend on a
-//! world's seed.
+//! One lot and its provisioned units. All worlds share them, because provisioning needs a lot of P-384 arithmetic and
+//! does not depend on a world's seed.
 
 use crate::chance::Chance;
 use edge_agent::machine::{BootCheck, boot_check};
@@ -28,7 +28,7 @@ pub(crate) struct Factory {
     certificate: Vec<u8>,
 }
 
-/// A burned unit.
+/// A provisioned unit.
 pub(crate) struct Unit {
     pub device: DeviceId,
     /// The result of its boot check.
@@ -63,7 +63,7 @@ impl Factory {
         Factory { firmware, station, certificate: encoded }
     }
 
-    /// Units 1 to `count`, burned on all cores.
+    /// Provisions units 1 to `count`, using all cores.
     pub fn burn(&self, count: u32) -> Vec<Unit> {
         crate::parallel::map(count.into(), |number| self.burn_one(number as u32 + 1), |_| ())
     }

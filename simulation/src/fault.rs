@@ -36,7 +36,7 @@ faults! {
     WrongClock => "wrong_clock",
     /// It connects from another network, perhaps in another region.
     Roaming => "roaming",
-    /// A provider gives a place another address.
+    /// An ISP assigns a new address to a site.
     NewAddress => "new_address",
     /// No terminal of a region reaches its node for minutes to an hour; then all return at once.
     RegionOutage => "region_outage",

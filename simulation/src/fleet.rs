@@ -1,5 +1,5 @@
-//! The fleet with which every world begins. Its terminals are burned and sold, and all but the new ones are activated. It
-//! is made once, and each world begins with a copy.
+//! The initial fleet of every world. Its terminals are provisioned and sold, and all but the new ones are activated. It
+//! is built once, and each world starts with a copy.
 
 use crate::chance::Chance;
 use crate::clock::{DAY, MINUTE, at};
@@ -48,12 +48,12 @@ impl Size {
     }
 }
 
-/// What is the same in all worlds.
+/// The setup that all worlds share.
 pub(crate) struct SharedSetup {
     pub keyring: Arc<Keyring>,
     /// The activation code of each terminal's customer.
     pub codes: Vec<ActivationCode>,
-    /// Cards that were misprinted, and are sold all the same.
+    /// Misprinted cards that are sold anyway.
     pub voided: Vec<ActivationCode>,
     pub lives: Vec<Life>,
     pub size: Size,
@@ -146,7 +146,8 @@ impl SharedSetup {
 }
 
 impl InitialState {
-    /// All terminals at their usual places. With `gate` each logs in to NATS as itself, otherwise as its place.
+    /// All terminals at their usual sites. With `gate`, each logs in through the NATS auth callout; otherwise it uses
+    /// its site's NATS user.
     pub fn terminals(&self, base: &SharedSetup, gate: bool, chance: &mut Chance) -> Vec<Terminal> {
         let terminal = |(at, switched_off): (usize, &StoredTerminal)| {
             let unit = &base.units[at];

@@ -1,14 +1,15 @@
-//! Simulates a legitimate fleet with many faults: the agent's machine, the real ingress and the projector, in virtual time and
-//! without a network. Nobody in it attacks, so every terminal that is restricted, flagged or without service shows a
-//! defect of muster.
+//! Simulates a legitimate fleet with many faults. It runs the agent's state machine, the real ingress and the projector
+//! in virtual time, without a network. There are no attackers, so any terminal that is restricted, flagged or without
+//! service indicates a defect in muster.
 //!
 //! ```text
-//!   factory ─▶ fleet (made once) ─┬─▶ world of seed S      ─┐
-//!                                 ├─▶ world of seed S + 1   ├─▶ report
-//!                                 └─▶ …, on all cores      ─┘
+//!   factory ─▶ fleet (built once) ─┬─▶ world of seed S      ─┐
+//!                                  ├─▶ world of seed S + 1   ├─▶ report
+//!                                  └─▶ …, on all cores      ─┘
 //! ```
 //!
-//! Each world has the same size. As many worlds are simulated as are needed for the number of faults.
+//! A *world* is one simulation run with one seed. All worlds have the same size, and as many are simulated as the
+//! requested number of faults needs.
 
 mod chance;
 mod clock;
@@ -39,11 +40,11 @@ use world::World;
 
 /// The default number of terminals in a world.
 pub const TERMINALS: usize = 2_000;
-/// The terminals of the world that judges rules before their adoption, which must take only seconds.
+/// The size of the world that tests rules before they are adopted, which must take only seconds.
 const TERMINALS_BEFORE_ADOPTION: usize = 240;
 
-/// Simulates worlds with the seeds from `seed` on, until they had `faults` faults together. `progress` gets the sum after
-/// each world.
+/// Simulates worlds with consecutive seeds starting at `seed`, until they total `faults` faults. `progress` receives
+/// the running total after each world.
 #[must_use]
 pub fn simulate(
     terminals: usize,
@@ -111,7 +112,7 @@ mod tests {
         assert!(first.faults_total >= 1_000 && first.worlds > 1);
     }
 
-    /// A stable scenario that finds each device with more than `capacity` such signals.
+    /// A stable scenario that flags each device with more than `capacity` such signals.
     fn scenario(name: &str, on: &str, condition: &str, capacity: u32) -> String {
         let condition =
             if condition.is_empty() { String::new() } else { format!("where = {{ {condition} }}") };

@@ -1,17 +1,17 @@
-//! Who lives how. `world/lives.rs` has what happens to them.
+//! Assigns a usage profile (`Life`) to each terminal. `world/lives.rs` generates the events of each profile.
 
 use crate::fleet::Size;
 use crate::terminal::ConnectionOrigin;
 use events::ids::GATE;
 use serde::{Serialize, Serializer};
 
-/// The most boxes that the repair centre gets on one day.
+/// The maximum number of terminals that the repair center gets in one day.
 const REPAIRS_A_DAY_MAX: usize = 10;
-/// The most new boxes that the shop sells. Each comes with a voided card.
+/// The maximum number of new terminals that the shop sells. Each comes with a voided card.
 pub(crate) const SOLD_IN_SHOP_MAX: usize = 20;
 pub(crate) const EVENINGS: usize = 3;
 
-/// The everyday life of a terminal. Each looks a little like an attack.
+/// A terminal's usage profile. Each one somewhat resembles an attack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Life {
     /// Half of the fleet shares one address, which the carrier changes at night.
@@ -20,13 +20,14 @@ pub enum Life {
     Hotel,
     /// It changes its region three times a day.
     Ferry,
-    /// Tills, and new boxes that are activated beside them. Each buyer types a voided card first.
+    /// Point-of-sale terminals, and new terminals that are activated next to them. Each buyer types a voided card
+    /// first.
     ShopSale,
     /// It gets another flash chip, and is activated at the repair centre.
     Repair,
-    /// A box is sold, and the buyer tries its card on a new box.
+    /// A terminal is resold, and the buyer tries its card on a new terminal.
     SecondHand,
-    /// The card of one box is typed on two new ones.
+    /// The card of one terminal is typed on two new ones.
     Family,
     /// A card was sold before its code was issued, and is typed again and again.
     EarlyCard,
@@ -62,7 +63,7 @@ impl Life {
         }
     }
 
-    /// The life of each terminal. The new ones come last.
+    /// The usage profile of each terminal. New terminals come last.
     pub(crate) fn of_all(size: Size) -> Vec<Life> {
         let fill = |count: usize, lives: &[(Life, usize)], others: Life| {
             let lives = lives.iter().flat_map(|(life, count)| std::iter::repeat_n(*life, *count));
@@ -87,7 +88,8 @@ impl Life {
             .concat()
     }
 
-    /// Where a terminal is when the fleet begins. With `gate` it logs in to NATS as itself, otherwise as its place.
+    /// A terminal's initial location. With `gate`, it logs in through the NATS auth callout; otherwise it uses its
+    /// site's NATS user.
     pub(crate) fn home(self, terminal: usize, is_new: bool, gate: bool) -> ConnectionOrigin {
         match self {
             Life::Carrier => Site::Carrier.place(0, gate),
@@ -110,7 +112,7 @@ impl Serialize for Life {
     }
 }
 
-/// A place with an address of its own.
+/// A location with its own network address.
 #[derive(Clone, Copy)]
 pub(crate) enum Site {
     Carrier,
@@ -143,7 +145,7 @@ impl Site {
 }
 
 impl ConnectionOrigin {
-    /// The same place after its provider gave it another address.
+    /// The same location after its ISP assigned it a new address.
     pub fn renumbered(&self) -> ConnectionOrigin {
         ConnectionOrigin { network: self.network.map(|byte| !byte), ..self.clone() }
     }

@@ -16,13 +16,13 @@ use std::collections::BTreeMap;
 pub enum Harm {
     /// It lost a right, its license or its connection.
     Restricted,
-    /// A finding of a stable rule, about the terminal or about something that it shares with others.
+    /// A stable rule flagged the terminal, or something that it shares with others.
     Flagged,
     /// It has no service a day after the last fault.
     WithoutService,
 }
 
-/// `muster simulate --json` prints it.
+/// The result of a simulation, as printed by `muster simulate --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     /// The seed of the first world. Each following world has the next number.
@@ -31,7 +31,7 @@ pub struct Report {
     /// Faults by kind.
     pub faults: FaultCounts,
     pub faults_total: u64,
-    /// In all worlds together, like the simulated hours.
+    /// The total over all worlds, like the simulated hours.
     pub terminals: u64,
     pub hours: u64,
     pub heartbeats: u64,
@@ -45,26 +45,27 @@ pub struct Report {
     pub stories: Vec<Story>,
     /// Terminals that lost something, or that only the breaker spared.
     pub hit: u64,
-    /// The rules that found somebody, experimental ones too: a scenario by its name, a proof by the kind of its flag.
+    /// The rules that raised a flag, including experimental ones. A scenario is keyed by its name, and a protocol proof
+    /// by its flag kind.
     pub rules: BTreeMap<String, RuleHits>,
     /// Rules that name a lot, a device or another subject that the legitimate fleet does not have.
     pub not_judged: Vec<String>,
 }
 
-/// Whom one rule found, and what followed.
+/// The terminals that one rule flagged, and the steps that followed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RuleHits {
     /// False for an experimental scenario.
     pub stable: bool,
     pub findings: u64,
-    /// The terminals that its findings name, by their life.
+    /// The terminals that its flags name, by usage profile.
     #[serde(serialize_with = "with_zero_counts")]
     pub lives: BTreeMap<Life, u64>,
-    /// The terminals that each step hit.
+    /// The terminals that each step affected.
     pub steps: BTreeMap<OperationKind, u64>,
-    /// Further terminals, for which the breaker held a step.
+    /// Further terminals, for which the circuit breaker blocked a step.
     pub held: u64,
-    /// Findings for which people were asked to allow a step.
+    /// Flags for which a step needed operator approval.
     pub asked: u64,
 }
 

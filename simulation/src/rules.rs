@@ -1,4 +1,4 @@
-//! The rules by which the legitimate fleet is judged.
+//! The detection rules and policies that are tested against the legitimate fleet.
 
 use events::vocabulary::{Event, PoliciesAdopted, ScenariosAdopted};
 use projector::scenario::{ScenarioSet, shipped};
@@ -9,12 +9,12 @@ use projector::{Projector, policy};
 pub struct Rules {
     /// An empty set leaves the built-in detection in force.
     pub scenarios: ScenarioSet,
-    /// Their text; none as in a cluster that never adopted any.
+    /// The policy text, or `None` for a cluster that never adopted policies.
     pub policies: Option<String>,
 }
 
 impl Rules {
-    /// Those of a new cluster.
+    /// The default rules of a new cluster.
     #[must_use]
     pub fn shipped() -> Self {
         Rules { scenarios: shipped(), policies: Some(policy::SHIPPED.to_owned()) }

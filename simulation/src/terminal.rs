@@ -1,4 +1,4 @@
-//! One terminal: the agent's machine, its flash, its place, and its customer.
+//! One simulated terminal: the agent's state machine, its flash, its location, and its customer.
 
 use crate::chance::Chance;
 use crate::clock::WallClock;
@@ -55,7 +55,7 @@ pub(crate) struct Terminal {
     /// Its clock has no battery, and is wrong at each boot.
     pub clock_fails: bool,
     pub firmware: u32,
-    /// Stands in for its chip, if the agent is configured with one; none inside if the chip has failed.
+    /// Simulates its security chip, if the agent is configured with one. `Some(None)` is a failed chip.
     pub chip: Option<Option<SoftwareKey>>,
     /// The codes that the customer has. The last one is typed when the terminal asks for a code.
     pub codes: Vec<ActivationCode>,
@@ -65,7 +65,7 @@ pub(crate) struct Terminal {
     pub licenses: u32,
     /// When its customer switches it off.
     pub wanted_until: u64,
-    /// When the world next lets it act, if that is planned.
+    /// Its next scheduled wake-up, if any.
     pub wakes: Option<u64>,
     /// Its id as it is printed.
     pub name: String,
@@ -202,7 +202,7 @@ impl Terminal {
         running.machine.poll_timeout().map(|due| running.since + due)
     }
 
-    /// Carries out the machine's effects in the order of the agent's shell: store, send, report.
+    /// Carries out the state machine's effects in the same order as the agent's I/O layer: store, send, report.
     pub fn settle(&mut self, millis: u64, sent: &mut Vec<Transmit>, chance: &mut Chance) -> Power {
         let now = self.now(millis);
         let Some(RunningAgent { machine, state, .. }) = &mut self.running else { return Power::On };

@@ -1,13 +1,13 @@
-//! One world: a fleet and its cluster over some days, with one clock and one seed.
+//! One simulation run (a *world*): a fleet and its cluster over several days, with one clock and one seed.
 //!
 //! ```text
-//!   terminal ──packet──▶ (lost, late, doubled) ──▶ node ─▶ P-384, batch ─▶ leader ─▶ log ─▶ both folds
-//!       ▲                                           │                                        │
+//!   terminal ──packet──▶ (lost, late, doubled) ──▶ node ─▶ P-384, batch ─▶ leader ─▶ log ─▶ both projectors
+//!       ▲                                           │                                         │
 //!       └───────(lost, late, doubled) ◀── answer ───┘                       watch ◀── changes ┘
 //! ```
 //!
-//! Everything happens in one queue of events, and all random choices come from the seed. So a seed repeats every byte of
-//! the log.
+//! Everything runs from one event queue, and all random choices come from the seed. The same seed therefore reproduces
+//! the log byte for byte.
 
 mod days;
 mod first_day;
@@ -53,7 +53,7 @@ pub(crate) struct World<'a> {
     base: &'a SharedSetup,
     clock: Arc<WorldClock>,
     seed: u64,
-    /// Terminals log in with their burned key, and not with the password of their place.
+    /// Terminals log in through the NATS auth callout with their device key, not with their site's password.
     gate: bool,
     chance: Chance,
     cluster: Cluster,
@@ -70,7 +70,7 @@ pub(crate) struct World<'a> {
     leader_fails: bool,
     faults: FaultCounts,
     harmed: Vec<Story>,
-    /// Findings for which the breaker held a step.
+    /// Flags for which the circuit breaker blocked a step.
     held: BTreeSet<FlagId>,
     /// Heartbeats in the log before this world began.
     heartbeats_before: u64,
@@ -129,7 +129,7 @@ impl<'a> World<'a> {
     /// All terminals are switched off.
     pub fn new(base: &'a SharedSetup, start: &InitialState, seed: u64) -> Self {
         let mut chance = Chance::of_stream(seed, 1);
-        // Three clusters in four have a gate.
+        // Three out of four clusters use the NATS auth callout.
         let gate = seed % 4 != 3;
         let clock = Arc::new(WorldClock::new(start.millis));
         let cluster = Cluster::new(&base.keyring, &start.fold, &clock, Chance::of_stream(seed, 2), gate);

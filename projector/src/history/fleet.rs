@@ -1,4 +1,4 @@
-//! Notes the size of the fleet, which back-tests need for the breaker.
+//! Records the fleet's size in notes, because back-tests need it for the circuit breaker.
 
 use crate::apply::decide::ban::SHARED_BY_MAX;
 use crate::apply::notes::Note;
@@ -13,7 +13,7 @@ impl Projector {
     #[must_use]
     pub fn fleet(&self) -> Fleet {
         let state = &self.state;
-        // Of each source: its devices, and those that use it now.
+        // For each NATS user: its devices, and those that currently use it.
         let mut by_source = vec![(0, 0); state.sources.len()];
         for row in state.rows.iter() {
             if let Some((devices, users)) = by_source.get_mut(row.source as usize) {
@@ -46,7 +46,7 @@ pub struct FleetWatch {
 }
 
 impl FleetWatch {
-    /// Adds a note of the size before an entry's notes, if it is time. `fold` is the state after that entry.
+    /// Inserts a fleet-size note before an entry's notes, if one is due. `fold` is the projector after that entry.
     pub fn add_to(&mut self, notes: &mut Vec<Note>, fold: &Projector) {
         let (now, devices) = (fold.state.stamp, fold.state.fleet_size());
         let is_known = |(at, known): (Timestamp, u32)| {

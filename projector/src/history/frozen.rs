@@ -42,9 +42,9 @@ pub struct WrappedCounts {
 /// Terminals of one region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RegionTerminals {
-    /// Within the time of a few heartbeats.
+    /// Terminals seen within the last few heartbeat intervals.
     pub heard: u64,
-    /// [`crate::DeviceView::is_silent`] is true of them.
+    /// Terminals for which [`crate::DeviceView::is_silent`] is true.
     pub silent: u64,
 }
 

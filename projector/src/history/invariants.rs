@@ -22,7 +22,7 @@ use std::ops::Range;
 /// Devices that are checked as one piece of work.
 const DEVICES_AT_ONCE: usize = 4096;
 
-/// A violated invariant, and its place.
+/// A violated invariant, and where it was found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     #[error("{rows} rows but {records} records")]
@@ -63,7 +63,7 @@ pub fn check(projector: &Projector) -> Result<(), Violation> {
     Ok(())
 }
 
-/// As [`check`], of a state whose index was just made from it.
+/// Like [`check`], for a state whose index was just rebuilt.
 pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(), Violation> {
     let (rows, records) = (state.rows.len(), state.records.len());
     if rows != records {
@@ -148,7 +148,7 @@ fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) 
     let binding = record.incidents.bound_by.and_then(|at| state.operations.get(at));
     let bound_as = binding.filter(|o| o.device == record.factory.device).map(|o| o.directive.kind);
     let by_order = match row.legitimacy {
-        // Who lost against the owner is restricted also by an order to revoke.
+        // A terminal that lost to the owner is restricted even if the command is a revocation.
         Legitimacy::Restricted => matches!(bound_as, Some(OperationKind::Restrict | OperationKind::Revoke)),
         Legitimacy::Revoked => bound_as == Some(OperationKind::Revoke),
         Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect | Legitimacy::Retired => {
@@ -193,7 +193,7 @@ fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) 
     first_broken(&rules)
 }
 
-/// Each device by its three names, each code by its digest.
+/// Checks that the index finds each device by its three identifiers, and each code by its digest.
 fn all_are_found(state: &WorkingState) -> bool {
     let is_found = |(slot, record): (Slot, &Record)| {
         let factory = &record.factory;

@@ -1,4 +1,4 @@
-//! States of other times and under other rules: snapshots, digests, and folds that get notes instead of a log.
+//! Snapshots, digests, invariant checks, and back-tests, which run a projector on notes instead of the log.
 
 pub(crate) mod digest;
 pub(crate) mod fleet;

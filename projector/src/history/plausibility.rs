@@ -1,6 +1,6 @@
-//! Whether a scenario makes sense. One that can find nothing is refused, and so is one that finds every legitimate terminal:
-//! an honest one is played to it, by the code that nodes judge by. Only what people hand in is checked, so that nodes
-//! read each set that was adopted.
+//! Sanity checks for scenarios. A scenario is rejected if it can never match, or if it flags every legitimate terminal.
+//! To test the latter, this module runs a legitimate terminal's signals through the detection code that nodes use. Only
+//! user input is checked, so nodes can always read a set that was already adopted.
 
 use crate::apply::notes::Note;
 use crate::apply::projector::Projector;
@@ -14,12 +14,12 @@ use events::time::Timestamp;
 use std::collections::BTreeMap;
 
 impl ScenarioSet {
-    /// Reads one text that a person wrote, and checks it as a whole.
+    /// Parses one user-written text, and checks it as a whole.
     pub fn read(text: &str) -> Read<ScenarioSet> {
         ScenarioSet::read_all(&[("", text)]).map_err(|(_, error)| error)
     }
 
-    /// As [`ScenarioSet::read`], of a text in which scenarios that are in force may stay as they are.
+    /// Like [`ScenarioSet::read`], but accepts scenarios that are already in force and unchanged.
     pub fn read_beside(text: &str, in_force: &ScenarioSet) -> Read<ScenarioSet> {
         let of_new = |scenario: &Scenario| match in_force.get(&scenario.name) {
             Some(known) if known == scenario => None,
@@ -28,28 +28,29 @@ impl ScenarioSet {
         ScenarioSet::read_checked(&[("", text)], false, of_new).map_err(|(_, error)| error)
     }
 
-    /// Reads several files that people wrote, each with its name, as one set. An error comes with the number of its file.
+    /// Parses several named, user-written files as one set. An error comes with the index of its file.
     pub fn read_all(files: &[(&str, &str)]) -> Result<ScenarioSet, (usize, RuleError)> {
         ScenarioSet::read_checked(files, false, doubt)
     }
 }
 
-/// What a legitimate terminal causes, by the hours since somebody switched it on.
+/// The signals that a legitimate terminal causes, by hours since it was switched on.
 const EVERYDAY: [(u64, SignalKind); 3] =
     [(0, SignalKind::Resumed), (0, SignalKind::HeardAgain), (4, SignalKind::Silent)];
 
 /// It is switched on again twelve hours after the last time.
 const HALF_DAY_MILLIS: u64 = 12 * 3_600_000;
 
-/// For how long it is off each time, in minutes.
+/// How long it is off each time, in minutes.
 const OFF_MINUTES: u32 = 8 * 60;
 
 const BEGINNING: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
-/// Legitimate terminals of one region, lot, station, reseller and batch: how many, for how many days.
+/// The test fleets, as (terminals, days). The terminals are legitimate, and share a region, lot, station, reseller and
+/// batch.
 const HONEST: [(u8, u64); 2] = [(1, 366), (10, 7)];
 
-/// Firmware and number of boots of terminals that are new, and of others: a condition that holds for both selects nobody.
+/// Firmware versions and boot counts of new and of old terminals. A condition that matches both is not selective.
 const NUMBERS: [u32; 2] = [1, 1_000_000_000];
 
 /// What is wrong with a scenario, if it makes no sense.
@@ -66,7 +67,7 @@ pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
     doubts.into_iter().find_map(|doubt| doubt(scenario))
 }
 
-/// Only names that are free text can hold the sign; every other one is refused before.
+/// Only free-text names can contain `*`; all others are rejected earlier.
 fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
     let is_pattern = |value: &&Value| matches!(value, Value::Subject(FlagSubject::Reseller(name)) | Value::Word(name) if name.contains('*'));
     let mut values = scenario.all_conditions().flat_map(|(place, conditions)| {
@@ -106,7 +107,7 @@ fn counts_nothing(scenario: &Scenario) -> Option<Doubt> {
     Some((place, what))
 }
 
-/// People write a range as a list, whose values are alternatives.
+/// Catches a range that was written as a list, whose values are alternatives.
 fn leaves_out_no_number(scenario: &Scenario) -> Option<Doubt> {
     let takes_all = |(field, values): &&(Field, Vec<Value>)| {
         let numbers = samples(scenario, *field).filter(|_| is_number(*field));
@@ -193,7 +194,7 @@ fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> 
     None
 }
 
-/// A signal of a legitimate terminal, whom no scenario names.
+/// A signal from a legitimate terminal that no scenario names.
 fn honest(on: SignalKind, terminal: u8) -> Signal {
     let device = DeviceId::from_bytes([terminal; DeviceId::BYTES]);
     Signal {
@@ -208,7 +209,7 @@ fn honest(on: SignalKind, terminal: u8) -> Signal {
     }
 }
 
-/// Values of a field that stand for all that it can have; none if these have no end.
+/// Representative values that cover the field's whole range, or `None` if the range is unbounded.
 fn samples(scenario: &Scenario, field: Field) -> Option<Vec<Value>> {
     let words = scenario.on.words(field);
     if is_number(field) {

@@ -1,13 +1,14 @@
-//! The state as bytes: versioned, deterministic, checked.
+//! Serializes the state as a versioned, deterministic and checksummed snapshot.
 //!
 //! ```text
 //! snapshot = "MUSTSNAP" ‖ level u16 LE ‖ SHA-256 of the body ‖ body
 //! body     = postcard(State)
 //! ```
 //!
-//! A snapshot has the level that is in force in its state, so a release and its successor read each other's until the log
-//! raises the level. One of a level outside of [`LEVELS`] is never used: its state was folded by other rules, and a node
-//! that continued from it would differ for good from one that folded the whole log.
+//! A snapshot has the feature level that is in force in its state, so a release and its successor can read each other's
+//! snapshots until the log raises the level. A snapshot with a level outside [`LEVELS`] is never used. Its state was
+//! computed by different rules, so a node that continued from it would permanently diverge from one that replayed the
+//! whole log.
 
 use super::digest::hash;
 use super::invariants::{Violation, check_indexed};
@@ -31,7 +32,7 @@ const HEADER: usize = LEVEL_BYTES + 32;
 /// Spare capacity of the returned buffer, in bytes, so that a caller can append to a snapshot without copying it.
 const SPARE_BYTES: usize = 4096;
 
-/// Why bytes are no snapshot.
+/// Why the bytes are not a valid snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     #[error("not a snapshot of a projector")]
@@ -100,7 +101,8 @@ fn decode(level: u16, body: &[u8]) -> Result<State, SnapshotError> {
     Err(SnapshotError::Malformed(wrong))
 }
 
-/// The level of the state that a snapshot holds, from its first [`LEVEL_BYTES`] bytes; none if they begin no snapshot.
+/// The feature level of a snapshot's state, read from its first [`LEVEL_BYTES`] bytes, or `None` if they are not a
+/// snapshot header.
 #[must_use]
 pub fn snapshot_level(first_bytes: &[u8]) -> Option<u16> {
     split_level(first_bytes).map(|(level, _)| level)

@@ -1,7 +1,8 @@
-//! A projector that gets notes instead of a log, so that tests and back-tests use the same code as nodes.
+//! A projector that consumes notes instead of a log, so that tests and back-tests use the same code as nodes.
 //!
-//! Scenarios, ladders, guards and the breaker are the live code. This file simulates the rest: each wanted step is
-//! ordered at once, devices obey, and a challenge is answered only if it was answered in the log.
+//! Scenarios, escalation, guards and the circuit breaker run the production code. This file simulates the rest: each
+//! requested step is issued immediately, devices execute their commands, and a challenge is answered only if it was
+//! answered in the log.
 
 use crate::apply::changes::Change;
 use crate::apply::effects::{Effect, WantBan};
@@ -24,10 +25,10 @@ use events::vocabulary::{
     SourceUnbanned, StepApproved, StepRejected,
 };
 
-/// The name of people in a back-test, since notes do not contain names.
+/// The operator name used in a back-test, because notes contain no names.
 const TRIAL_PERSON: &str = "a person";
 const TRIAL_REASON: &str = "a back-test";
-/// While automation is stopped, how often it is checked whether it continues, in milliseconds.
+/// How often to check whether stopped automation can resume, in milliseconds.
 const BREAKER_CHECK_MILLIS: u64 = 5 * 60_000;
 /// The most steps at one moment; more would mean an endless loop.
 const STEPS_AT_ONCE_MAX: usize = 100_000;
@@ -87,7 +88,7 @@ impl Projector {
         step.end_trial()
     }
 
-    /// As [`Projector::try_instead`], beside the scenarios that the log adopted and adopts.
+    /// Like [`Projector::try_instead`], but in addition to the scenarios that the log adopts.
     pub(crate) fn try_beside(
         &mut self,
         index: LogIndex,
@@ -151,7 +152,7 @@ impl Step<'_> {
     fn take(&mut self, noted: Note) {
         match noted {
             Note::Signal(signal) => {
-                // Facts about a device that was met before may be older than the signal.
+                // Stored facts about a known device may be older than the signal.
                 let known = DeviceFacts::from_signal(&signal);
                 if let Some(known) = known.filter(|known| self.state.slot_of(&known.device).is_some()) {
                     self.learn_device(&known);
@@ -256,7 +257,7 @@ impl Step<'_> {
         }
     }
 
-    /// A person answers what people are asked in a case; notes contain no names, so that each gets a number.
+    /// Applies an operator's response to a case's approval request. Notes contain no names, so approvers are numbered.
     fn answer_ask(&mut self, case: u32, allowed_by: Option<u8>) {
         let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
         let _ = match allowed_by {
@@ -288,7 +289,7 @@ impl Step<'_> {
         }
         let counts = self.state.index.scenarios.is_some();
         let is_flagged = match kind {
-            // Scenarios find these, once there are some.
+            // Once scenarios are adopted, they detect these.
             FlagKind::Replay | FlagKind::CodeBruteforce => !counts,
             FlagKind::Rollback => counts,
             _ => true,
@@ -315,8 +316,7 @@ impl Step<'_> {
         }
     }
 
-    /// Orders of people are applied; those of automation are computed again. A challenge gets the answer that it got in the
-    /// log.
+    /// Applies operators' commands; automated ones are recomputed. A challenge gets the answer that it got in the log.
     fn take_order(&mut self, ordered: &OrderNote) {
         if let Some(because) = ordered.because {
             if let Some(trial) =
@@ -371,7 +371,7 @@ impl Step<'_> {
         outcome
     }
 
-    /// Orders what policy wants, as a leader does, and returns the resulting notes.
+    /// Issues the commands that policies request, as a leader does, and returns the resulting notes.
     fn end_trial(mut self) -> TimedNotes {
         let mut ordered = 0;
         let is_wanted = |effect: &Effect| matches!(effect, Effect::Want(_) | Effect::WantBan(_));

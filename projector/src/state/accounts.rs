@@ -1,4 +1,4 @@
-//! The accounts of the login provider. People can change their address there, so each account keeps its first name.
+//! Accounts at the identity provider. Users can change their address there, so each account keeps its original name.
 
 use super::audit::key_of;
 use serde::{Deserialize, Serialize};
@@ -9,9 +9,9 @@ const ALIASES_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Accounts {
-    /// The first name of each account.
+    /// The original name of each account.
     pub names: BTreeMap<String, String>,
-    /// The first name that each later name stands for. No first name is among the keys.
+    /// Maps each later name to the original name. No original name is a key.
     aliases: BTreeMap<String, String>,
 }
 
@@ -37,7 +37,7 @@ impl Accounts {
         is_new
     }
 
-    /// All names of the person with this name, the first one first.
+    /// All names of the user with this name, starting with the original one.
     pub(crate) fn names_of(&self, name: &str) -> Vec<String> {
         let name = key_of(name);
         let first = self.aliases.get(&name).unwrap_or(&name);

@@ -1,6 +1,6 @@
-//! The audit trail: the changes that callers of the API made, and whose login is revoked.
+//! The audit log: the changes that API callers made, and the revoked logins.
 //!
-//! Each name has a list of its own, so a program that writes all day cannot push out what a person did.
+//! Each name has its own list, so a program that writes all day cannot push out a user's records.
 
 use super::pages::Pages;
 use events::ids::{DeviceId, LogIndex};
@@ -14,11 +14,11 @@ pub const CHANGES_KEPT_PER_NAME: usize = 50_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AuditTrail {
-    /// By [`key_of`] the name.
+    /// Keyed by [`key_of`] the name.
     pub logins: BTreeMap<String, Login>,
 }
 
-/// What is known of one name.
+/// The audit data of one caller name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Login {
     /// The log index at which it was last revoked; 0 if never. It stays after a restore, so that old sessions stay ended.
@@ -37,7 +37,7 @@ pub(crate) struct AuditRecord {
     pub is_person: bool,
     /// The kind of its first event.
     pub kind: u16,
-    /// A license, a source, a kind of order: what that event is about.
+    /// The subject of that event, such as a license, a NATS user or a kind of command.
     pub about: Box<str>,
     pub reason: Box<str>,
     /// Ascending.
@@ -83,7 +83,8 @@ impl Login {
         self.newer.push(record);
     }
 
-    /// Its changes, the latest first, from the latest one that is not too late. Those that are too late must be the last ones.
+    /// Its changes, newest first, skipping those that are too late. The changes that are too late must be a suffix of
+    /// the list.
     pub(crate) fn latest_first(
         &self,
         is_too_late: impl Fn(&AuditRecord) -> bool,

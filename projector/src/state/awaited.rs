@@ -1,6 +1,6 @@
-//! What scenarios with `after` or `without` remember of a signal, until the other one comes or the time is over.
+//! Signals that scenarios with `after` or `without` keep until the other signal arrives or the deadline passes.
 //!
-//! Invariant: `order` holds each subject of `kept` once, and there are at most [`PLACES_MAX`].
+//! Invariant: `order` contains each subject of `kept` once, and there are at most [`PLACES_MAX`].
 
 use super::counts::Counted;
 use crate::rules::scenario::limits::PLACES_MAX;
@@ -10,19 +10,19 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of one scenario, by the value of `same`.
+/// The waiting signals of one scenario, keyed by the value of `same`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Awaited {
     /// The entry of the last signal that `after` names.
     pub earlier: Deadlines<LogIndex>,
     /// Signals that count unless the one that `without` names comes.
     pub pending: Deadlines<Counted>,
-    /// Signals that were forgotten for lack of places.
+    /// The number of signals dropped for lack of capacity.
     pub gave_way: u64,
 }
 
 impl Awaited {
-    /// If all places are taken, the oldest gives way.
+    /// Evicts the oldest signal if at capacity.
     pub(crate) fn remember(&mut self, subject: FlagSubject, until: Timestamp, index: LogIndex) {
         self.earlier.remove(&subject);
         if self.earlier.is_full() {
@@ -32,8 +32,8 @@ impl Awaited {
         self.earlier.insert(subject, until, index);
     }
 
-    /// The first signal of a subject waits. If all places are taken, the newest gives way: else a steady flood would
-    /// let none reach its time.
+    /// Queues the first signal of a subject. At capacity, drops the newest signal: otherwise a steady flood would keep
+    /// any from reaching its deadline.
     pub(crate) fn postpone(&mut self, subject: FlagSubject, until: Timestamp, counted: Counted) {
         match (self.pending.get(&subject), self.pending.is_full()) {
             (Some(_), _) => {}
@@ -47,7 +47,7 @@ impl Awaited {
     }
 }
 
-/// Values that are each kept until a time.
+/// Values that each have a deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Deadlines<T> {
     kept: BTreeMap<FlagSubject, (Timestamp, T)>,
@@ -63,7 +63,7 @@ impl<T> Deadlines<T> {
         self.order.first().map(|(until, _)| *until)
     }
 
-    /// Takes the oldest value out, if its time is over.
+    /// Removes and returns the oldest value, if its deadline has passed.
     pub(crate) fn take_due(&mut self, now: Timestamp) -> Option<T> {
         let (_, subject) = self.order.first().filter(|(until, _)| *until <= now)?.clone();
         self.remove(&subject)

@@ -1,6 +1,6 @@
-//! Sources that are refused.
+//! Banned NATS users.
 //!
-//! Invariants: at most [`BANS_MAX`] of them; one that ended is forgotten with the next entry.
+//! Invariants: there are at most [`BANS_MAX`] bans, and an expired ban is removed by the next entry.
 
 use super::State;
 use super::cool_downs::CoolDowns;
@@ -11,7 +11,7 @@ use events::vocabulary::operation::Cause;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A limit for bans, which automation can order too.
+/// The maximum number of bans. Automation can issue bans too.
 pub(crate) const BANS_MAX: usize = 16_384;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,11 +26,11 @@ pub struct Ban {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bans {
-    /// By what is refused: see [`refused_name`].
+    /// Keyed by the banned name; see [`refused_name`].
     bans: BTreeMap<String, Ban>,
     /// Index of the last order.
     last: LogIndex,
-    /// When the next of them ends; zero if none does.
+    /// When the next ban ends, or zero if none does.
     next_end: Timestamp,
     /// Counts changes.
     revision: u64,
@@ -44,7 +44,8 @@ pub(crate) fn refused_name(source: &SourceId) -> &str {
 }
 
 impl State {
-    /// The names under which this connection is on a ladder, and its own: a terminal at the auth callout has one in each region.
+    /// This connection's own name, and all names under which it has an escalation. A terminal at the auth callout has
+    /// one name per region.
     pub(crate) fn names_on_ladders(&self, source: &SourceId) -> BTreeSet<FlagSubject> {
         let own = FlagSubject::Source(source.clone());
         let is_same = |subject: &&FlagSubject| match subject {

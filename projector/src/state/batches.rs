@@ -1,8 +1,8 @@
-//! Remembers which batches were applied: for each node its last boots, and the highest counter of each.
+//! Deduplicates batches. Stores each node's most recent boots, and the highest batch counter of each boot.
 //!
-//! A node numbers its batches from 1 in each boot and proposes one only after the previous one was decided, so a
-//! batch whose counter is not above the highest is a repetition. One process counts as several boots, since each of
-//! its lanes has a boot number of its own.
+//! A node numbers its batches from 1 in each boot, and proposes one only after the previous one was decided. A batch
+//! whose counter is not above the highest is therefore a duplicate. One process counts as several boots, because each
+//! of its lanes has its own boot number.
 
 use events::batch::BatchId;
 use events::ids::NodeId;
@@ -22,7 +22,7 @@ pub(crate) struct Batches {
 }
 
 impl Batches {
-    /// Whether this batch is a repetition; records it.
+    /// Records this batch, and returns whether it is a duplicate.
     pub(crate) fn is_repetition(&mut self, id: BatchId, remembers_long: bool) -> bool {
         let boots = self.nodes.entry(id.node).or_default();
         if let Some((_, highest)) = boots.iter_mut().find(|(boot, _)| *boot == id.boot) {

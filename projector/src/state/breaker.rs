@@ -1,4 +1,4 @@
-//! The blast-radius breaker: stops automation that restricts too many devices within an hour, a day or a week.
+//! The circuit breaker, which stops automation that restricts too many devices within an hour, a day or a week.
 
 use super::level::Since;
 use crate::vocabulary::{BreakerPeriod, FleetPart};
@@ -6,12 +6,12 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The windows and limits of the breaker of the fleet, or of a part of it.
+/// The windows and limits of the circuit breaker of the fleet, a lot or a region.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
     /// The shortest first.
     pub periods: &'static [BreakerPeriod],
-    /// Both by period.
+    /// Both arrays are indexed by period.
     pub windows: [u64; 3],
     pub most: [u32; 3],
 }
@@ -22,7 +22,7 @@ impl Limits {
     }
 }
 
-/// How many devices automation restricted within a period, and how many it may.
+/// The number of devices that automation restricted within a period, and the limit.
 pub(crate) struct PeriodCount {
     pub period: BreakerPeriod,
     pub restricted: u32,
@@ -79,7 +79,8 @@ impl Breaker {
         self.restricted.push_back(now);
     }
 
-    /// Opens it if a limit is reached; of several the longest one holds. True if it was closed and is open now.
+    /// Opens the breaker if a limit is reached. If several are, the longest period applies. Returns true if this call
+    /// opened it.
     pub(crate) fn open_if_full(&mut self, now: Timestamp, limits: &Limits) -> bool {
         if self.is_open() {
             return false;
@@ -99,12 +100,12 @@ impl Breaker {
         !std::mem::replace(&mut self.open, true)
     }
 
-    /// Forgets everything; true if that closes the breaker.
+    /// Clears all counts. Returns true if that closes the breaker.
     pub(crate) fn reset(&mut self) -> bool {
         std::mem::take(self).is_open()
     }
 
-    /// Forgets what left the longest period; true if the breaker closes now.
+    /// Drops restrictions older than the longest period. Returns true if the breaker closes now.
     pub(crate) fn pass_time(&mut self, now: Timestamp, limits: &Limits) -> bool {
         let kept = limits.periods.last().map_or(0, |period| limits.window(*period));
         while self.restricted.front().is_some_and(|then| now.millis_since(*then) >= kept) {
@@ -120,7 +121,7 @@ impl Breaker {
     }
 }
 
-/// The breaker of one part; only parts with restrictions are kept.
+/// The circuit breaker of one lot or region (a *part*). Only parts with restrictions are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredPart", into = "StoredPart")]
 pub(crate) struct PartBreaker {
@@ -131,7 +132,7 @@ pub(crate) struct PartBreaker {
 
 pub(crate) type Parts = BTreeMap<FleetPart, PartBreaker>;
 
-/// The fields of a [`PartBreaker`] in the order of level 10. Nobody trips a part.
+/// The fields of a [`PartBreaker`] in the order of feature level 10. A part's breaker cannot be tripped manually.
 #[derive(Serialize, Deserialize)]
 struct StoredPart(VecDeque<Timestamp>, u32, bool, #[serde(with = "Since::<11>")] BreakerPeriod);
 

@@ -1,7 +1,7 @@
-//! Leaky buckets on log time: their contents drain at a steady rate, and an overflow is a finding.
+//! Leaky buckets in log time. A bucket drains at a steady rate, and an overflow raises a flag.
 //!
-//! A bucket is one stamp, the time at which it will be empty (as in the generic cell rate algorithm): so it is exact
-//! and needs no updates in between.
+//! A bucket is a single timestamp, the time at which it will be empty (as in the generic cell rate algorithm). It is
+//! therefore exact, and needs no periodic updates.
 
 use crate::rules::settings::BucketSettings;
 use crate::vocabulary::subject::FlagSubject;

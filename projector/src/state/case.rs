@@ -1,5 +1,5 @@
-//! Cases. Each restriction by automation, and each step that it asks people to allow, opens one for its finding. A
-//! case has a short number and records what was done and why, when it ends, and what a person decided.
+//! Cases. Each automated restriction and each approval request opens a case for its flag. A case has a short number,
+//! and records what was done and why, when it ends, and what an operator decided.
 
 use super::level::Since;
 use events::ids::LogIndex;
@@ -14,7 +14,7 @@ pub(crate) struct Case {
     pub flag: u32,
     /// None before the first adoption of policies.
     pub policy: Option<String>,
-    /// The last step of automation; none while it only asks.
+    /// The last automated step, or `None` while the case only awaits approval.
     pub step: Option<OperationKind>,
     pub opened: LogIndex,
     pub opened_at: Timestamp,
@@ -22,13 +22,13 @@ pub(crate) struct Case {
     pub until: Timestamp,
     /// When the reaction was over; zero while it is in force.
     pub ended_at: Timestamp,
-    /// Whom the step hit when it was taken.
+    /// The terminals that the step affected when it was executed.
     #[serde(with = "Since::<11>")]
     pub reach: Option<Reach>,
-    /// When its first step was taken; zero while it only asks.
+    /// When its first step was executed, or zero while the case only awaits approval.
     #[serde(with = "Since::<11>")]
     pub taken_at: Timestamp,
-    /// When the owner of a copied terminal, whom a step hit together with the copy, proved himself; else zero.
+    /// When the owner of a cloned terminal proved ownership, if a step affected both owner and copy. Otherwise zero.
     #[serde(with = "Since::<11>")]
     pub owner_freed_at: Timestamp,
     pub ask: Option<Ask>,
@@ -36,13 +36,13 @@ pub(crate) struct Case {
 }
 
 impl Case {
-    /// Whether a restriction is in force or people are asked.
+    /// Whether a restriction is in force or an approval is pending.
     pub(crate) fn is_open(&self) -> bool {
         self.ended_at == Timestamp::ZERO
     }
 }
 
-/// What automation may do only if people allow it.
+/// An approval request for an automated step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ask {
     pub kind: OperationKind,
@@ -70,7 +70,7 @@ pub(crate) struct CaseDecision {
     pub reason: String,
 }
 
-/// How many terminals a step hits.
+/// How many terminals a step affects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reach {
     pub terminals: u32,

@@ -1,5 +1,5 @@
-//! How many devices of each source, region, lot and reseller are active. The round that looks for silent devices counts
-//! them, so that heartbeats need not. The index counts the devices of each address.
+//! Counts active devices per NATS user, region, lot and reseller. The periodic scan for silent devices (a *round*) does
+//! the counting, so that heartbeats do not have to. The index counts devices per address.
 
 use super::State;
 use super::places::Network;
@@ -31,7 +31,7 @@ struct RoundCounts {
 }
 
 impl State {
-    /// The round visits a device.
+    /// Called when the scan visits a device.
     pub(crate) fn count_if_active(&mut self, slot: Slot) {
         let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else { return };
         let is_heard =
@@ -49,7 +49,7 @@ impl State {
         }
     }
 
-    /// The round has visited every device.
+    /// Called when the scan has visited every device.
     pub(crate) fn close_census(&mut self) {
         let RoundCounts { sources, batches, lots } = std::mem::take(&mut self.additions.census.under_way);
         let regions = sums(self.sources.iter().map(|source| source.name.region()), &sources);

@@ -1,8 +1,8 @@
-//! Counters for charts: each hour of two days, each day of a year. The projector keeps them, so that they are equal on
-//! every node and in every replay.
+//! Counters for charts: hourly for two days, and daily for a year. The projector keeps them, so they are equal on every
+//! node and in every replay.
 //!
-//! Heartbeats cost nothing here: sources count them anyway, and the difference since the beginning of an hour is the
-//! hour's number. Devices are checked once an hour.
+//! Heartbeats add no cost here. They are already counted per NATS user, and an hour's value is the difference since the
+//! start of that hour. Devices are checked once an hour.
 
 use super::State;
 use super::pages::Pages;
@@ -29,13 +29,13 @@ const OTHER_REGIONS: &str = "(others)";
 pub(crate) struct Charts {
     /// The present hour, counted since 1970; 0 before the first entry.
     pub hour: u64,
-    /// What the sources of each region had counted when it began.
+    /// Each region's heartbeat total at the start of that hour.
     pub counted_before: BTreeMap<String, u64>,
     pub hours: Ring,
     pub days: Ring,
 }
 
-/// Bars by their number, the newest in the place of the oldest.
+/// A ring buffer of bars, indexed by their number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ring(Pages<Bar>);
 
@@ -55,7 +55,7 @@ pub(crate) struct RegionCount {
 }
 
 impl Ring {
-    /// The bar of this number, begun if it was not.
+    /// Returns the bar with this number, creating it if necessary.
     fn bar(&mut self, number: u64, kept: u64) -> Option<&mut Bar> {
         while self.0.len() < kept as usize {
             self.0.push(Bar::default());
@@ -83,7 +83,7 @@ impl Charts {
         Ok(Sha256::new().chain_update(now).chain_update(hours).chain_update(days).finalize().into())
     }
 
-    /// Whether the hour that is under way is over.
+    /// Whether the current hour has ended.
     pub(crate) fn is_over(&self, now: Timestamp) -> bool {
         now.as_millis() / HOUR_MILLIS > self.hour
     }
@@ -102,7 +102,7 @@ impl Charts {
         self.days.bar(day, DAYS_KEPT).map(&add);
     }
 
-    /// Ends the hour that is under way with what was found at its end, and begins that of `now`.
+    /// Closes the current hour with the counts at its end, and starts the hour of `now`.
     fn advance(&mut self, now: Timestamp, found: RegionCounts) {
         let (hour, day) = (self.hour, self.hour / HOURS_OF_A_DAY);
         if hour > 0 {
@@ -137,7 +137,7 @@ impl Charts {
 /// Counts of the fleet by region.
 #[derive(Default)]
 pub(crate) struct RegionCounts {
-    /// Counted by sources since they were first heard.
+    /// The heartbeat totals of NATS users since they were first seen.
     pub heartbeats: BTreeMap<String, u64>,
     pub silent: BTreeMap<String, u32>,
 }
@@ -157,7 +157,7 @@ impl State {
         counted
     }
 
-    /// Devices that should speak and do not, among `count` slots from `from` on, by the region that they spoke in last.
+    /// Counts silent devices among the `count` slots starting at `from`, by the region that they last connected from.
     pub(crate) fn silent_by_region(&self, from: u32, count: u32) -> BTreeMap<String, u32> {
         let mut by_source: BTreeMap<u32, u32> = BTreeMap::new();
         let until = from.saturating_add(count).min(self.rows.len() as u32);

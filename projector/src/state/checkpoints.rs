@@ -1,4 +1,4 @@
-//! The last signed heads of the log. Their number is bounded; the smallest is dropped.
+//! The most recent signed log checkpoints. Their number is bounded; the one with the smallest size is dropped.
 
 use events::ids::{ClusterId, Generation, LogIndex};
 use events::log::checkpoint::Checkpoint;
@@ -39,7 +39,7 @@ impl Checkpoints {
     }
 }
 
-/// A signed head of the log, and the entry that carries it.
+/// A signed log checkpoint, and the entry that carries it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointView {
     pub index: LogIndex,

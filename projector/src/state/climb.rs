@@ -1,4 +1,4 @@
-//! Positions of subjects on the ladders of policies, and an index of those that are due.
+//! The escalation state (`Climb`) of each subject under each policy, and an index of the escalations that are due.
 
 use super::State;
 use super::breaker::Parts;
@@ -16,8 +16,8 @@ use std::sync::Arc;
 /// The subject of a finding, and the policy that applies.
 pub(crate) type ClimbKey = (FlagSubject, String);
 
-/// The adopted policies and their present positions. Empty before the first adoption; until then the projector behaves as
-/// in older levels.
+/// The adopted policies and their current escalations. Empty until policies are first adopted; until then the projector
+/// behaves as at older feature levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reactions {
     pub adopted: Option<Adoption>,
@@ -35,22 +35,22 @@ pub(crate) struct Climb {
     pub rung: u8,
     pub repeats: u8,
     pub phase: Phase,
-    /// When the phase ends by itself; zero if it waits for people.
+    /// When the phase ends automatically, or zero if it waits for an operator.
     pub until: Timestamp,
-    /// The step that people are asked for.
+    /// The step that awaits approval.
     pub asks: Option<u8>,
-    /// People allowed the step that is wanted.
+    /// Operators approved the requested step.
     pub approved: bool,
-    /// The step, and its repetitions, that an earlier finding led to. Set while the terminal is asked again, before the
-    /// ladder goes on from there.
+    /// The step, and its repetitions, that an earlier flag reached. Set while the terminal is challenged again, before
+    /// the escalation continues from there.
     pub reached: Option<(u8, u8)>,
-    /// When a person reset the breaker that held the step; zero if none did.
+    /// When an operator reset the circuit breaker that blocked the step, or zero.
     #[serde(with = "Since::<11>")]
     pub resumed_at: Timestamp,
 }
 
 impl Climb {
-    /// The step that follows, and its repetitions, if this one only notified or asked.
+    /// The next step, and its repetitions, if this one only notified or challenged.
     pub(crate) fn next(&self, policy: &Policy) -> (usize, u8) {
         match self.reached {
             Some((rung, repeats)) => policy.step_after(rung, repeats),
@@ -61,13 +61,13 @@ impl Climb {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
-    /// The leader must order the step, unless a guard holds it back.
+    /// The leader must issue the step's command, unless a guard blocks it.
     Wanted,
     /// The step was taken.
     Running,
-    /// Nothing is done until people allow it.
+    /// The step awaits approval.
     Asking,
-    /// The step is over; without new findings the subject moves down.
+    /// The step has ended. Without new flags, the subject de-escalates.
     Over,
 }
 

@@ -1,5 +1,5 @@
-//! Sources that automation leaves alone for a while, since a person decided for them. Those of devices stand in their
-//! records.
+//! Cool-downs of NATS users: automation leaves them alone for a while, because an operator decided in their favor. A
+//! device's cool-down is stored in its record.
 
 use super::bans::refused_name;
 use events::ids::SourceId;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CoolDowns {
-    /// When each ends, by what a ban refuses: see [`refused_name`].
+    /// End times, keyed by the name that a ban would refuse; see [`refused_name`].
     ends: BTreeMap<String, Timestamp>,
     /// The earliest of them; zero if there is none.
     next_end: Timestamp,

@@ -1,9 +1,8 @@
-//! The buckets of one scenario, one for each group: their contents drain at a steady rate, and an overflow is a
-//! finding.
+//! The leaky buckets of one scenario, one per group. A bucket drains at a steady rate, and an overflow raises a flag.
 //!
-//! Invariants: `order` holds each group once, by the time at which it will be empty; `places` is one for each group
-//! and one more for each further value that it holds, and never above [`PLACES_MAX`]. When all places are taken, the
-//! emptiest group is dropped (ties by name), so that active groups stay, however many appear once.
+//! Invariants: `order` contains each group once, sorted by the time at which it will be empty. `places` counts one for
+//! each group and one more for each further value in it, and never exceeds [`PLACES_MAX`]. At capacity, the emptiest
+//! group is evicted (ties are broken by name), so active groups survive any number of groups that appear only once.
 
 use super::level::Since;
 use crate::rules::scenario::Scenario;
@@ -37,7 +36,7 @@ struct Group {
     members: Vec<(Value, LogIndex)>,
     /// If all signals count: the entries of the last ones.
     evidence: Vec<LogIndex>,
-    /// One leaks out in this time, if the bucket has grown with its group.
+    /// The time for one unit to drain, if the bucket has been scaled to the size of its group.
     #[serde(with = "Since::<11>")]
     grown_leak_millis: Option<u64>,
 }
@@ -89,7 +88,7 @@ impl Groups {
         overflow.map(|overflow| Overflow { gave_way: self.gave_way, ..overflow })
     }
 
-    /// What a group's bucket holds.
+    /// The current fill level of a group's bucket.
     pub(crate) fn held(&self, group: &FlagSubject, now: Timestamp, scenario: &Scenario) -> u64 {
         let held = |group: &Group| group.empty_at.millis_since(now).div_ceil(group.leak(scenario));
         self.groups.get(group).map_or(0, held)
@@ -147,7 +146,7 @@ impl Group {
         self.grown_leak_millis.unwrap_or(scenario.leak_every_millis).max(1)
     }
 
-    /// The bucket keeps what it holds, and leaks at this rate from now on.
+    /// Changes the leak rate from now on, keeping the bucket's contents.
     fn set_leak(&mut self, scenario: &Scenario, leak: u64, now: Timestamp) {
         let before = self.leak(scenario);
         if leak != before {

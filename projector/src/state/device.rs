@@ -134,7 +134,7 @@ impl Record {
         }
     }
 
-    /// Digests of the last transcripts that were granted, oldest first.
+    /// Digests of the most recently granted transcripts, oldest first.
     pub(crate) fn transcripts(&self) -> &[[u8; 32]] {
         match &self.session.current {
             Some(Link { origin: Origin::Activation(transcript), .. })
@@ -191,7 +191,7 @@ impl Record {
         self.know_transcripts(&known);
     }
 
-    /// Directives belong to the terminal in the device's row, also after another one took its place for good.
+    /// Directives belong to the terminal in the device's row, even after another terminal has permanently replaced it.
     pub(crate) fn keep_directives(&mut self, row: &mut Row, at: usize) {
         let Some(holder) = self.incidents.contest.holders.get_mut(at) else { return };
         std::mem::swap(&mut self.directives, &mut holder.directives);
@@ -206,8 +206,8 @@ impl Record {
         }
     }
 
-    /// The lowest open directive. Devices obey only higher ones afterwards, so they get them in order. Expired ones
-    /// were settled before.
+    /// The lowest open directive. A device accepts only higher IDs afterwards, so it must get them in order. Expired
+    /// directives have already been completed.
     pub(crate) fn directive(&self) -> Option<DirectiveView> {
         self.directives.first().map(|directed| directed.view)
     }

@@ -1,4 +1,4 @@
-//! Lots and the stations that burn them.
+//! Lots and the stations that provision them.
 
 use events::ids::LotId;
 use events::time::Timestamp;

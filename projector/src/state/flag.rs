@@ -32,7 +32,7 @@ pub struct Flag {
     pub origin: Option<Box<Origin>>,
 }
 
-/// When and where a finding began, as it was known when its flag was raised.
+/// When and where the flagged activity began, as known when the flag was raised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     /// The time of its oldest evidence; none if that is older than level 11.
@@ -42,7 +42,7 @@ pub struct Origin {
     pub region: Option<String>,
 }
 
-/// Somebody closed a flag, or found it right.
+/// An operator's closing or confirmation of a flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Review {
     pub index: LogIndex,
@@ -51,7 +51,7 @@ pub struct Review {
     pub reason: String,
 }
 
-/// What a scenario said when it raised a flag.
+/// The details of the scenario match that raised a flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScenarioMatch {
     pub scenario: String,
@@ -116,12 +116,12 @@ impl Flag {
         subject.into_iter().chain(others.filter(move |device| Some(*device) != subject))
     }
 
-    /// Whether this one is known to have taken part.
+    /// Whether `who` is a known participant.
     pub(crate) fn names(&self, who: &str) -> bool {
         self.found.iter().flat_map(|found| &found.members).any(|member| member.who == who)
     }
 
-    /// Those who are not known to have taken part.
+    /// The members that are not yet known participants.
     pub(crate) fn not_named(&self, members: &[Participant]) -> Vec<Participant> {
         if let [one] = members {
             return if self.names(&one.who) { Vec::new() } else { vec![one.clone()] };

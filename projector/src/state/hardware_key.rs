@@ -16,7 +16,7 @@ pub(crate) struct KeyRecord {
     pub is_bound: bool,
     /// When it was proven first, bound or unbound.
     pub since: Timestamp,
-    /// The last entries that did so and were not undone, the latest first; 0 for none.
+    /// The last entries that bound or unbound it and were not undone, newest first. Unused elements are 0.
     pub changes: [LogIndex; 4],
     /// The last refusal that was logged since the last grant.
     pub refused: Option<(KeyFailure, Timestamp)>,

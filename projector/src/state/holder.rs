@@ -1,10 +1,10 @@
-//! Several terminals with one identity, each with a legitimacy of its own.
+//! The state of several terminals that use one identity, each with its own legitimacy.
 //!
-//! One of them is in the device's row and record, as for every device; the others are kept here. The sender of a
-//! message is exchanged with the first while its message is judged (`apply::holder`), so that all other code
-//! handles one terminal only.
+//! One terminal is stored in the device's row and record, as for any device; the others (*holders*) are stored here.
+//! The sender of a message is swapped into the row while its message is validated (`apply::holder`), so all other code
+//! handles only one terminal.
 //!
-//! Invariants: there are others only while a `clone` finding is open on the device; no epoch is in two sessions.
+//! Invariants: holders exist only while the device has an open `clone` flag, and no epoch is in two sessions.
 
 use super::State;
 use super::device::{HeldLease, OpenDirective};
@@ -28,8 +28,8 @@ pub(crate) struct Contest {
     pub proof: Proof,
     /// The others, at most [`HOLDERS_KEPT`].
     pub holders: RareList<Holder>,
-    /// The branch that the license's own code opened, once that decided the owner. From then on only this code opens
-    /// another branch. Zero if it did not.
+    /// The branch that the license's own code opened, once the code has decided ownership; otherwise zero. From then
+    /// on, only this code opens another branch.
     pub coded: Epoch,
 }
 
@@ -44,7 +44,7 @@ impl EmptyValue for Contest {
 /// Terminals that are kept besides the one in the row. Further copies bring an attacker nothing.
 pub(crate) const HOLDERS_KEPT: usize = 4;
 
-/// Another terminal with the identity: the data that is its own and not the device's.
+/// The per-terminal data of another terminal with the device's identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Holder {
     pub row: Row,
@@ -64,12 +64,12 @@ pub(crate) struct Proof {
     pub proven: Factors,
     /// Its heartbeats since then, up to [`HEARD_ENOUGH`].
     pub heard: u8,
-    /// When it surely knew of it; zero before.
+    /// When the terminal was known to have received the challenge, or zero until then.
     pub told_at: Timestamp,
 }
 
-/// With this heartbeat, the verdict on the previous one surely reached the terminal, which sends the next one only
-/// then.
+/// The number of heartbeats that shows that the terminal received the challenge: it sends the next heartbeat only after
+/// it gets the verdict on the previous one.
 pub(crate) const HEARD_ENOUGH: u8 = 2;
 
 /// A challenge for all terminals with this identity.
@@ -81,7 +81,7 @@ pub(crate) struct Challenge {
     pub asked_at: Timestamp,
     /// Tickets from this index on are fresh.
     pub since: LogIndex,
-    /// The time that a terminal has from when it knew of it, in milliseconds.
+    /// The time that a terminal has to answer after it receives the challenge, in milliseconds.
     pub within_ms: u64,
     pub judged: ChallengeResult,
 }
@@ -132,14 +132,14 @@ impl Session {
         branch != 0 && self.all().any(|standing| standing.link().branch == branch)
     }
 
-    /// Whether this start of an agent was granted the session's epoch, or one that may follow.
+    /// Whether this agent start was granted the session's current epoch or a pending one.
     pub(crate) fn is_of(&self, boot: &BootId) -> bool {
         self.current.iter().chain(self.pending.iter()).any(|link| link.boot == *boot)
     }
 }
 
 impl State {
-    /// The place among the others of the terminal that this epoch was granted to; none for the one in the row.
+    /// The index in `holders` of the terminal that was granted this epoch, or `None` for the terminal in the row.
     pub(crate) fn holder_of(&self, slot: Slot, epoch: Epoch) -> Option<usize> {
         let holders = &self.records.get(slot)?.incidents.contest.holders;
         holders.iter().position(|holder| holder.session.find(epoch).is_some())

@@ -18,23 +18,23 @@ pub(crate) struct Incidents {
     /// When the last re-key was granted, and in which generation; zero if there was none.
     pub rekeyed_at: Timestamp,
     pub rekeyed_in: Generation,
-    /// Until then a re-key still counts as demanded by a directive that was obeyed.
+    /// Until this time, a re-key still counts as requested by an executed directive.
     pub rekey_demanded_until: Timestamp,
     /// Index of the operation that restricted or revoked the device, while it is.
     pub bound_by: Option<u32>,
     /// When suspicion ends if nothing else is heard; zero if there is none.
     pub suspect_until: Timestamp,
-    /// Until then automation leaves the device alone, since a person decided for it.
+    /// The end of the cool-down that follows an operator's decision in the device's favor.
     pub hands_off_until: Timestamp,
-    /// The last rollout of software update that the device was told of.
+    /// The last software update rollout that the device was offered.
     pub tried: Option<UpdateAttempt>,
-    /// What was refused of its own messages, at most [`REFUSED_KEPT`] kinds.
+    /// Counts of its own rejected messages, for at most [`REFUSED_KEPT`] kinds.
     pub refused: RareList<RefusalCount>,
-    /// Index of the operation of automation that suspended the license, while it is.
+    /// Index of the automated operation that suspended the license, while the suspension lasts.
     pub license_held_by: Option<u32>,
     pub throttle: Option<Throttle>,
     pub contest: LazyBox<Contest>,
-    /// Bit n is set if the component of kind n differed from what was burned, at the last activation or re-key.
+    /// Bit n is set if the component of kind n differed from its provisioned value at the last activation or re-key.
     #[serde(with = "Since::<11>")]
     pub differing_parts: u16,
     /// What authorizers reported, one record for each kind.

@@ -50,20 +50,20 @@ pub(crate) struct Index {
     pub unsettled: BTreeSet<u32>,
     /// How many of each kind are unsettled.
     pub unsettled_count: BTreeMap<OperationKind, u32>,
-    /// What was ordered for each device, in order.
+    /// The commands issued for each device, in log order.
     pub operations_of: BTreeMap<DeviceId, Vec<u32>>,
-    /// Orders by flag, since each kind is ordered once per flag.
+    /// Commands by flag, because each kind is issued only once per flag.
     pub ordered_for: BTreeSet<(FlagId, OperationKind)>,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub licenses: BTreeMap<LicenseState, u32>,
-    /// What was done to each license, in order.
+    /// The changes of each license, in log order.
     pub moves_of: BTreeMap<LicenseId, Vec<u32>>,
     /// Former owners of licenses.
     pub owners_before: BTreeSet<(LicenseId, DeviceId)>,
     pub rollouts: BTreeMap<RolloutId, u32>,
-    /// Those that have not ended.
+    /// Rollouts that have not ended.
     pub active_rollouts: BTreeMap<u32, ActiveRollout>,
-    /// In force; read from the text that was adopted.
+    /// The scenarios in force, parsed from the adopted text.
     pub scenarios: Option<Arc<ScenarioSet>>,
     pub keyed_writes: KnownWrites,
     pub reactions: ReactionIndex,

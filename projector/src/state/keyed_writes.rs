@@ -109,7 +109,7 @@ impl KeyedWrites {
         self.callers.get(caller).into_iter().flatten().map(|part| part.writes.len()).sum()
     }
 
-    /// The part of this that a digest of the state covers.
+    /// This structure's contribution to the state digest.
     pub(crate) fn digest(&self) -> Result<[u8; 32], postcard::Error> {
         let parts = |parts: &VecDeque<Part>| -> Vec<_> {
             parts.iter().map(|part| (part.began, part.last, part.sum)).collect()
@@ -118,7 +118,7 @@ impl KeyedWrites {
         Ok(Sha256::digest(postcard::to_stdvec(&all)?).into())
     }
 
-    /// Every key once, no part empty, every sum that of its keys.
+    /// Checks that each key occurs once, no part is empty, and each sum matches its part's keys.
     pub(crate) fn is_sound(&self, known: &KnownWrites) -> bool {
         let parts = || self.callers.values().flatten();
         let count: usize = parts().map(|part| part.writes.len()).sum();
@@ -150,7 +150,7 @@ fn add(sum: &[u8; 32], KeyedWrite { key, content, index }: &KeyedWrite) -> [u8; 
     hash.chain_update(index.to_le_bytes()).finalize().into()
 }
 
-/// A shared list as a plain one.
+/// Serializes a shared list as a plain one.
 mod shared {
     use super::{Arc, KeyedWrite};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,8 +1,9 @@
-//! Writes that hit many terminals: those that wait for a second approver, and the latest ones that were made.
+//! Bulk changes, which are writes that affect many terminals: those that wait for a second approver, and the most
+//! recently applied ones.
 //!
 //! Invariants:
-//! - Only a change that waits holds events.
-//! - A change that counts toward its author's limit stays for as long as it counts, however small it is.
+//! - Only a waiting change stores events.
+//! - A change is kept for as long as it counts toward its author's limit, however small it is.
 
 use super::level::Since;
 use super::pages::Pages;
@@ -12,21 +13,21 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A write is large if it hits more terminals, codes or units than this.
+/// A write is a bulk change if it affects more terminals, codes or units than this.
 pub const FEW: u32 = 5;
 /// A change waits this long for a second approver, and counts this long toward its author's limit.
 pub(crate) const HOUR_MILLIS: u64 = events::time::HOUR_MILLIS;
-/// A write without a list id is a further part of a change that was made this long before. A list may pause this long.
+/// A write without a list ID continues a change that was made within this time. A list may pause for this long.
 pub(crate) const PARTS_WITHIN_MILLIS: u64 = 600_000;
 /// Bulk changes that are kept when they neither wait nor count.
 pub const KEPT: usize = 256;
-/// Changes that wait at one time, and those of one author.
+/// The maximum number of waiting changes, in total and per author.
 pub const WAITING_MAX: usize = 32;
 pub const WAITING_OF_AUTHOR_MAX: usize = 8;
-/// What one waiting change holds. All of it must fit into the entry that confirms it.
+/// The maximum size of one waiting change. All of it must fit into the entry that confirms it.
 pub const HELD_EVENTS_MAX: usize = 4_000;
 pub(crate) const HELD_BYTES_MAX: usize = 1024 * 1024;
-/// Devices of a change that are named; all are counted.
+/// The maximum number of devices listed for a change. All devices are counted.
 pub(crate) const NAMED_MAX: usize = 20;
 
 /// What a write does to a terminal, a code or a unit. If it does several things to one terminal, the first one counts.
@@ -48,7 +49,7 @@ pub(crate) enum Harm {
     LosesEntitlements,
     KeyBound,
     KeyUnbound,
-    /// This and the following ones give service. They are recorded, and need no confirmation or approval.
+    /// This and the following variants grant service. They are recorded, and need no confirmation or approval.
     Extended,
     Resumed,
     Upgraded,
@@ -60,7 +61,7 @@ impl Harm {
     }
 }
 
-/// How many a write hits.
+/// Counts of what a write affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hits {
     pub harms: BTreeMap<Harm, u32>,
@@ -70,12 +71,12 @@ pub(crate) struct Hits {
     pub fleet: u32,
     /// The first of the devices.
     pub named: Vec<Slot>,
-    /// Indices of the findings whose steps the write lets automation take.
+    /// Indices of the flags whose automated steps the write releases.
     pub findings: Vec<u32>,
 }
 
 impl Hits {
-    /// Without gifts: what counts toward confirmations and limits.
+    /// The count toward confirmations and limits, which excludes effects that grant service.
     pub(crate) fn count(&self) -> u32 {
         let harms = self.harms.iter().filter(|(harm, _)| !harm.is_gift());
         harms.fold(0, |sum, (_, count)| sum.saturating_add(*count))
@@ -92,7 +93,7 @@ impl Hits {
         }
     }
 
-    /// Adds those of a later part of the same change.
+    /// Adds the counts of a later part of the same change.
     pub(crate) fn extend(&mut self, later: Hits) {
         later.harms.into_iter().for_each(|(harm, count)| self.add(harm, count));
         self.licensed = self.licensed.saturating_add(later.licensed);
@@ -160,7 +161,7 @@ impl LargeChange {
         (self.standing, self.held) = (standing, Pages::default());
     }
 
-    /// When time alone changes it next.
+    /// The time of its next timed transition.
     fn due(&self) -> Option<Timestamp> {
         match self.waits() {
             true => Some(self.waits_until()),
@@ -197,7 +198,7 @@ impl LargeChanges {
         self.all.iter().filter(|change| change.standing == LargeChangeStanding::Undone)
     }
 
-    /// How many this author hit without a second approver within the last hour.
+    /// The number of targets that this author affected without a second approver in the last hour.
     pub(crate) fn hit_alone(&self, author: &str) -> u32 {
         let own = self.all.iter().filter(|change| change.is_counted && change.author == author);
         own.fold(0, |sum, change| sum.saturating_add(change.hits.count()))
@@ -209,7 +210,7 @@ impl LargeChanges {
         }
     }
 
-    /// Ends what is due, and forgets what is no longer needed. To be called after each change.
+    /// Expires changes that are due, and drops those that are no longer needed. Call this after each change.
     pub(crate) fn tidy(&mut self, now: Timestamp) {
         for change in self.all.iter_mut().filter(|change| change.due().is_some_and(|due| due <= now)) {
             (change.is_counted, change.may_grow) = (false, false);
@@ -218,7 +219,7 @@ impl LargeChanges {
             }
         }
         self.all.retain(|change| change.due().is_some() || change.is_large());
-        // Each kind has its own places, so that billing runs do not push out what took service away.
+        // Each kind has its own capacity, so that billing runs do not evict changes that took service away.
         for is_gift in [false, true] {
             let is_of_kind = |change: &LargeChange| {
                 change.due().is_none() && (change.hits.count() == 0 && change.hits.total() > 0) == is_gift

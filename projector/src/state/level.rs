@@ -1,7 +1,8 @@
-//! Levels: the rules by which the state is folded, and what it stores.
+//! Feature levels, which determine how the projector applies entries and what it stores.
 //!
-//! A field that a level adds has `#[serde(with = "Since::<LEVEL>")]`, and keeps its default until the log has raised that
-//! level. So the state before then is exactly the one of the last release, with the same snapshot and the same digest.
+//! A field that a level adds has `#[serde(with = "Since::<LEVEL>")]`, and keeps its default until the log raises the
+//! feature level. Until then the state is exactly that of the previous release, with the same snapshot and the same
+//! digest.
 
 use super::State;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,6 +1,6 @@
-//! Issues of codes, codes, and the licenses that they created.
+//! Code batches, activation codes, and the licenses that they created.
 //!
-//! Invariant: a license and the code that created it name each other, and so do a license and its device.
+//! Invariant: a license and the code that created it refer to each other, and so do a license and its device.
 
 use super::level::Since;
 use super::subscription::{ChangeDetail, Subscription, Terms};
@@ -11,7 +11,7 @@ use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use serde::{Deserialize, Serialize};
 
-/// One issue of codes; several events may carry parts of it.
+/// One batch of issued codes. It may be split across several events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CodeBatch {
     pub batch: CodeBatchId,
@@ -27,7 +27,7 @@ pub(crate) struct CodeBatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Code {
     pub digest: CodeDigest,
-    /// Index of its issue.
+    /// Index of its batch.
     pub batch: u32,
     pub status: CodeStatus,
 }
@@ -66,7 +66,7 @@ pub(crate) struct License {
     pub subscription: Subscription,
 }
 
-/// One thing that a person did to a license.
+/// One change that an operator made to a license.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LicenseChange {
     pub index: LogIndex,
@@ -75,8 +75,8 @@ pub(crate) struct LicenseChange {
     pub what: LicenseMove,
     pub by: String,
     pub reason: String,
-    /// The end that the license had before it was cancelled. A cancellation is stored as `Renewed` with an earlier end, since
-    /// released clients know no other move.
+    /// The license's end time before it was cancelled. A cancellation is stored as `Renewed` with an earlier end,
+    /// because released clients know no other kind of change for it.
     #[serde(with = "Since::<11>")]
     pub cancelled_from: Option<Timestamp>,
     #[serde(with = "Since::<12>")]
@@ -84,7 +84,7 @@ pub(crate) struct LicenseChange {
     /// What an undo restores. None for a change that a timer made.
     #[serde(with = "Since::<12>")]
     pub before: Option<Terms>,
-    /// The log entry whose change this one takes back.
+    /// The log entry whose change this one undoes.
     #[serde(with = "Since::<12>")]
     pub undoes: Option<LogIndex>,
 }

@@ -1,15 +1,16 @@
-//! The times of past log entries, in bounded space. A finding names its evidence by log index, and reports need its time.
+//! Maps past log indices to times, in bounded space. A flag refers to its evidence by log index, and reports need the
+//! time.
 //!
-//! Invariant: an entry is at most a second and a 32nd of its age younger than the last mark before it.
+//! Invariant: an entry is newer than the last mark before it by at most one second plus 1/32 of its age.
 
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 const MARK_EVERY_MILLIS: u64 = 1_000;
-/// Two marks may be this part of their age apart.
+/// The gap between two marks may be their age divided by this.
 const AGE_PARTS: u64 = 32;
-/// Marks are thinned out when there are so many. Fewer stay, even after a hundred years.
+/// Marks are thinned out when there are this many. Fewer than this remain, even after a hundred years.
 const MARKS_MAX: usize = 1_536;
 
 /// Ascending.
@@ -17,7 +18,7 @@ const MARKS_MAX: usize = 1_536;
 pub(crate) struct LogTimes(Vec<(LogIndex, Timestamp)>);
 
 impl LogTimes {
-    /// Takes the next entry.
+    /// Records the next entry.
     pub(crate) fn note(&mut self, index: LogIndex, now: Timestamp) {
         if self.0.last().is_some_and(|(_, last)| now.millis_since(*last) < MARK_EVERY_MILLIS) {
             return;

@@ -1,4 +1,4 @@
-//! Decisions about members since the cluster was formed. The first members are listed only after they were removed.
+//! Membership changes since the cluster was created. The initial members are listed only once they have been removed.
 
 use events::ids::NodeId;
 use events::vocabulary::MemberPlace;

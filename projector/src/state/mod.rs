@@ -134,7 +134,7 @@ pub(crate) struct State {
     pub timers: Timers,
     pub batches: Batches,
     pub breaker: Breaker,
-    /// What people did to licenses.
+    /// Operators' changes to licenses.
     pub moves: Pages<LicenseChange>,
     pub requests: Requests,
     pub keyed_writes: KeyedWrites,
@@ -143,7 +143,7 @@ pub(crate) struct State {
     pub checkpoints: Checkpoints,
     pub members: Members,
     pub detection: Detection,
-    /// Labels on the cases of units, by slot.
+    /// The labels on the units' enclosures, by slot.
     pub labels: Names,
     /// References of codes, by their index.
     pub references: Names,
@@ -156,15 +156,15 @@ pub(crate) struct State {
     pub bans: Bans,
     /// Devices that moved between regions just now.
     pub moves_seen: Moves,
-    /// How far the search for silent devices is.
+    /// The progress of the scan for silent devices.
     pub round: Round,
     pub additions: Additions,
 }
 
-/// What levels after 10 keep beside the fields above. The digest covers each field here without naming it.
+/// The state that feature levels after 10 add. The digest automatically covers each field here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Additions {
-    /// Who did what. It is large, so it has a digest of its own.
+    /// The audit log. It is large, so it has its own digest.
     #[serde(with = "Since::<11>")]
     pub audit: AuditTrail,
     #[serde(with = "Since::<11>")]
@@ -218,7 +218,7 @@ impl State {
         self.records.get(slot)?.incidents.contest.challenge
     }
 
-    /// The issue that a license was sold in.
+    /// The code batch that a license was sold in.
     pub(crate) fn batch_of(&self, license: &License) -> Option<&CodeBatch> {
         self.code_batches.get(self.codes.get(license.code)?.batch)
     }

@@ -1,11 +1,11 @@
-//! Moves between regions that are not judged yet.
+//! Moves between regions that have not been evaluated yet.
 
 use events::ids::{RegionName, Slot};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Moves that may wait; when a whole region moves, single ones do not matter.
+/// The maximum number of pending moves. When a whole region moves, individual moves do not matter.
 pub(crate) const PENDING_MAX: usize = 4_096;
 
 /// Devices that changed their region a short while ago.

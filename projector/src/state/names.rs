@@ -44,7 +44,8 @@ impl Names {
     }
 }
 
-/// Finds items by their whole name, however it is spelled. Only views ask it, since the projector must not depend on tables of Unicode.
+/// Finds items by their full name, however it is spelled. Only views query it, because the projector must not depend on
+/// Unicode tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameIndex(BTreeSet<(u64, u32)>);
 
@@ -55,7 +56,7 @@ impl NameIndex {
         )
     }
 
-    /// As [`Names::set`], and keeps this index right.
+    /// Like [`Names::set`], and also updates this index.
     pub(crate) fn rename(&mut self, names: &mut Names, at: u32, text: &str) -> bool {
         if let Some(former) = names.get(at) {
             self.0.remove(&(hash(former), at));

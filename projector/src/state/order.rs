@@ -1,4 +1,4 @@
-//! Orders for devices, and how they ended.
+//! Commands (`Order`) for devices, and how they ended.
 
 use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, LogIndex};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Its id holds the log index of the order.
+    /// Its ID contains the log index of the command.
     pub directive: DirectiveView,
     pub device: DeviceId,
     pub cause: Cause,

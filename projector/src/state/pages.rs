@@ -13,8 +13,9 @@ use std::marker::PhantomData;
 use std::ops::Range;
 use triomphe::Arc;
 
-/// Items of a page, unless they are large: with the count of who shares it, a page is as large as 64 items or a little less,
-/// which is how an allocator cuts memory. For a whole 64 it would take the next larger piece: a quarter more for rows.
+/// The number of items per page, unless they are large. With its reference count, a page is at most as large as 64
+/// items, which matches the allocator's size classes. A full 64 items would need the next size class, which is a
+/// quarter larger for rows.
 const ITEMS: usize = 63;
 /// The largest size that jemalloc allocates within a larger run. Larger allocations get memory pages of their own and
 /// one more to vary their alignment, which wastes memory with huge pages.

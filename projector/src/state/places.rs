@@ -1,4 +1,4 @@
-//! The networks from which a device connected last.
+//! The networks (*places*) from which a device most recently connected.
 
 use events::ids::AddressDigest;
 use events::time::{HOUR_MILLIS, Timestamp};
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 pub(crate) type Network = [u8; AddressDigest::BYTES];
 
 const UNKNOWN: Network = [0; AddressDigest::BYTES];
-/// Who returns to a place within this time uses both. Who stays longer lives there.
+/// A device that returns to a network within this time is using both. If it stays longer, the new network is its home.
 const RETURNS_WITHIN_HOURS: u32 = 7 * 24;
-/// From this count on, a device roams: it connects through the many networks of a carrier. A place that is neither of the last
-/// two adds [`NEW_PLACE`], and a return takes one away.
+/// From this score on, a device is roaming: it connects through a carrier's many networks. A network that is neither of
+/// the last two adds [`NEW_PLACE`], and a return subtracts one.
 const ROAMS_FROM: u8 = 4;
 const ROAMS_MAX: u8 = 8;
 const NEW_PLACE: u8 = 2;
-/// So long after its arrival a device still counts as new to a place.
+/// For this long after its arrival, a device counts as new to a network.
 const ARRIVES_WITHIN_HOURS: u32 = 1;
 
 /// Where a device is, and where it was before. If a terminal was copied, its identity is used in both places, and the
@@ -30,7 +30,7 @@ pub(crate) struct Places {
     arrived: u32,
     /// The device was seen here before it was seen at the other place.
     here_is_older: bool,
-    /// It came from a place where it lived.
+    /// It came from its home network.
     left_home: bool,
     /// See [`ROAMS_FROM`].
     roams: u8,
@@ -51,13 +51,13 @@ impl Places {
         (self.here != UNKNOWN).then(|| *network == self.here || *network == self.other)
     }
 
-    /// The network that the device has just left, if it lived there.
+    /// The network that the device has just left, if that was its home.
     pub(crate) fn just_left(&self, now: Timestamp) -> Option<&Network> {
         self.has_just_moved(now).then_some(&self.other)
     }
 
-    /// Of the places in use, the one where the device was seen later. Unknown if the device connects through the many
-    /// networks of a carrier: which of them it used first says nothing.
+    /// Of the networks in use, the one where the device first appeared later. Unknown for a device that roams through a
+    /// carrier's networks, where the order means nothing.
     pub(crate) fn newer(&self, now: Timestamp) -> &Network {
         match self.here_is_older && self.uses_other(now) {
             _ if self.roams >= ROAMS_FROM => &UNKNOWN,
@@ -66,8 +66,8 @@ impl Places {
         }
     }
 
-    /// Whether the device has just arrived from a place where it lived. Terminals that change their network all the time
-    /// never do, and those that return after a week do.
+    /// Whether the device has just arrived from its home network. This is never true for terminals that change networks
+    /// constantly, and is true for those that return after a week.
     pub(crate) fn has_just_moved(&self, now: Timestamp) -> bool {
         self.left_home && hours(now).saturating_sub(self.arrived) <= ARRIVES_WITHIN_HOURS
     }

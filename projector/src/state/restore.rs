@@ -1,4 +1,4 @@
-//! What restores from a backup have lost.
+//! Records of the data that restores from a backup have lost.
 
 use super::State;
 use super::row::Row;
@@ -14,9 +14,9 @@ const EXPECTED_MILLIS: u64 = 86_400_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Restores {
-    /// The last time for which the log has no entries.
+    /// The most recent gap in the log.
     pub last_pause: LostPeriod,
-    /// Of the last restores, the oldest first.
+    /// The lost periods of the most recent restores, oldest first.
     pub periods: Vec<LostPeriod>,
     /// Devices that were activated in one of those periods, and have not been licensed since.
     pub lost_activations: BTreeSet<Slot>,
@@ -27,7 +27,7 @@ impl State {
         self.quiet_until.as_millis().checked_sub(QUIET_AFTER_RESTORE_MILLIS).map(Timestamp::from_millis)
     }
 
-    /// Of the last restore; none if that was before level 12.
+    /// The recovery point of the last restore, or `None` if it was before feature level 12.
     pub(crate) fn recovery_point(&self) -> Option<Timestamp> {
         let last = self.additions.restores.periods.last()?;
         (Some(last.until) == self.restored_at()).then_some(last.recovery_point)

@@ -7,7 +7,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use serde::{Deserialize, Serialize};
 
-/// A million of these lie in memory side by side, each in two cache lines that memory fetches as a pair.
+/// A million of these are stored contiguously. Each occupies two cache lines, which the CPU fetches as a pair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(align(128))]
 pub(crate) struct Row {
@@ -53,7 +53,7 @@ pub(crate) mod marks {
     pub(crate) const DIRECTED: u8 = 2;
     /// There is an active license, so leases fall due.
     pub(crate) const LICENSED: u8 = 4;
-    /// Told to speak more seldom: its interval stands in the cold record.
+    /// The device is throttled. Its interval is stored in the cold record.
     pub(crate) const THROTTLED: u8 = 8;
     /// The device was silent for long, so its next heartbeat is a signal.
     pub(crate) const SILENT: u8 = 16;

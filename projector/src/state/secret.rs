@@ -3,7 +3,7 @@
 use events::vocabulary::shared::Wrapped;
 use serde::{Deserialize, Serialize};
 
-/// A secret of 48 bytes and its tag: pre-shared keys and resumption secrets are such.
+/// A 48-byte secret and its tag, which is the size of pre-shared keys and resumption secrets.
 const SEALED_BYTES: usize = 48 + 16;
 
 /// Serialised like [`Wrapped`].
@@ -14,11 +14,11 @@ pub(crate) enum InlineSecret {
         salt: [u8; 16],
         sealed: [u8; SEALED_BYTES],
     },
-    /// Invariant: of another length.
+    /// Invariant: its length is not the inline length.
     Other(Box<Wrapped>),
 }
 
-/// What is stored, borrowed.
+/// A borrowed form of the stored fields.
 #[derive(Serialize, Deserialize)]
 struct SecretParts<'a>(u32, [u8; 16], #[serde(borrow, with = "super::octets")] &'a [u8]);
 

@@ -1,18 +1,18 @@
-//! The epochs of a device that are kept: the confirmed one, its pending successors, the last two superseded ones, and
+//! The epochs that are kept for a device: the confirmed one, its pending successors, the last two superseded ones, and
 //! the last ones of up to three other branches.
 //!
 //! ```text
 //!            grant                 first heartbeat or resume under it
 //!   (none) ────────▶ pending (≤4) ───────────────────────────────────▶ current ────▶ superseded (2 kept)
-//!                       └── dies when another successor of its parent is confirmed, or when a fifth comes and it
-//!                           was asked for with the oldest ticket
+//!                       └── dropped when another successor of its parent is confirmed, or when a fifth is granted
+//!                           and this one has the oldest ticket
 //! ```
 //!
-//! Once policies were adopted, a successor that dies but was granted to another start of an agent is kept for a while as
-//! if it were superseded: its holder may be a copy that resumed at the same time, and its next resume is a fork.
+//! Once policies are adopted, a dropped successor that was granted to a different agent start is kept for a while as if
+//! it were superseded. Its holder may be a copy that resumed at the same time, and its next resume is then a fork.
 //!
-//! Invariants: numbers are unique and below the row's `next_epoch`; the row's `epoch` is `current`'s number. An
-//! evicted successor is never granted again: for each parent the highest evicted ticket is kept.
+//! Invariants: numbers are unique and below the row's `next_epoch`; the row's `epoch` is `current`'s number. An evicted
+//! successor is never granted again: the highest evicted ticket is kept for each parent.
 
 use super::rare_list::RareList;
 use super::secret::InlineSecret;
@@ -23,9 +23,10 @@ use events::time::Timestamp;
 use events::vocabulary::shared::Suite;
 use serde::{Deserialize, Serialize};
 
-/// Superseded epochs of one branch that are kept, to judge forks by.
+/// The number of superseded epochs kept per branch, for detecting forks.
 pub(crate) const SUPERSEDED_KEPT: usize = 2;
-/// Last epochs of other branches that are kept besides: more than the re-keys that are granted within a short time.
+/// The number of other branches whose last epoch is also kept. It exceeds the number of re-keys granted within a short
+/// time.
 pub(crate) const OTHER_BRANCHES_KEPT: usize = 3;
 /// Forks that are kept: the earliest ones, which later ones must not displace.
 pub(crate) const FORKS_KEPT: usize = 4;
@@ -47,8 +48,8 @@ pub(crate) struct Session {
     pub evicted: RareList<EvictedSuccessor>,
 }
 
-/// A successor was evicted by those with newer tickets. Its nonce is forgotten, so its ticket must not be accepted
-/// again. Otherwise an attacker could evict the honest epoch by replaying captured resumes.
+/// Records that a successor was evicted by ones with newer tickets. Its nonce is forgotten, so its ticket must not be
+/// accepted again. Otherwise an attacker could evict the legitimate epoch by replaying captured resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EvictedSuccessor {
     pub parent: Epoch,
@@ -173,13 +174,13 @@ impl Session {
         self.all().find(|standing| standing.link().epoch == epoch)
     }
 
-    /// The grant for the same resume before.
+    /// The earlier grant for the same resume.
     pub(crate) fn resumed_before(&self, from: Epoch, nonce: &[u8; 16]) -> Option<&Link> {
         let same = |link: &&Link| link.parent == from && link.origin == Origin::Resume(*nonce);
         self.all().map(Standing::link).find(same)
     }
 
-    /// The grant for the same activation before.
+    /// The earlier grant for the same activation.
     pub(crate) fn activated_before(&self, transcript: &[u8; 32]) -> Option<&Link> {
         self.all().map(Standing::link).find(|link| link.origin == Origin::Activation(*transcript))
     }
@@ -253,7 +254,7 @@ impl Session {
         true
     }
 
-    /// Keeps successors that died just now, each as a branch of its own, as far as there is room.
+    /// Keeps successors that were just dropped, each as its own branch, as far as there is room.
     pub(crate) fn keep_unconfirmed(&mut self, links: Vec<Link>, at: LogIndex, generation: Generation) {
         let room = (SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT).saturating_sub(self.superseded.len());
         for link in links.into_iter().take(room) {
@@ -300,9 +301,9 @@ impl Session {
         }
     }
 
-    /// Which superseded epoch is dropped for `leaving`: the oldest of the current branch. The last epochs of other
-    /// branches stay. Otherwise an attacker with a device's seed could displace the honest epoch by a re-key and two
-    /// resumes, and no fork would ever be seen.
+    /// Chooses the superseded epoch to drop for `leaving`: the oldest of the current branch. The last epochs of other
+    /// branches are kept. Otherwise an attacker with a device's seed could evict the legitimate epoch with a re-key and
+    /// two resumes, and no fork would ever be detected.
     fn superseded_to_drop(&self, leaving: &Link) -> Option<usize> {
         let current = self.current.as_ref().map_or(0, |link| link.branch);
         let is_own = |link: &Link| link.branch == current;
@@ -320,12 +321,12 @@ impl Session {
         let later = |at: usize| self.superseded[at + 1..].iter().map(|old| &old.link).chain([leaving]);
         let is_followed = |at: &usize| later(*at).any(|link| link.branch == self.superseded[*at].link.branch);
         let others = || (0..self.superseded.len()).filter(|at| !is_own(&self.superseded[*at].link));
-        // One that was never confirmed has only a place that no other needs.
+        // An unconfirmed epoch is kept only while no other epoch needs the room.
         let unconfirmed = others().rfind(|at| !self.superseded[*at].confirmed);
         unconfirmed.or_else(|| others().find(is_followed)).or_else(|| others().next())
     }
 
-    /// Remembers a fork by a resume from `resumed`, unless an equal one is kept or all places are taken.
+    /// Records a fork by a resume from `resumed`, unless an equal one is stored or the list is full.
     pub(crate) fn remember_fork(&mut self, resumed: Epoch, fork: Fork) {
         if let Some(old) = self.superseded.iter_mut().find(|old| old.link.epoch == resumed) {
             old.at = fork.index;

@@ -1,4 +1,4 @@
-//! When a terminal must speak again, and the search for those that did not.
+//! Computes when a terminal's next heartbeat is due, and tracks the scan for silent terminals.
 
 use super::State;
 use super::row::{Row, marks};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// A terminal that missed more heartbeats than this is silent.
 const MISSED_MAX: u64 = 3;
 
-/// How far the round has come.
+/// The progress of the scan for silent devices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Round {
     pub next: Slot,

@@ -1,5 +1,5 @@
-//! Sources: the names to which the NATS server confines connections. Operators issue them, so an attacker cannot
-//! increase their number.
+//! Per-user data for NATS users (`Source`), the names to which the NATS server confines connections. Operators issue
+//! them, so an attacker cannot increase their number.
 
 use super::State;
 use super::level::Since;

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 const REPORTS_KEPT: usize = 4_096;
 /// A device may say "not now" again after this; a failure counts at once.
 const REPORT_MILLIS: u64 = 10 * 60_000;
-/// So many reports of one attempt need not wait for that, if they say something new about the download.
+/// This many reports per attempt are exempt from that delay, if they contain news about the download.
 const REPORTS_AT_ONCE: u8 = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub(crate) struct Steering {
     pub attempt: u16,
     /// Phases are enlarged to this share, in permille, since smaller ones have no terminals.
     pub enlarged: u16,
-    /// Since when it does not go on by itself; zero while it does.
+    /// When the rollout stalled, or zero if it has not.
     pub stalled: Timestamp,
     pub reports: BTreeMap<Slot, Report>,
 }

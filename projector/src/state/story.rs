@@ -1,4 +1,4 @@
-//! A device's history in bounded space: its first and its latest lines.
+//! The device history (`Story`), in bounded space: its first lines and its latest lines.
 
 use super::packed_list::{DeltaEncoded, PackedList};
 use events::ids::{DeviceId, Epoch, FlagId, LicenseId, LogIndex, StationId};
@@ -8,10 +8,10 @@ use events::vocabulary::operation::Settlement;
 use events::vocabulary::shared::{Factors, FlagKind, Legitimacy, OperationKind};
 use serde::{Deserialize, Serialize};
 
-/// Lines kept of the beginning.
+/// The number of lines kept from the start of the history.
 pub(crate) const FIRST_KEPT: usize = 16;
 
-/// Lines kept of the end.
+/// The number of lines kept from the end of the history.
 pub(crate) const LAST_KEPT: usize = 48;
 
 /// Conditions that are recorded even if they come from a spool.
@@ -170,7 +170,7 @@ pub(crate) enum HistoryEvent {
 }
 
 impl HistoryEvent {
-    /// Whether it belongs to the life of every device.
+    /// Whether this event is part of every device's normal lifecycle.
     pub(crate) const fn is_routine(&self) -> bool {
         matches!(
             self,

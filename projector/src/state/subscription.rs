@@ -121,7 +121,7 @@ impl State {
     }
 }
 
-/// Compares two ends of a license, of which zero is none.
+/// Compares two license end times, where zero means no end.
 pub(crate) fn ends_before(end: Timestamp, other: Timestamp) -> bool {
     end != Timestamp::ZERO && (other == Timestamp::ZERO || end < other)
 }

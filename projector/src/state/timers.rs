@@ -1,4 +1,4 @@
-//! Timers run on stamped log time. A timer only triggers a check of the state, so an outdated timer does nothing.
+//! Timers that run on log time. A timer only triggers a check of the state, so an outdated timer does nothing.
 
 use super::sorted_set::SortedSet;
 use events::ids::Slot;
@@ -22,7 +22,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// A `when` of zero is without end and sets nothing.
+    /// A `when` of zero means never, and sets no timer.
     pub(crate) fn set(&mut self, when: Timestamp, timer: Timer, slot: Slot) {
         if when > Timestamp::ZERO {
             self.due.insert((when, timer, slot));

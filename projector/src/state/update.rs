@@ -1,9 +1,9 @@
-//! Rollouts of software update: their offers, progress and results.
+//! Software update rollouts: their offers, progress and results.
 //!
 //! Invariants:
-//! - Of the rollouts that have not ended at most one is for any lot.
-//! - `offered` counts the devices that got the offer; each has at most one result. An ended rollout is not offered
-//!   any more.
+//! - Each lot has at most one rollout that has not ended.
+//! - `offered` counts the devices that got the offer; each has at most one result. An ended rollout is no longer
+//!   offered.
 
 use super::steering::Steering;
 use crate::vocabulary::{RolloutEnding, RolloutStanding};
@@ -20,7 +20,7 @@ pub(crate) struct Rollout {
     pub signed: Vec<u8>,
     pub rules: RolloutRules,
     pub created: LogIndex,
-    /// Its event's place in the batch.
+    /// Its event's position in the batch.
     pub ordinal: u16,
     pub created_at: Timestamp,
     pub by: String,
@@ -29,7 +29,7 @@ pub(crate) struct Rollout {
     /// Counted from 0.
     pub phase: u8,
     pub phase_began: Timestamp,
-    /// The phase lasted its time; results decide when the next one begins.
+    /// The phase's duration has elapsed; results decide when the next one begins.
     pub awaits_results: bool,
     pub offered: u32,
     pub installed: u32,
@@ -135,7 +135,7 @@ impl Rollout {
         self.steering.as_deref().is_some_and(|steering| steering.in_first)
     }
 
-    /// The phase as people count it: 0 for the chosen devices.
+    /// The phase number as displayed, where 0 is the phase of the chosen devices.
     pub(crate) fn shown_phase(&self) -> u8 {
         if self.is_in_first() { 0 } else { self.phase + 1 }
     }
@@ -176,7 +176,7 @@ impl Rollout {
             && u64::from(failed) * 1000 > u64::from(results) * u64::from(self.rules.failure_permille)
     }
 
-    /// Takes one of this minute's places, if there is one.
+    /// Takes one offer from this minute's quota, if any is left.
     pub(crate) fn take_place(&mut self, now: Timestamp) -> bool {
         let minute = now.as_millis() / MINUTE_MILLIS;
         if self.minute != minute {
@@ -225,7 +225,7 @@ impl Rollout {
         id.map_or(RolloutId::from_bytes([0; 16]), |id| RolloutId::from_bytes(*id))
     }
 
-    /// Since when it does not go on by itself. A person who paused or ended it knows.
+    /// When the rollout stalled. Not reported if it is paused or ended, because the operator already knows.
     pub(crate) fn stalled(&self) -> Option<Timestamp> {
         let steering = self.steering.as_deref().filter(|_| self.is_running())?;
         (steering.stalled > Timestamp::ZERO).then_some(steering.stalled)

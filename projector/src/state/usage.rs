@@ -1,4 +1,4 @@
-//! What authorizers reported about a device, and which keys they use.
+//! Usage that authorizers reported for a device, and the keys that authorizers use.
 
 use events::ids::LogIndex;
 use events::time::Timestamp;

@@ -1,7 +1,7 @@
-//! The sequence window of one epoch (after RFC 6479), with the content of the last eight sequences.
+//! The anti-replay window of one epoch (after RFC 6479), with content digests of the last eight sequences.
 //!
-//! Invariants: bit 0 of `seen` is `highest`, bit *n* is `highest - n`; an empty window has `highest` 0 and no bits;
-//! the digest of a seen sequence among the last eight stands at `sequence % 8`; `acked < highest` unless both are 0.
+//! Invariants: bit 0 of `seen` is `highest`, bit *n* is `highest - n`; an empty window has `highest` 0 and no bits; the
+//! digest of a seen sequence among the last eight is stored at `sequence % 8`; `acked < highest` unless both are 0.
 
 use events::ids::Sequence;
 use events::limits::{CONTENT_DIGESTS_MAX, WINDOW_WIDTH};

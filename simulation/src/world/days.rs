@@ -1,5 +1,5 @@
-//! The days of a world. On each of the first evenings people switch their terminals on, and faults happen. Then one day
-//! without faults follows, within which each terminal must have its service again.
+//! The daily schedule of a world. On each of the first evenings, customers switch their terminals on and faults occur.
+//! One day without faults follows, within which each terminal must regain service.
 
 use super::packets::PacketFaults;
 use super::{Event, Outcome, World};
@@ -19,15 +19,15 @@ const STAYS_ON: [u64; 2] = [40 * MINUTE, 150 * MINUTE];
 pub(super) const EVENING: u64 = SPREAD + STAYS_ON[1];
 /// Within this time after the last fault each terminal must have its service.
 const RECOVERY_MAX: u64 = DAY;
-/// Steps of flash and network from the start of a boot to the first heartbeats.
+/// The number of flash and network steps from the start of a boot to the first heartbeats.
 const STEPS_OF_A_BOOT: u64 = 40;
 /// The times of clocks without a battery at boot: the beginning of 1970 and of 2000.
 const RESET_CLOCKS: [u64; 2] = [0, 946_684_800_000];
-/// New customers who type a wrong code first, in a thousand.
+/// The number of new customers per thousand who type a wrong code first.
 const WRONG_CODES: u64 = 30;
 const DECADES: u64 = 40 * 365 * DAY;
 
-/// How many boots in a thousand have this fault.
+/// Fault rates per thousand boots.
 mod of_boots {
     pub const POWER_FAILS: u64 = 250;
     pub const LOST_STATE: u64 = 4;
@@ -35,14 +35,14 @@ mod of_boots {
     pub const FELL_BACK: u64 = 2;
 }
 
-/// How many evenings of a terminal in a thousand have this fault.
+/// Fault rates per thousand terminal-evenings.
 mod of_evenings {
     pub const RESTARTS: u64 = 300;
     pub const POWER_CUTS: u64 = 300;
     pub const ROAMS: u64 = 20;
 }
 
-/// Something that is planned to happen.
+/// A scheduled event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Incident {
     Restart(usize),

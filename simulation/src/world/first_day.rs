@@ -16,7 +16,7 @@ use std::thread;
 /// The first random sequence of the terminals.
 const STREAM: u64 = 1 << 34;
 
-/// The time until the worlds begin. After a week the projector takes an address for a terminal's home.
+/// The time until the worlds begin. After a week, the projector treats an address as a terminal's home.
 const SETTLING: u64 = 8 * DAY;
 
 /// The answer to a terminal, if there is one.

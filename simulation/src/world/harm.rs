@@ -1,4 +1,4 @@
-//! Finds terminals that muster harms. Every harm is a defect, since all terminals are honest.
+//! Finds terminals that muster harms. Any harm is a defect, because all terminals are legitimate.
 
 use super::{Outcome, World};
 use crate::clock::at;
@@ -108,7 +108,7 @@ impl World<'_> {
             })
     }
 
-    /// A restricted terminal does not wait: it is reported already.
+    /// A restricted terminal is not waited for, because it has already been reported.
     pub(super) fn waits_for_service(&self, terminal: usize) -> bool {
         let name = || FlagSubject::Device(self.terminals[terminal].device).to_string();
         let is_restricted = |story: &Story| story.harm == Harm::Restricted && story.whom == name();

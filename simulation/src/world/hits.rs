@@ -1,4 +1,4 @@
-//! Counts whom each rule found in a world, and what followed.
+//! Counts the terminals that each rule flagged in a world, and the steps that followed.
 
 use super::World;
 use crate::report::RuleHits;

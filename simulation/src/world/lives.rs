@@ -1,4 +1,5 @@
-//! What happens in each [`Life`]. People and networks act here; the signals come from the agents and the projector.
+//! Generates the events of each usage profile ([`Life`]). This module simulates customers and networks; the signals
+//! come from the agents and the projector.
 
 use super::days::{EVENING, Incident, SPREAD};
 use super::{Event, World};
@@ -17,7 +18,7 @@ const POWER_CUT: [u64; 2] = [SPREAD + 5 * MINUTE, 5 * MINUTE];
 /// How often a card is typed before its code is issued, and the time between two tries.
 const EARLY_TRIES: [u64; 2] = [13, 45 * SECOND];
 
-/// Something that is planned in a life.
+/// A scheduled event of a usage profile.
 #[derive(Clone, Debug)]
 pub(super) enum LifeEvent {
     FerryArrives(usize),
@@ -27,7 +28,8 @@ pub(super) enum LifeEvent {
 }
 
 impl World<'_> {
-    /// Plans an evening of each life. All terminals are switched off, and their usual evening is planned.
+    /// Schedules one evening for each usage profile. All terminals are off, and their usual evening is already
+    /// scheduled.
     pub(super) fn plan_lives(&mut self, evening: usize) {
         match evening {
             0 => self.buy_boxes(),
@@ -87,7 +89,7 @@ impl World<'_> {
         }
     }
 
-    /// The first evening of the new boxes. Their owners type another card before their own.
+    /// The first evening of the new terminals. Their owners type another card before their own.
     fn buy_boxes(&mut self) {
         let base = self.base;
         let is_new = |terminal: &usize| base.size.is_new(*terminal);
@@ -141,7 +143,7 @@ impl World<'_> {
         }
     }
 
-    /// Some of these terminals, two at least, lost what they wrote since their last boot.
+    /// Makes some of these terminals, at least two, lose their writes since the last boot.
     fn lose_writes(&mut self, life: Life) {
         let all = self.living(life);
         for at in self.chance.distinct((all.len() * LOSE_WRITES).div_ceil(1_000).max(2), all.len()) {

@@ -9,12 +9,13 @@ use ::nodes::proposer::ProposeError;
 const GATHER_MILLIS: u64 = 5;
 /// The time from a batch to its outcomes, in milliseconds.
 const ROUND: [u64; 2] = [5, 90];
-/// Without a leader a proposer tries again after the first time, and gives up after the second.
+/// Without a leader, a proposer retries after the first of these durations, and gives up after the second.
 const RETRY_MILLIS: u64 = 250;
 const GIVE_UP_MILLIS: u64 = 5 * SECOND;
 /// The window over which nodes count refusals.
 const WINDOW: u64 = 2 * SECOND;
-/// How often the leader commits the time. After five minutes without an entry the projector would take the cluster for down.
+/// How often the leader commits a timestamp. After five minutes without an entry, the projector would assume a cluster
+/// outage.
 const TICK: u64 = 4 * MINUTE;
 
 impl World<'_> {
@@ -93,7 +94,7 @@ impl World<'_> {
         self.after_step(node);
     }
 
-    /// After a commit: plans that the other nodes apply it, and continues work that waited for it.
+    /// After a commit, schedules the other nodes to apply it, and resumes work that waited for it.
     fn after_entry(&mut self) {
         for node in 0..self.cluster.nodes.len() {
             if self.cluster.leader == Some(node) {

@@ -86,7 +86,7 @@ fn every_owner_plays_within_a_minute_after_each_restriction_has_ended() {
     let (mut ended, mut was_restricted, mut waits) = ([0; OWNERS], [false; OWNERS], [None; OWNERS]);
     for step in 0..4 * 60 * MINUTE / 5 {
         pass(&mut fleet, 5);
-        // So many restrictions are more than the circuit breaker allows in this fleet.
+        // This many restrictions exceed the circuit breaker's limit for this fleet.
         if step % 60 == 0 {
             fleet.commit(&[BreakerReset { by: "an operator".into(), reason: "a test".into() }.into()]);
         }
