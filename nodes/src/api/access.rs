@@ -1,14 +1,14 @@
-//! Authentication and authorisation: by a bearer token or the certificate of the connection.
+//! Authenticates and authorizes API requests, by bearer token or client certificate.
 //!
 //! ```text
 //!   request ─▶ identify ─▶ Caller ─▶ allow(right) ─▶ handler ─▶ limit_reach ─▶ log
-//!                 └── nobody known      ├── revoked: UNAUTHORIZED    └── FORBIDDEN
+//!                 └── unknown caller    ├── revoked: UNAUTHORIZED    └── FORBIDDEN
 //!                                       └── FORBIDDEN
 //! ```
 //!
-//! A certificate of the clients' authority names its role, `<role>.<who>.<cluster>.muster`, or is listed in the
-//! configuration. If a request has both, the token counts. Only a caller with the role `console` may name a person, who
-//! is then the caller.
+//! A certificate issued by the client CA either contains its role, as `<role>.<who>.<cluster>.muster`, or is listed in
+//! the configuration. If a request has both a token and a certificate, the token takes precedence. Only a caller with
+//! the role `console` may act on behalf of a user ([`Person`]), who then becomes the caller.
 
 use super::ApiState;
 use super::refusal::Refused;
@@ -32,12 +32,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A longer token is not looked at, so that a stranger cannot make the node hash much.
+/// Longer tokens are ignored, so that an unauthenticated client cannot make the node hash large inputs.
 const TOKEN_BYTES_MAX: usize = 512;
-/// Without the right `many`: the devices of one request, and of all requests in an hour.
+/// Limits for callers without the permission `many`: devices per request, and devices per hour.
 pub const FEW_DEVICES_AT_ONCE: usize = 25;
 pub const FEW_DEVICES_AN_HOUR: usize = 200;
-/// How often an open stream looks whether its caller was revoked.
+/// How often an open stream checks whether its caller was revoked.
 const STREAM_CHECKED_EVERY: Duration = Duration::from_millis(200);
 
 /// An authenticated caller.
@@ -45,7 +45,7 @@ const STREAM_CHECKED_EVERY: Duration = Duration::from_millis(200);
 pub(super) struct Caller {
     pub(super) name: String,
     pub(super) role: CallerRole,
-    /// The name of the console that vouches for this person.
+    /// The name of the console that authenticated this user.
     console: Option<String>,
 }
 
@@ -54,7 +54,7 @@ impl Caller {
         Caller { name: name.to_owned(), role: role.into(), console: None }
     }
 
-    /// Whether it has jobs, and not the role of a token or a certificate.
+    /// Whether the caller is a user with roles (`Job`), rather than a token or a certificate.
     pub(super) fn is_person(&self) -> bool {
         matches!(self.role, CallerRole::Person(_))
     }
@@ -84,7 +84,7 @@ impl Caller {
         Err(forbidden(state, why, format!("ask someone with the {kind} {}", able.join(" or "))))
     }
 
-    /// The name by which limits and approvals go: the first one of a person who has several.
+    /// The name used for limits and approvals. For a user with several names, this is the first one.
     pub(super) fn person(&self, state: &ApiState) -> String {
         self.names(state).swap_remove(0)
     }
@@ -96,25 +96,25 @@ impl Caller {
         }
     }
 
-    /// What the log knows of its names, and of that of its console.
+    /// The login records for the caller's names and for its console.
     fn logins(&self, state: &ApiState) -> Vec<LoginView> {
         let names = self.names(state);
         state.read(|fold| names.iter().chain(&self.console).filter_map(|name| fold.login(name)).collect())
     }
 
-    /// The log index at which it, or its console, was last revoked; 0 if never.
+    /// The log index at which the caller or its console was last revoked, or 0 if never.
     pub(super) fn revoked_index(&self, state: &ApiState) -> LogIndex {
         self.logins(state).iter().map(|login| login.revoked_index).max().unwrap_or_default()
     }
 
-    /// The event that ends each of its writes.
+    /// The audit event that is appended to each of the caller's writes.
     pub(super) fn attribution(&self) -> Event {
         WriteAttributed { name: self.name.clone(), role: self.role.to_string(), is_person: self.is_person() }
             .into()
     }
 }
 
-/// As the log shows it. A person does not look like a token of the same name.
+/// Formats the caller for the audit log, so that a user is distinguishable from a token of the same name.
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.role {
@@ -159,7 +159,7 @@ pub(super) async fn identify(state: ApiState, mut request: Request, next: Next) 
     next.run(request).await
 }
 
-/// The person whom a console names, or else the caller itself.
+/// Returns the user on whose behalf a console acts, or else the caller itself.
 fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<Caller, Refused> {
     let Some(named) = headers.get(PERSON_HEADER) else { return Ok(caller) };
     if caller.role != CallerRole::Role(AccessRole::Console) {
@@ -179,7 +179,7 @@ fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<C
 #[derive(Clone, Copy)]
 pub(super) enum Requirement {
     Only(Right),
-    /// This right, or else `Right::Sales`.
+    /// Either this permission or `Right::Sales`.
     OrSales(Right),
 }
 
@@ -190,7 +190,7 @@ impl Requirement {
     }
 }
 
-/// Passes requests whose caller has the right, and is not revoked.
+/// Middleware that admits a request only if its caller has the permission and is not revoked.
 pub(super) async fn allow(
     State((state, requirement)): State<(ApiState, Requirement)>,
     request: Request,
@@ -231,7 +231,7 @@ pub(super) async fn end_when_revoked(state: ApiState, request: Request, next: Ne
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
 }
 
-/// A shop does not choose devices, and does not overrule automation.
+/// Prevents the `shop` role from transferring licenses, and from overriding a suspension by a policy or an operator.
 pub(super) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
     if caller.role != CallerRole::Role(AccessRole::Shop) {
         return Ok(());
@@ -254,7 +254,7 @@ pub(super) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Event]) ->
     }
 }
 
-/// Refuses a write to many devices, and one of many small writes, unless the caller has the right `many`.
+/// Enforces the per-request and hourly limits on affected devices, unless the caller has the permission `many`.
 pub(super) fn limit_reach(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
     if caller.may(Right::Many) {
         return Ok(());
@@ -287,13 +287,13 @@ fn forbidden(state: &ApiState, why: String, what_to_do: impl Into<String>) -> Re
     Refused::new(RefusalCode::Forbidden, why, what_to_do)
 }
 
-/// The token of an `Authorization` head; the scheme's name may be in any case (RFC 9110, 11.1).
+/// Extracts the token from an `Authorization` header. The scheme is case-insensitive (RFC 9110, 11.1).
 fn token_of(given: &str) -> Option<&str> {
     let (scheme, token) = given.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim_start())
 }
 
-/// Compares with every token, so that the time does not reveal which one matched.
+/// Compares against every token, so that timing does not reveal which one matched.
 fn of_token(config: &ApiConfig, token: &str) -> Option<Caller> {
     if token.len() > TOKEN_BYTES_MAX {
         return None;
@@ -307,7 +307,7 @@ fn of_token(config: &ApiConfig, token: &str) -> Option<Caller> {
     found
 }
 
-/// The chain was verified in the handshake; here only the names count.
+/// The TLS handshake already verified the chain, so this checks only the names.
 fn of_certificate(
     config: &ApiConfig,
     cluster: ClusterId,

@@ -1,4 +1,4 @@
-//! Who did what.
+//! The audit log endpoint.
 
 use super::ApiState;
 use super::cursor::PageRequest;

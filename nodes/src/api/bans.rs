@@ -1,4 +1,4 @@
-//! Bans: sources that NATS and the nodes refuse.
+//! Endpoints for banning NATS users (sources), which NATS and the nodes then reject.
 
 use super::ApiState;
 use super::cursor::PageRequest;
@@ -35,7 +35,7 @@ pub(super) async fn ban(
     Ok(Json(Done { warning, ..done }))
 }
 
-/// Why a ban may stop nobody. It is stored all the same, since a source may be banned before its first message.
+/// Warns if a ban may have no effect. The ban is still stored, since a source may be banned before its first message.
 fn ban_warning(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<String> {
     let Some(unknown) = fold.unknown_source(source) else {
         let device = FlagSubject::Source(source.clone()).device()?;
@@ -87,7 +87,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQue
     };
     let mut bans: Vec<BanView> = state.read(|fold| fold.bans().filter(is_wanted).map(Into::into).collect());
     bans.sort_by(|a, b| (a.index, &a.source).cmp(&(b.index, &b.source)));
-    // A page ends with an entry of the log, which may hold several.
+    // One log entry may contain several bans, so a page always ends at an entry boundary.
     let first = bans.first().map_or(0, |ban| ban.index);
     let end = bans.get(ask.limit).map(|beyond| beyond.index.max(first + 1));
     bans.retain(|ban| end.is_none_or(|end| ban.index < end));
@@ -98,7 +98,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQue
     Ok(Json(BanPage { bans, next, warning }))
 }
 
-/// Refuses, with a reason, what the projector would refuse without one.
+/// Validates the request up front, because the projector would reject it without giving a reason.
 fn check(state: &ApiState, source: &SourceId) -> Result<(), Refused> {
     if source.is_gate() {
         return Err(Refused::malformed(format!(

@@ -1,4 +1,5 @@
-//! Code batches, and the totals of resellers. The projection is read in parts, so that apply waits for one part at a time.
+//! Endpoints for code batches and per-reseller totals. They read the state in chunks, so that they block the projector
+//! only briefly.
 
 use super::ApiState;
 use super::cursor::PageRequest;
@@ -16,7 +17,7 @@ use projector::names::same;
 use projector::view::{CodeBatchView, CodeKind, ResellerView};
 use std::collections::BTreeMap;
 
-/// Codes per read of the projection, where only their batch number is compared.
+/// Codes per read of the state, when only their batch number is compared.
 const CODES_AT_ONCE: u32 = 65_536;
 
 /// Lists code batches, with the number of issued, used and voided codes.
@@ -24,7 +25,7 @@ const CODES_AT_ONCE: u32 = 65_536;
     responses((status = 200, body = CodePage)))]
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BatchQuery>) -> Answer<CodePage> {
     let BatchQuery { reseller, descending, after, limit } = query;
-    // Without conditions, cursors are shared with older nodes.
+    // Without filters, cursors stay compatible with older nodes.
     let name = match (&reseller, descending) {
         (None, None) => "codes".to_owned(),
         conditions => format!("codes {conditions:?}"),

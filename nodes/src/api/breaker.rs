@@ -1,4 +1,4 @@
-//! The breaker: people stop automation, and let it continue.
+//! Circuit breaker endpoints, with which operators stop and resume automation.
 
 use super::ApiState;
 use super::extract::Write;

@@ -1,5 +1,5 @@
-//! Cases: found by the number that a customer reads out, and decided by people. People also allow the steps that
-//! automation asks for.
+//! Endpoints to look up a case by the number that a customer quotes, to decide cases, and to approve or reject the
+//! steps that automation proposes.
 
 use super::ApiState;
 use super::cursor::PageRequest;
@@ -85,7 +85,7 @@ pub(super) async fn decide(
     Ok(Json(DecidedCases { cases: cases.collect() }))
 }
 
-/// What has the effect of a decision, if somebody decided the case otherwise.
+/// Suggests a command with the same effect as `decision`, for a case that was already decided the other way.
 const fn instead_of(decision: Decision) -> &'static str {
     match decision {
         Decision::Reversed => "; to restore the device's service anyway, run `muster device reinstate`",

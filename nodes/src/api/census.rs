@@ -1,4 +1,4 @@
-//! Counts over all terminals: how many are silent, and under which keys their secrets are wrapped.
+//! Cached fleet-wide counts: how many terminals are silent, and which keys wrap their secrets.
 
 use super::ApiState;
 use super::shapes::KeyUse;
@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// Counting visits every device, and health checks ask every second. So a larger fleet reuses a count for longer.
+/// Counting visits every device, and health checks run every second, so the cache lifetime grows with the fleet.
 const TERMINALS: Reuse = Reuse { per_device: Duration::from_micros(100), longest: Duration::from_secs(10) };
 /// Counting keys costs four times as much, and its result changes only with a key rotation.
 const KEYS: Reuse = Reuse { per_device: Duration::from_micros(600), longest: Duration::from_secs(60) };
 
-/// How long the result of a count is used.
+/// How long a count is cached.
 struct Reuse {
     per_device: Duration,
     longest: Duration,
@@ -41,22 +41,22 @@ struct LastCount {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct FleetCounts {
-    /// Terminals that spoke before and missed several heartbeats.
+    /// Previously seen terminals that missed several heartbeats.
     pub silent: u64,
-    /// Silent terminals and those that were heard lately, by region.
+    /// Silent and recently seen terminals, by region.
     pub terminals: BTreeMap<String, RegionTerminals>,
     /// Silent terminals at the end of the same hour a day ago, by region.
     pub silent_a_day_ago: BTreeMap<String, u64>,
     /// Silent terminals whose source is banned, by that source.
     pub banned: BTreeMap<SourceId, u64>,
-    /// Secrets under keys that this node's keyring lacks.
+    /// Secrets encrypted with keys that are missing from this node's keyring.
     pub lacking: Vec<KeyUse>,
     pub restore: Option<RestoreProgress>,
 }
 
 impl Census {
-    /// The last count, or a new one if that is old. It is made on a copy of the state, so that apply does not wait
-    /// for it.
+    /// Returns the cached counts, or recounts if they are stale. Counting uses a copy of the state, so it does not
+    /// block the projector.
     pub async fn now(&self, state: &ApiState) -> FleetCounts {
         let mut last = self.0.lock().await;
         let now = Some(Instant::now());
@@ -65,7 +65,7 @@ impl Census {
         }
         let (frozen, charts, devices) =
             state.read(|fold| (fold.freeze(), fold.charts(), fold.counts().burned));
-        // A missing key is counted each time, so that the health issue ends as soon as its cause does.
+        // While a key is missing, recount every time, so that the health issue clears as soon as its cause does.
         let counts_keys = now >= last.keys_until || !last.counts.lacking.is_empty();
         let keyring = state.deps.keyring.clone();
         let counting = tokio::task::spawn_blocking(move || {

@@ -1,7 +1,7 @@
-//! Adds readable times to answers: beside `last_heard`, in milliseconds since 1970, stands `last_heard_time` in RFC
-//! 3339. Zero means never or without end, and is `null`.
+//! Adds human-readable times to responses. For example, `last_heard`, in milliseconds since 1970, gets a sibling field
+//! `last_heard_time` in RFC 3339. Zero means never or no expiry, and becomes `null`.
 //!
-//! The OpenAPI document says which fields are times, so that new ones are found by themselves.
+//! The time fields are taken from the OpenAPI document, so new ones are picked up automatically.
 
 use super::openapi;
 use axum::body::{Body, to_bytes};
@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// The ending of the added field's name.
+/// The suffix of the added field's name.
 const ENDING: &str = "_time";
 /// The schema of a time in the document.
 const TIMESTAMP: &str = "#/components/schemas/Timestamp";
@@ -28,7 +28,7 @@ static TIMES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
     names
 });
 
-/// Adds readable times to every answer in JSON.
+/// Middleware that adds readable times to every JSON response.
 pub(super) async fn add_to_answers(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let is_json = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == JSON);
@@ -36,7 +36,7 @@ pub(super) async fn add_to_answers(request: Request, next: Next) -> Response {
         return response;
     }
     let (mut head, body) = response.into_parts();
-    // The answer is in memory already, so its size needs no limit.
+    // The response is already in memory, so its size needs no limit.
     let Ok(bytes) = to_bytes(body, usize::MAX).await else {
         return Response::from_parts(head, Body::empty());
     };
@@ -45,8 +45,8 @@ pub(super) async fn add_to_answers(request: Request, next: Next) -> Response {
     Response::from_parts(head, Body::from(text))
 }
 
-/// The same JSON with a time after each number that is one. The text is read once and not parsed, since answers may
-/// be long and are asked for often. It has no blanks, as `serde_json` writes it.
+/// Inserts a readable time after each timestamp field. This makes a single pass without parsing, because responses can
+/// be large and frequent. The input must have no whitespace between tokens, as `serde_json` writes it.
 pub(super) fn with_times(json: &[u8]) -> Vec<u8> {
     let (mut told, mut copied, mut at) = (Vec::with_capacity(json.len() + json.len() / 8), 0, 0);
     let next_string = |at: usize| Some(at + json.get(at..)?.iter().position(|byte| *byte == b'"')? + 1);
@@ -75,7 +75,7 @@ pub(super) fn with_times(json: &[u8]) -> Vec<u8> {
     told
 }
 
-/// Where the string that begins at `begin` has its closing quote.
+/// Returns the offset of the closing quote of the string that starts at `begin`.
 fn end_of_string(json: &[u8], begin: usize) -> usize {
     let mut at = begin;
     while let Some(byte) = json.get(at) {
@@ -88,7 +88,7 @@ fn end_of_string(json: &[u8], begin: usize) -> usize {
     json.len()
 }
 
-/// Describes the added fields in the schema of an answer.
+/// Adds the extra fields to a response schema.
 pub(super) fn describe(schema: &mut Value) {
     match schema {
         Value::Array(items) => items.iter_mut().for_each(describe),

@@ -1,4 +1,4 @@
-//! Requests about the cluster itself: leadership, snapshots, keys.
+//! Cluster administration endpoints: leadership, snapshots and keys.
 
 use super::ApiState;
 use super::census::key_uses;
@@ -60,7 +60,7 @@ pub(super) async fn transfer_leader(
             "there is no leader, or no other voter to transfer leadership to".to_owned(),
         ));
     };
-    // The transfer has begun, so a refusal would let clients ask for another one.
+    // The transfer has already begun, so returning an error would make clients request another one.
     if let Some(seconds) = request.hold_seconds
         && let Err(why) = hold(&state, asked.to, Duration::from_secs(seconds.into())).await
     {
@@ -72,7 +72,7 @@ pub(super) async fn transfer_leader(
     Ok(Json(asked))
 }
 
-/// Tells the new leader not to hand over to the home region for a time.
+/// Asks the new leader to keep leadership for a time, instead of transferring it to the preferred region.
 async fn hold(state: &ApiState, leader: NodeId, within: Duration) -> Result<(), String> {
     if leader == state.deps.config.node {
         state.deps.held.hold(within);
@@ -102,7 +102,7 @@ pub(super) async fn snapshot(state: ApiState) -> Answer<SnapshotAnswer> {
 /// Lists the keys that encrypt secrets in the current state. You can retire a key once it is no longer listed.
 #[utoipa::path(get, path = "/v1/keys", tag = "cluster", responses((status = 200, body = Vec<KeyUse>)))]
 pub(super) async fn keys(state: ApiState) -> Answer<Vec<KeyUse>> {
-    // Counted on a copy of the state, so that apply does not wait for it.
+    // Count on a copy of the state, to avoid blocking the projector.
     let frozen = state.read(projector::Projector::freeze);
     let counted = tokio::task::spawn_blocking(move || frozen.wrapped_under()).await;
     let counted = counted.map_err(|error| unavailable(error.to_string()))?;
@@ -113,7 +113,7 @@ fn moves(from: NodeId, to: NodeId) -> LeaderTransfer {
     LeaderTransfer { from, to, warning: None }
 }
 
-/// The leader may have handed over, although its answer did not come.
+/// The error for a lost response: the leader may still have transferred leadership.
 fn perhaps_asked(why: String) -> Refused {
     let what_to_do =
         "check the status to see which node is the leader; to retry, name the new leader in `to`";

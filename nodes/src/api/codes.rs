@@ -24,9 +24,10 @@ use projector::Decline;
 use projector::view::{CodeBatchView, CodeState};
 use zeroize::Zeroizing;
 
-/// The most codes that a node makes for one request.
+/// The maximum number of codes that a node generates per request.
 const MADE_MAX: u32 = 1_000;
-/// The projector declines longer names of plans, entitlements and resellers, in bytes, and more entitlements.
+/// The projector's limits on the length of plan, entitlement and reseller names, in bytes, and on the number of
+/// entitlements.
 const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
 
@@ -87,7 +88,7 @@ pub(super) async fn issue(
     Ok(Json(all))
 }
 
-/// New codes; the same ones again for a request that comes again with its key.
+/// Generates codes. A retry with the same idempotency key generates the same codes.
 fn make(state: &ApiState, seed: Option<&[u8; 32]>, count: u32) -> Vec<PlainCode> {
     let rng = &mut EntropyRng(state.deps.entropy.as_ref());
     let code = |number| match seed {
@@ -98,7 +99,7 @@ fn make(state: &ApiState, seed: Option<&[u8; 32]>, count: u32) -> Vec<PlainCode>
     codes.iter().map(|code| PlainCode(Zeroizing::new(code.to_string()))).collect()
 }
 
-/// The digest of the caller's new code, or of one that the node makes and returns.
+/// Returns the digest of the caller's new code, or generates a code and returns it with its digest.
 pub(super) fn given_or_made(
     state: &ApiState,
     given: Option<&PlainCode>,
@@ -114,7 +115,7 @@ fn name(state: &ApiState, key: Option<&WriteKeyed>) -> CodeBatchId {
     CodeBatchId::from_bytes(key.map_or_else(|| state.deps.entropy.number().to_le_bytes(), of_key))
 }
 
-/// A key for each part of a large issue: each is an entry of its own.
+/// Derives an idempotency key for each part of a large batch of codes, since each part is a separate log entry.
 fn key_of(key: Option<&WriteKeyed>, part: usize) -> Option<WriteKeyed> {
     let mut own = key?.clone();
     let number = (part as u64).to_le_bytes();
@@ -160,7 +161,7 @@ pub(super) async fn restore(
     })
 }
 
-/// The known code that a request names by its text or by its id.
+/// Resolves the code that a request identifies by its text or by its id.
 pub(super) async fn named(state: &ApiState, request: &UseCode) -> Result<CodeDigest, Refused> {
     let code = match (&request.code, &request.code_id) {
         (Some(code), None) => digest(state, code, None)?,
@@ -210,7 +211,7 @@ pub(super) async fn find(
             CodeState::Void => (CodeFate::Void, None),
             CodeState::Used { license, .. } => (CodeFate::Used, fold.license(&license)),
         };
-        // The first code of a license names it, and has the reference also after a reissue.
+        // A license's id comes from its first code, which keeps the reference even after a reissue.
         let called = license.as_ref().map_or(LicenseId::from_bytes(*digest.as_bytes()), |it| it.license);
         let reference = fold.reference(&called).map(ToOwned::to_owned);
         let CodeBatchView { batch, plan, reseller, .. } = issue;
@@ -219,7 +220,7 @@ pub(super) async fn find(
     found.map(Json).ok_or_else(|| Refused::not_found("this code"))
 }
 
-/// The digest by which the log knows a code. The error names the code's place, never the code.
+/// Returns the digest that identifies a code in the log. The error gives the code's position, never the code.
 pub(super) fn digest(
     state: &ApiState,
     code: &PlainCode,
@@ -234,7 +235,8 @@ pub(super) fn digest(
     Ok(state.deps.keyring.code_digest(&code))
 }
 
-/// A name within the bounds of the projector, which would decline it without saying which one is wrong.
+/// Checks a name against the projector's length limit. The projector would reject it without saying which name is too
+/// long.
 fn short(field: &'static str, text: String) -> Result<String, Refused> {
     let text = words(field, text)?;
     match text.len() {
@@ -245,7 +247,8 @@ fn short(field: &'static str, text: String) -> Result<String, Refused> {
     }
 }
 
-/// Refuses a plan that the projector would decline, and one that does not fit into a license token, which it would accept.
+/// Rejects a plan that the projector would decline. Also rejects one that does not fit in a license token, which the
+/// projector would accept.
 fn checked(plan: Plan) -> Result<Plan, Refused> {
     if plan.lease_seconds == 0 {
         return Err(Refused::out_of_bounds("`plan.lease_seconds` is 0, expected at least 1"));

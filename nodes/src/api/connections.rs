@@ -1,8 +1,8 @@
-//! Limits the connections to the API, in all and per address, without ever refusing a new one.
+//! Limits API connections, in total and per address, without ever refusing a new one.
 //!
-//! A connection costs a file, and a node that runs out of files cannot write its log. So when all places are taken, a
-//! new connection replaces another one: the idle connection that was used longest ago or, if none is idle, the
-//! oldest. A client that does not read its answer is disconnected too.
+//! Each connection uses a file descriptor, and a node that runs out of them cannot write its log. When all slots are
+//! taken, a new connection evicts the least recently used idle connection or, if none is idle, the oldest. A client
+//! that does not read its response is also disconnected.
 
 use crate::connection_limiter::{Bounds, ConnectionLimiter, network_of};
 use axum::body::{Body, HttpBody};
@@ -27,8 +27,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 /// A client that does not read what was written for it within this time is disconnected.
 const WRITE_WITHIN: Duration = Duration::from_secs(30);
 
-/// After this end is closed, what the other end still sends is read for this time, and at most this many reads in a
-/// row.
+/// Lingering close: after this end shuts down, incoming data is drained for this long, with a bounded number of
+/// consecutive reads.
 const LINGERS: Duration = Duration::from_secs(2);
 const READS_AT_ONCE: usize = 16;
 
@@ -37,7 +37,7 @@ pub(super) struct ApiConnections(Arc<Inner>);
 
 struct Inner {
     limiter: Mutex<ConnectionLimiter<IpAddr, Arc<Connection>>>,
-    /// Counts uses, to know which connection was used longest ago.
+    /// A logical clock for finding the least recently used connection.
     uses: AtomicU64,
 }
 
@@ -48,7 +48,7 @@ struct Connection {
     used: AtomicU64,
 }
 
-/// A connection's place; dropping it frees the place.
+/// A connection's slot in the limiter, released on drop.
 pub(super) struct ConnectionSlot {
     connections: ApiConnections,
     number: u64,
@@ -56,7 +56,7 @@ pub(super) struct ConnectionSlot {
 }
 
 impl ApiConnections {
-    /// For so many connections; one address never takes more than half of the places.
+    /// Creates a limiter with `connections` slots. One address can use at most half of them.
     pub fn new(connections: usize) -> Self {
         let bounds = Bounds { all: connections, share: connections.div_ceil(2) };
         ApiConnections(Arc::new(Inner {
@@ -65,7 +65,7 @@ impl ApiConnections {
         }))
     }
 
-    /// Takes a place, if need be that of another connection.
+    /// Acquires a slot, evicting another connection if necessary.
     pub fn enter(&self, address: IpAddr) -> Arc<ConnectionSlot> {
         let (gone, used) = (CancellationToken::new(), AtomicU64::new(self.next_use()));
         let connection = Arc::new(Connection { gone, under_way: AtomicUsize::new(0), used });
@@ -91,7 +91,7 @@ impl ApiConnections {
 }
 
 impl ConnectionSlot {
-    /// Wraps the connection's stream, which ends once another connection took the place.
+    /// Wraps the connection's stream so that it closes when the connection is evicted.
     pub fn guard<I>(&self, stream: I) -> GuardedStream<I> {
         GuardedStream {
             stream,
@@ -108,7 +108,7 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// A request in progress; it ends with the last byte of its answer.
+/// A request in progress, until the last byte of its response is sent.
 struct ActiveRequest(Arc<ConnectionSlot>);
 
 impl ActiveRequest {
@@ -127,13 +127,13 @@ impl Drop for ActiveRequest {
     }
 }
 
-/// Notes that a connection is in use.
+/// Middleware that marks the connection as in use.
 pub(super) async fn visit(request: Request, next: Next) -> Response {
     let visit = ActiveRequest::begin(request.extensions());
     next.run(request).await.map(|body| Body::new(TrackedBody { body, _visit: visit }))
 }
 
-/// An answer's body. The request is in progress until the body is sent.
+/// A response body that keeps its request active until it has been sent.
 struct TrackedBody {
     body: Body,
     _visit: Option<ActiveRequest>,
@@ -159,12 +159,12 @@ impl HttpBody for TrackedBody {
     }
 }
 
-/// A stream that ends once its place is taken, or once the other end did not read for too long.
+/// A stream that closes when it is evicted, or when the peer stops reading for too long.
 pub(super) struct GuardedStream<I> {
     stream: I,
     gone: Pin<Box<WaitForCancellationFutureOwned>>,
     waits: Option<Pin<Box<Sleep>>>,
-    /// Set when this end was closed: until when the other end is still read.
+    /// Set after this end shuts down: the deadline for draining incoming data.
     lingers: Option<Pin<Box<Sleep>>>,
 }
 
@@ -176,7 +176,7 @@ impl<I> GuardedStream<I> {
         }
     }
 
-    /// Returns the result of a write and ends it after a time limit.
+    /// Applies the write timeout to the result of a write.
     fn timed<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.waits = None;
@@ -200,8 +200,8 @@ impl<I: AsyncRead + Unpin> AsyncRead for GuardedStream<I> {
 }
 
 impl<I: AsyncRead + Unpin> GuardedStream<I> {
-    /// Discards what still arrives. A connection that is closed while bytes wait to be read is reset, and the other
-    /// end may lose the answer that it did not read yet.
+    /// Drains incoming data. Closing a socket with unread data resets the connection, and the peer may then lose a
+    /// response that it has not read yet.
     fn hear_out(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let lingers = self.lingers.get_or_insert_with(|| Box::pin(sleep(LINGERS)));
         let mut space = [0; 4096];

@@ -1,12 +1,12 @@
-//! Opaque cursors: where a page ended, bound to the query that it belongs to.
+//! Opaque pagination cursors. A cursor encodes a position, and is valid only for the query that produced it.
 //!
 //! ```text
 //! cursor = base64url(position ‖ first 8 bytes of SHA-256("muster cursor v1\0" ‖ query ‖ position))
-//! position = u64 BE, or a name in lists that are ordered by names, or a `Place`
+//! position = u64 BE, or a name in lists that are ordered by name, or a `ListPosition`
 //! ```
 //!
-//! A cursor needs no secret, since a forged one only reads what the caller may read anyhow. The digest refuses the
-//! cursor of another query, or one from before a restore, which would silently skip items.
+//! A cursor needs no secret, since a forged one only reads what the caller may read anyway. The digest detects a cursor
+//! from another query or from before a restore, which would silently skip items.
 
 use super::ApiState;
 use super::refusal::Refused;
@@ -16,11 +16,11 @@ use data_encoding::BASE64URL_NOPAD;
 use events::time::Timestamp;
 use sha2::{Digest, Sha256};
 
-/// Items of a page, where the request names no limit and at most.
+/// The default and maximum page sizes.
 pub(super) const PAGE: usize = 100;
 pub(super) const PAGE_MAX: usize = 1_000;
 
-/// One page as asked for.
+/// A request for one page.
 #[derive(Debug)]
 pub(super) struct PageRequest<P = u64> {
     pub(super) limit: usize,
@@ -30,7 +30,7 @@ pub(super) struct PageRequest<P = u64> {
 }
 
 impl PageRequest {
-    /// `query` names the list and its conditions, without cursor and limit.
+    /// `query` identifies the list and its filters, excluding the cursor and limit.
     pub(super) fn new(
         state: &ApiState,
         query: String,
@@ -40,7 +40,7 @@ impl PageRequest {
         PageRequest::read(in_history(state, query), after, limit, number)
     }
 
-    /// The numbers of a list's items, from the first one to look at.
+    /// The item numbers to examine, from the start of the page.
     pub(super) fn numbers(&self) -> std::ops::RangeFrom<u32> {
         u32::try_from(self.from).unwrap_or(u32::MAX)..
     }
@@ -68,17 +68,17 @@ impl PageRequest<String> {
     }
 }
 
-/// A position in a list that has several orders.
+/// A position in a list that has several sort orders.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ListPosition {
-    /// What the list is ordered by, and the item's number.
+    /// The sort key and the item's number.
     pub(super) rank: (u64, u32),
-    /// The oldest state that an earlier page came from; zero if nobody asked.
+    /// The log time of the oldest state that an earlier page was read from; zero if the client did not ask for it.
     pub(super) as_of: Timestamp,
 }
 
 impl PageRequest<ListPosition> {
-    /// As [`PageRequest::new`], for a list that has several orders.
+    /// Like [`PageRequest::new`], for a list that has several sort orders.
     pub(super) fn ordered(
         state: &ApiState,
         query: String,
@@ -88,7 +88,7 @@ impl PageRequest<ListPosition> {
         PageRequest::read(in_history(state, query), after, limit, place)
     }
 
-    /// A place that has only a number is written as earlier versions do, whose nodes may get the next request.
+    /// A position that is only a number uses the older encoding, because an older node may receive the next request.
     pub(super) fn next(&self, ListPosition { rank: (key, at), as_of }: ListPosition) -> Cursor {
         let parts = [at.into(), key, as_of.as_millis()];
         let parts = if parts[1..] == [0, 0] { &parts[..1] } else { &parts[..] };
@@ -127,7 +127,7 @@ impl<P: Default> PageRequest<P> {
     }
 }
 
-/// The items of a page, if the request's limit is allowed.
+/// Validates the request's limit, and returns the page size.
 pub(super) fn page_limit(limit: Option<usize>) -> Result<usize, Refused> {
     match limit.unwrap_or(PAGE) {
         limit @ 1..=PAGE_MAX => Ok(limit),
@@ -143,7 +143,7 @@ fn name(position: &[u8]) -> Option<String> {
     String::from_utf8(position.to_vec()).ok()
 }
 
-/// After a restore other items have the same positions, so the query is another one.
+/// After a restore, the same positions refer to different items, so earlier cursors must not match the query.
 fn in_history(state: &ApiState, query: String) -> String {
     match state.read(LastRestore::of).recent() {
         Some(restored_at) => format!("{query} restored {restored_at}"),
@@ -155,7 +155,7 @@ fn cursor(query: &str, position: &[u8]) -> Cursor {
     Cursor(BASE64URL_NOPAD.encode(&[position, &binding(query, position)].concat()))
 }
 
-/// None if it is no cursor of this query.
+/// Returns `None` if the cursor does not belong to this query.
 fn position_of(query: &str, cursor: &Cursor) -> Option<Vec<u8>> {
     let bytes = BASE64URL_NOPAD.decode(cursor.0.as_bytes()).ok()?;
     let (position, bound) = bytes.split_last_chunk::<8>()?;

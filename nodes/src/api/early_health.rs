@@ -1,5 +1,5 @@
-//! Answers health checks before the log is open: the node is alive and not ready. A repair of the log can take long,
-//! and an orchestrator would otherwise kill the node again and again.
+//! Serves health checks before the log is open, reporting the node as live but not ready. Repairing the log can take a
+//! long time, and an orchestrator would otherwise keep killing the node.
 
 use super::ApiError;
 use super::health::with_troubles;
@@ -18,10 +18,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// Answers in progress may finish within this time.
+/// The grace period for responses in progress.
 const END_WITHIN: Duration = Duration::from_millis(200);
 
-/// Answers about health alone, until [`EarlyHealth::stop`].
+/// Serves only health checks, until [`EarlyHealth::stop`].
 pub struct EarlyHealth {
     handle: Handle<SocketAddr>,
     task: JoinHandle<()>,

@@ -1,4 +1,4 @@
-//! The log as evidence: its signed heads, and proofs that are made from this node's files.
+//! Tamper evidence endpoints: signed checkpoints, and Merkle proofs built from this node's log files.
 
 use super::ApiState;
 use super::extract::{QueryParams, Write};

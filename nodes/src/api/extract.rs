@@ -1,4 +1,4 @@
-//! How a request is read: its path, query and body, each refused with a code and a reason.
+//! Extractors for a request's path, query and body. Each rejects invalid input with an error code and a reason.
 
 use super::access::Caller;
 use super::limits::{LargePlace, body_limit};
@@ -21,11 +21,11 @@ use std::fmt::Display;
 use std::str::FromStr;
 use zeroize::Zeroizing;
 
-/// The head of a write that carries a key.
+/// The header that carries a write's idempotency key.
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Bodies up to this size, in bytes, are parsed on the serving thread; larger ones would block it.
 const READ_AT_ONCE_MAX: usize = 64 * 1024;
-/// A key, in characters.
+/// The maximum length of an idempotency key, in characters.
 const KEY_LENGTH_MAX: usize = 128;
 
 type Seed = Zeroizing<[u8; 32]>;
@@ -35,9 +35,9 @@ pub(super) struct Write<T> {
     pub(super) body: T,
     pub(super) caller: Caller,
     pub(super) key: Option<WriteKeyed>,
-    /// Derived from caller and key, and not logged. Codes made from it are the same when the request is repeated.
+    /// Derived from the caller and the idempotency key, and not logged. A retry generates the same codes from it.
     pub(super) seed: Option<Seed>,
-    /// The place of a large request.
+    /// The concurrency slot of a large request.
     pub(super) large: Option<LargePlace>,
 }
 
@@ -60,10 +60,10 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, S: Send + Sync> FromReque
     }
 }
 
-/// Parses a body on another thread. Without its type, so that tokio's task is compiled once and not for each route.
+/// Parses a body on another thread. It is type-erased so that tokio's task is compiled once, not once per route.
 type Parse = Box<dyn FnOnce() -> Result<Box<dyn Any + Send>, Refused> + Send>;
 
-/// A write whose body is not parsed yet: all that does not depend on the body's type.
+/// A write whose body is not parsed yet, with everything that does not depend on the body's type.
 struct RawWrite {
     caller: Caller,
     key: Option<String>,
@@ -95,14 +95,14 @@ impl RawWrite {
         Ok(RawWrite { caller, key, large, target, bytes })
     }
 
-    /// Logs the write. With a key, returns what the log remembers of it, and its seed. `meaning` is the body parsed and
-    /// serialised again, so that the order of fields, blanks and explicit defaults do not count.
+    /// Logs the write. With an idempotency key, returns the key's log record and the seed. `meaning` is the body parsed
+    /// and serialized again, so that field order, whitespace and explicit defaults do not matter.
     fn accept(
         &self,
         meaning: &dyn Fn() -> serde_json::Result<Vec<u8>>,
     ) -> Result<Option<(WriteKeyed, Seed)>, Refused> {
         let RawWrite { caller, key, target, bytes, large: _ } = self;
-        // Authorizers send reports all day.
+        // Usage reports are too frequent to log.
         if !target.ends_with("/v1/authorizer/usage") {
             tracing::info!(%caller, %target, "a write");
         }
@@ -121,7 +121,7 @@ impl RawWrite {
     }
 }
 
-/// What some editors and languages write before a text.
+/// Some editors and languages put this at the start of a text.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
@@ -132,14 +132,14 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
     })
 }
 
-/// Names the item at fault, if the error lies within a list that is a field of the body.
+/// Builds the error for an invalid body. If the error is inside a top-level list field, it identifies the item.
 fn unreadable(bytes: &[u8], error: &serde_json::Error) -> Refused {
     let lines_before = bytes.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
     let end = lines_before.map(<[u8]>::len).sum::<usize>() + error.column().saturating_sub(1);
     Refused::malformed(format!("body: {error}")).in_rows(last_row(bytes.get(..end).unwrap_or(bytes)))
 }
 
-/// The place of the item in which this text ends, if that is in a list that is a field of the body.
+/// Returns the index of the item in which `json` ends, if that is inside a top-level list field.
 fn last_row(json: &[u8]) -> Option<usize> {
     let (mut depth, mut row, mut is_text, mut bytes) = (0, None, false, json.iter());
     while let Some(byte) = bytes.next() {
@@ -175,7 +175,7 @@ fn key_of(request: &Request) -> Result<Option<String>, Refused> {
     })
 }
 
-/// The first `N` bytes of SHA-256. Each part has its length before it, so that two different lists never hash alike.
+/// The first `N` bytes of SHA-256. Each part is length-prefixed, so that different lists cannot produce the same input.
 fn hash<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
     let mut hash = Sha256::new();
     for part in parts {
@@ -186,7 +186,7 @@ fn hash<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
     std::array::from_fn(|at| hash[at])
 }
 
-/// The condition of a write: the log index of the last change that its sender knew of.
+/// A write precondition: the log index of the last change that the client has seen.
 pub(super) struct UnchangedSince(pub(super) Option<LogIndex>);
 
 impl<S: Send + Sync> FromRequestParts<S> for UnchangedSince {
@@ -219,7 +219,7 @@ where
     }
 }
 
-/// The query, parsed into one type. Ids, names and states may have capitals.
+/// The parsed query string. Ids, names and states are case-insensitive.
 pub(super) struct QueryParams<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParams<T> {
@@ -234,7 +234,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParams<T>
     }
 }
 
-/// A cursor stays as it is.
+/// Parses the query in lowercase, except for the cursor.
 fn in_lower_case<T: DeserializeOwned>(parts: &Parts) -> Option<Query<T>> {
     let lower =
         |pair: &str| if pair.starts_with("after=") { pair.to_owned() } else { pair.to_ascii_lowercase() };
@@ -242,7 +242,7 @@ fn in_lower_case<T: DeserializeOwned>(parts: &Parts) -> Option<Query<T>> {
     Query::try_from_uri(&format!("/?{}", pairs.join("&")).parse().ok()?).ok()
 }
 
-/// The name of the parameter and what is wrong with it, in the words of this API.
+/// Rewords a parse error to give the parameter's name and the problem in this API's terms.
 fn plain(error: &str) -> String {
     let what = error.strip_prefix("Failed to deserialize query string: ").unwrap_or(error);
     match what.split_once(": ") {

@@ -1,5 +1,5 @@
-//! Lots, and the stations that may burn them, as the factory registers them. Signatures are checked here; the projector
-//! judges what depends on state.
+//! Endpoints with which the factory registers lots and the stations that may provision them. This module verifies
+//! signatures; the projector performs the checks that depend on state.
 
 use super::ApiState;
 use super::extract::{Id, Write};
@@ -68,7 +68,7 @@ pub(super) fn factory_key(state: &ApiState, given: &Base64) -> Result<PublicKey,
     trusted_key("factory_key", given, &state.deps.config.factory_keys, why, what_to_do)
 }
 
-/// The event of a lot that the factory declared; its tamper key is wrapped anew each time.
+/// Builds the event for a lot that the factory declared. The tamper key is wrapped again on each call.
 pub(super) fn lot_created(state: &ApiState, declared: &LotDeclaration, tamper_key: &TamperKey) -> LotCreated {
     let rng = &mut EntropyRng(state.deps.entropy.as_ref());
     let (lot, policy) = (declared.lot(), declared.policy());

@@ -1,4 +1,4 @@
-//! One finding: who took part, what follows, and whether it was right.
+//! Endpoints for a single flag: show its participants and consequences, and confirm or close it.
 
 use super::ApiState;
 use super::extract::{Id, Write};

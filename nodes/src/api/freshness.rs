@@ -1,9 +1,9 @@
-//! Says when an answer comes from a state that may lack changes. A node that is cut off from its peers still answers, since
-//! old state is better than none, but its clients must know it.
+//! Marks responses that may be stale. A node that is partitioned from its peers still serves reads, since stale state
+//! is better than none, but its clients need to know.
 //!
 //! ```text
-//!   Muster-Read: current ─▶ where do the logs of a majority end? ─▶ applied that far ─▶ current
-//!   other requests       ─▶ in touch with a leader at the last look? ─────────────────▶ current
+//!   Muster-Read: current ─▶ find the last log index of a majority ─▶ applied that far ─▶ current
+//!   other requests       ─▶ in contact with a leader at the last check? ───────────────▶ current
 //!                                                 otherwise ─▶ Muster-State-Age: 42
 //! ```
 
@@ -24,10 +24,10 @@ use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A stream ends when its node was out of touch for this long. An election takes less.
+/// A stream ends once its node has been out of contact for this long. An election takes less time.
 const STREAM_ENDS_AFTER: Duration = Duration::from_secs(3);
 
-/// Adds the age of the state to answers that may lack changes.
+/// Middleware that adds the age of the state to responses that may be stale.
 pub(super) async fn mark_old_answers(state: ApiState, request: Request, next: Next) -> Response {
     let is_current = match request.headers().get(READ_HEADER) {
         Some(wanted) if wanted == "current" => {
@@ -43,7 +43,7 @@ pub(super) async fn mark_old_answers(state: ApiState, request: Request, next: Ne
     response
 }
 
-/// For a write that is computed from what this node knows: another node may have confirmed a change a moment ago.
+/// Requires up-to-date state, for a write that is computed from it. Another node may have just acknowledged a change.
 pub(super) async fn require_current(state: &ApiState) -> Result<(), Refused> {
     if matches!(timeout(CATCH_UP_WITHIN, catch_up(state)).await, Ok(true)) {
         return Ok(());
@@ -56,7 +56,8 @@ pub(super) async fn require_current(state: &ApiState) -> Result<(), Refused> {
     ))
 }
 
-/// A silent stream says that nothing changes. A node that is out of touch cannot know that, so it offers no stream.
+/// An idle stream implies that nothing is changing. A node that is out of contact cannot know that, so it serves no
+/// streams.
 pub(super) async fn end_streams(state: ApiState, request: Request, next: Next) -> Response {
     if !is_in_touch_within(&state, CATCH_UP_WITHIN).await {
         let why = format!(
@@ -76,7 +77,7 @@ pub(super) async fn end_streams(state: ApiState, request: Request, next: Next) -
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(out_of_touch)))
 }
 
-/// The time from which an order "for an hour" counts: that of the log, unless this node's log stands still.
+/// The start time for relative durations such as "for an hour". This is log time, unless this node's log has stalled.
 pub(super) fn now(state: &ApiState) -> Timestamp {
     let (stamp, clock) = (state.read(|fold| fold.stamp()), &state.deps.clock_guard);
     if is_in_touch(state) || clock.verdict().is_off() { stamp } else { stamp.max(clock.now()) }
@@ -86,7 +87,7 @@ fn age_seconds(state: &ApiState) -> u64 {
     state.deps.clock_guard.now().millis_since(state.read(|fold| fold.stamp())) / 1_000
 }
 
-/// Whether this node leads a majority, or keeps up with a leader. A node without peers misses nothing.
+/// Whether this node is the leader with a quorum, or keeps up with a leader. Always true for a node without peers.
 fn is_in_touch(state: &ApiState) -> bool {
     let is_serving = *state.deps.serving.borrow();
     is_serving || state.deps.roster.peers().is_empty()
@@ -105,14 +106,14 @@ async fn catch_up(state: &ApiState) -> bool {
     applied.wait_for(|applied| *applied >= end).await.is_ok()
 }
 
-/// The last entry in the logs of any majority. Each committed entry is in one of them, whoever leads.
+/// Returns the highest last log index among a majority. Any majority has every committed entry, whichever node leads.
 async fn end_of_majority(state: &ApiState) -> Option<LogIndex> {
     let deps = &state.deps;
     let voters = deps.roster.voters();
     let needed = voters.len() / 2 + 1 - usize::from(voters.contains(&deps.config.node));
     let mut peers = deps.roster.peers();
     peers.retain(|peer| voters.contains(&peer.node));
-    // A node that knows that it is cut off does not let its client wait.
+    // A node that knows that it is partitioned fails fast.
     let reports = deps.reports.borrow().clone();
     let is_lost = |node: &NodeId| reports.get(node).is_some_and(|report| !report.reachable);
     if peers.iter().filter(|peer| !is_lost(&peer.node)).count() < needed {

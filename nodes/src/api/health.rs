@@ -1,10 +1,10 @@
-//! Health checks for orchestrators and load balancers. They need no token, and answers say nothing of devices.
+//! Health checks for orchestrators and load balancers. They need no token, and reveal nothing about devices.
 //!
-//! | path | asked by | says |
+//! | Path | Used for | Passes if |
 //! |---|---|---|
-//! | `/health/live` | what restarts nodes | a restart would not help |
-//! | `/health/api` | what routes operators | its reads are fresh, and its writes can commit |
-//! | `/health/ready` | what counts nodes for terminals | that, and NATS brings it the terminals' messages |
+//! | `/health/live` | restarting nodes | a restart would not help |
+//! | `/health/api` | routing operators' requests | reads are fresh, and writes can commit |
+//! | `/health/ready` | counting nodes that serve terminals | the same, and NATS delivers terminals' messages |
 
 use super::ApiState;
 use super::shapes::{Liveness, NotReadyCode, NotReadyReason, Readiness};
@@ -48,7 +48,7 @@ fn answer(ready: Readiness) -> (StatusCode, Json<Readiness>) {
     (status, Json(ready))
 }
 
-/// Whether this node is ready, if only some reasons count.
+/// Computes readiness, considering only the reasons for which `counts` is true.
 fn judge(state: &ApiState, counts: fn(NotReadyCode) -> bool) -> Readiness {
     let mut found = readiness::troubles(state);
     found.retain(|finding| finding.trouble.unready.is_some_and(counts));
@@ -66,7 +66,7 @@ fn judge(state: &ApiState, counts: fn(NotReadyCode) -> bool) -> Readiness {
     }
 }
 
-/// The readiness of a node that has these health issues, and knows nothing of the log.
+/// The readiness of a node that has these health issues and no information about the log.
 pub(super) fn with_troubles(found: Vec<Finding>) -> Readiness {
     let reason = |Finding { trouble, what }: &Finding| {
         let what_to_do = trouble.next_step.to_owned();

@@ -1,4 +1,4 @@
-//! Steps that policies want and the breaker holds: people look at them, then let them go or drop them.
+//! Endpoints to review, release or drop the policy steps that the circuit breaker has put on hold.
 
 use super::ApiState;
 use super::cursor::PageRequest;
@@ -14,7 +14,7 @@ use projector::HeldStep;
 use projector::names::{self, same};
 use std::collections::BTreeSet;
 
-/// The most findings that one request may answer.
+/// The maximum number of flags per request.
 const FLAGS_MAX: usize = 1000;
 
 /// Lists the steps that the circuit breaker is holding, oldest flag first.
@@ -77,7 +77,7 @@ pub(super) async fn drop_steps(
     answer(&state, key, flags, dropped).await
 }
 
-/// Proposes one event for each finding.
+/// Proposes one event for each flag.
 async fn answer(
     state: &ApiState,
     key: Option<WriteKeyed>,

@@ -1,5 +1,5 @@
-//! Imports a manifest: checks the factory's and the station's signature, opens it with the import key, and proposes
-//! the units in batches. Units that the log has already stay as they are, so that an import may be repeated
+//! Imports a manifest: verifies the factory's and the station's signatures, decrypts it with the import key, and
+//! proposes the units in batches. Units that are already in the log are left unchanged, so an import is safe to retry
 //! (protocol.md rule 22).
 
 use super::ApiState;
@@ -18,7 +18,7 @@ use events::keyring::Purpose;
 use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
 use projector::Outcome;
 
-/// Devices of one batch; far below what a batch may hold.
+/// Devices per batch, far below the maximum batch size.
 const DEVICES_PER_BATCH: usize = 1_000;
 
 /// Imports a manifest of the units that a station provisioned. It ignores `Idempotency-Key`: known units are
@@ -70,7 +70,7 @@ pub(super) async fn manifest(
     Ok(Json(report))
 }
 
-/// Opens all units or none. Blocks: each unit costs a P-384 operation.
+/// Decrypts all units or none. Blocking: each unit costs a P-384 operation.
 fn open(state: &ApiState, bytes: &[u8], factory: &PublicKey) -> Result<OpenedManifest, Refused> {
     let malformed = |e: ManifestError| Refused::malformed(format!("`manifest`: {e}"));
     let verified = Manifest::parse(bytes).and_then(|manifest| manifest.verify(factory)).map_err(malformed)?;
@@ -79,7 +79,7 @@ fn open(state: &ApiState, bytes: &[u8], factory: &PublicKey) -> Result<OpenedMan
     verified.open_with(&node_engine(), &state.deps.keyring, open_all).map_err(malformed)
 }
 
-/// The result is that of one thread: the units in their order, or the error of the first bad one.
+/// Gives the same result as a single thread: the units in order, or the error for the first invalid one.
 fn open_on_threads(
     threads: usize,
     sealed: &[Vec<u8>],

@@ -1,5 +1,5 @@
-//! Bulk changes: people list them, confirm or reject those that wait, and undo those that were made. Each needs the right
-//! that the change itself needed.
+//! Endpoints to list bulk changes, confirm or reject pending ones, and undo applied ones. Each action requires the same
+//! permission as the original change.
 
 use super::ApiState;
 use super::access::{Caller, FEW_DEVICES_AT_ONCE};
@@ -17,9 +17,9 @@ use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, Large
 use projector::view::{ImpactEffect, LargeChangeStanding, LargeChangeView};
 use projector::{Decline, Outcome};
 
-/// A change that was made is current for this time.
+/// An applied change is listed as current for this long.
 const CURRENT_MILLIS: u64 = 86_400_000;
-/// Terminals of one entry of an undo. Heartbeats wait while the projector applies it.
+/// Terminals per log entry of an undo. Heartbeats wait while the projector applies the entry.
 const UNDONE_AT_ONCE: usize = 250;
 
 /// Lists recent bulk changes, newest first. A bulk change is a write that affects more than a few terminals.
@@ -74,7 +74,7 @@ pub(super) async fn confirm(
     let mut events = Vec::new();
     if let Some((held, impact)) = state.read(|fold| fold.held_events(id)) {
         stop_if_dry_run(&state, &impact)?;
-        // What the author added after the question is not covered.
+        // The confirmation does not cover anything that the author added after the approver was prompted.
         require_number(&state, &impact, impact.count.min(change.impact.count))?;
         let waited = super::freshness::now(&state).millis_since(change.asked.at);
         events.extend(held.into_iter().map(|event| postponed(event, waited)));
@@ -135,7 +135,7 @@ pub(super) async fn undo(
     loop {
         let part = left.split_off(left.len().saturating_sub(UNDONE_AT_ONCE));
         let is_last = left.is_empty();
-        // The change stays done while a part of its undo waits.
+        // The change is not marked as undone while part of its undo awaits approval.
         let is_complete = is_last && waiting.is_none();
         let head =
             LargeChangeUndone { large_change: id, is_complete, by: by.clone(), reason: reason.clone() };
@@ -159,7 +159,7 @@ pub(super) async fn undo(
     }
 }
 
-/// A ban for an hour lasts an hour, however long it waited.
+/// Shifts an event's expiry, so that a one-hour ban lasts an hour however long it awaited approval.
 fn postponed(mut event: Event, millis: u64) -> Event {
     let end = match &mut event {
         Event::SourceBanned(ban) => &mut ban.until,
@@ -173,7 +173,7 @@ fn postponed(mut event: Event, millis: u64) -> Event {
     event
 }
 
-/// The first outcome is that of the decision, and the others those of what it set off.
+/// The first outcome belongs to the decision, and the others to the events that it triggered.
 async fn answer(
     state: &ApiState,
     id: LogIndex,
@@ -197,7 +197,7 @@ async fn answer(
 
 async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<LargeChangeView, Refused> {
     let change = read(state, id).await?;
-    // The answer shows the change, so whoever may not read it can decide only their own.
+    // The response contains the change, so a caller without read permission can decide only their own changes.
     if change.author != caller.person(state).to_ascii_lowercase() {
         caller.require(state, Right::Read).map_err(|mut refused| {
             "ask its author, or someone who is permitted to make such a change"

@@ -1,4 +1,5 @@
-//! Refuses a write that a member could not read. Every write of the API passes here, so a handler needs no check of its own.
+//! Rejects writes that need a feature level that some member does not support. Every API write passes through this
+//! check, so handlers need none of their own.
 
 use super::ApiState;
 use super::refusal::Refused;
@@ -21,7 +22,7 @@ pub(super) fn require_known(state: &ApiState, events: &[Event]) -> Result<(), Re
     )
 }
 
-/// Refuses unless every member has this level. `what` is what needs it.
+/// Fails unless every member supports this feature level. `what` names the feature for the error message.
 pub(super) fn require(state: &ApiState, level: u16, what: &str) -> Result<(), Refused> {
     if all_know(state, level) {
         return Ok(());
@@ -41,7 +42,7 @@ pub(super) fn require(state: &ApiState, level: u16, what: &str) -> Result<(), Re
     ))
 }
 
-/// What works until then.
+/// Suggests a workaround until all members are upgraded.
 fn meanwhile(event: &Event) -> &'static str {
     match event {
         Event::SourceBanned(_) => {

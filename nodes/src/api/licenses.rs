@@ -1,5 +1,5 @@
-//! Licenses: reading and changing them. Every write names the result (from whom to whom, until when), so that a
-//! repetition changes nothing more.
+//! Endpoints that read and change licenses. Every write specifies its result (old and new device, or end date), so it
+//! is idempotent.
 
 use super::ApiState;
 use super::codes;
@@ -68,7 +68,7 @@ pub(super) async fn renew(
     let warning = lost_time(&state, &license, expires);
     let event = LicenseRenewed { license, expires, by, reason }.into();
     let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
-    // Judged by the log, since a request that comes again may name a time that has passed since.
+    // Leave this check to the projector, since a retry may specify a time that has passed in the meantime.
     let Json(done) = done.map_err(|refused| match refused.is(Decline::Malformed) {
         true => Refused::out_of_bounds(format!(
             "`expires` is {expires}, expected a time in the future, or 0 for no expiry"
@@ -78,7 +78,7 @@ pub(super) async fn renew(
     Ok(Json(LicenseDone { warning, ..answer(&state, license, done)?.0 }))
 }
 
-/// Says so if a renewal of a cancelled license ends before the time that was paid for.
+/// Warns if renewing a canceled license sets an end date earlier than the one that was paid for.
 fn lost_time(state: &ApiState, license: &LicenseId, expires: Timestamp) -> Option<String> {
     let paid = read(state, license).ok()?.paid_until().filter(|_| expires != Timestamp::ZERO)?;
     let (lost, restoring) = match paid {
@@ -106,7 +106,8 @@ pub(super) async fn cancel(
     commit(&state, key, license, LicenseCancelled { license, ends, by, reason }.into()).await
 }
 
-/// Elsewhere 0 is "without end", and a small number is a time in seconds. Neither must end a license at once.
+/// Validates the end time of a cancellation. Elsewhere 0 means no expiry, and a small number is a time in seconds.
+/// Neither must end a license immediately.
 ///
 /// A caller that means the last paid day sends the end of that day, which is some hours after the end of the license.
 fn end_of_cancellation(
@@ -202,7 +203,7 @@ pub(super) async fn suspend(
 ) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let event = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
-    // For an unknown license the projector's refusal is the answer.
+    // For an unknown license, return the projector's error.
     let Ok(LicenseView { device, .. }) = read(&state, &license) else {
         return commit(&state, key, license, event).await;
     };

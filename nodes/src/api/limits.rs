@@ -1,4 +1,4 @@
-//! Limits requests in number and time, so that slow or large requests do not disturb what devices send.
+//! Concurrency limits and timeouts for API requests, so that slow or large requests do not disturb device traffic.
 
 use super::ApiState;
 use super::access::Caller;
@@ -15,30 +15,30 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A manifest or an issue of codes may take this many times as long as another request.
+/// The timeout multiplier for importing a manifest or issuing codes.
 const LARGE_TIMES: u32 = 10;
-/// Large requests under way at one time.
+/// The maximum number of concurrent large requests.
 const LARGE_AT_ONCE: usize = 2;
-/// A request waits for a place for this fraction of its time before it is refused.
+/// A request waits for a slot for this fraction of its timeout before it is rejected.
 const WAITS_FOR_A_PLACE: u32 = 4;
-/// Changes that wait for the log at one time. The share of one caller is as many as the proposer has lanes.
+/// The maximum number of writes awaiting commit. One caller's share equals the number of proposer lanes.
 const CHANGES_AT_ONCE: usize = 512;
-/// Authorizers that wait for changes at one time.
+/// The maximum number of concurrent long polls by authorizers.
 const AUTHORIZERS_AT_ONCE: usize = 1024;
-/// Usage reports that are read at one time.
+/// The maximum number of usage reports processed concurrently.
 const USAGE_REPORTS_AT_ONCE: usize = 8;
-/// Proofs that are made at one time.
+/// The maximum number of proofs built concurrently.
 const PROOFS_AT_ONCE: usize = 2;
-/// Whole histories that are folded at one time; each takes as much memory as the state.
+/// The maximum number of concurrent full-log replays. Each needs as much memory as the state.
 const STORIES_AT_ONCE: usize = 1;
 
-/// A request's place. A change that waits for the log uses no CPU, so it moves to a place of another kind, of which there
-/// are more. Otherwise one program could make only 16 changes in each round trip between regions.
+/// A request's concurrency slot. A write that awaits commit uses no CPU, so it moves to a larger pool. Otherwise one
+/// client could make only 16 writes per round trip between regions.
 #[derive(Clone)]
 pub(super) struct RequestPlace(Arc<Mutex<Arc<SharePlace>>>);
 
 impl RequestPlace {
-    /// It keeps the place that it has if there is no other.
+    /// Moves the request to the pool for writes awaiting commit. If that pool is full, it keeps its current slot.
     pub(super) fn wait_for_the_log(&self, places: &Places, caller: &Caller) {
         if let Ok(place) = places.changes.enter(&caller.name) {
             *self.0.lock() = Arc::new(place);
@@ -46,13 +46,13 @@ impl RequestPlace {
     }
 }
 
-/// A large request's place. The thread that works for the request keeps it until the work is done, even if the client
-/// is gone.
+/// A large request's concurrency slot. The worker thread keeps it until the work is done, even if the client
+/// disconnects.
 #[derive(Clone)]
 pub(super) struct LargePlace(#[expect(dead_code, reason = "held, not read")] Arc<SharePlace>);
 
 impl LargePlace {
-    /// Runs `work`, which takes long, on a thread for blocking work.
+    /// Runs long-running `work` on the blocking thread pool.
     pub(super) async fn work<T: Send + 'static>(
         self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -72,7 +72,7 @@ impl LargePlace {
     }
 }
 
-/// The largest body of a request, in words.
+/// The request's body size limit, as text for error messages.
 pub(super) fn body_limit(large: Option<&LargePlace>) -> String {
     match large {
         Some(_) => format!("{} MiB", LARGE_BODY_BYTES_MAX >> 20),
@@ -80,18 +80,18 @@ pub(super) fn body_limit(large: Option<&LargePlace>) -> String {
     }
 }
 
-/// Places for requests, by kind. One caller has at most a share of each kind.
+/// Pools of concurrency slots, by kind of request. One caller can use only a share of each pool.
 pub(super) struct Places {
     pub(super) requests: Arc<Shares>,
     pub(super) large: Arc<Shares>,
     pub(super) changes: Arc<Shares>,
-    /// Proofs read the whole log. They have places of their own, so that they do not delay the factory's imports.
+    /// Proofs read the whole log. They have their own pool, so that they do not delay the factory's imports.
     proofs: Arc<Shares>,
     stories: Arc<Shares>,
-    /// Who watches live changes.
+    /// Subscribers to the event stream.
     pub(super) watchers: Arc<Shares>,
     pub(super) authorizers: Arc<Shares>,
-    /// Usage reports have places of their own, so that they do not delay the factory's imports.
+    /// Usage reports have their own pool, so that they do not delay the factory's imports.
     usage_reports: Arc<Shares>,
 }
 
@@ -110,23 +110,25 @@ impl Places {
     }
 }
 
-/// How many requests of a group may be under way, for how long, and how large.
+/// The concurrency, time and size limits of a group of routes.
 #[derive(Clone, Copy)]
 pub(super) enum Bounds {
     Small,
     Large,
-    /// Small or large, by `Content-Length`, so that single codes do not wait behind issues of thousands.
+    /// Small or large depending on `Content-Length`, so that a request for one code does not wait behind one for
+    /// thousands.
     BySize,
     UsageReports,
-    /// It reads the whole log.
+    /// Requests that read the whole log.
     Proofs,
-    /// It folds the whole log.
+    /// Requests that replay the whole log.
     Stories,
-    /// A watcher has a place of its own kind, and no end.
+    /// Event streams, which have their own pool and no timeout.
     Watching,
 }
 
-/// Bounds every request but health: its number, and its time from its head to its answer's head, body included.
+/// Applies the concurrency limit and timeout to every request except health checks. The timeout runs from the request
+/// headers to the response headers, and includes reading the body.
 pub(super) async fn bound(
     State((state, bounds)): State<(ApiState, Bounds)>,
     mut request: Request,
@@ -164,12 +166,12 @@ pub(super) async fn bound(
     })
 }
 
-/// The caller under whose name a request counts. Unauthenticated requests were refused before.
+/// The caller whose share a request uses. Unauthenticated requests were rejected earlier.
 fn caller_of(request: &Request) -> &str {
     request.extensions().get::<Caller>().map_or("", |caller| &caller.name)
 }
 
-/// The refusal of a request for which there is no place; `kind` names such requests.
+/// The error response when no slot is free. `kind` describes the type of request.
 pub(super) fn refuse(state: &ApiState, full: NoPlace, kind: &str) -> Response {
     let refused = match full {
         NoPlace::All => {

@@ -1,7 +1,8 @@
-//! Pages of the long lists, devices and licenses: narrowed, ordered, and only what changed.
+//! Pagination for the device and license lists, with filters, sort orders and `changed_since`.
 //!
-//! The projector is read in parts, and apply runs in between. In the order of their numbers a page begins where the last one ended.
-//! In any other order each page looks at all items, and keeps the first ones after its cursor.
+//! The state is read in chunks, and the projector applies entries in between. In the default order (by item number), a
+//! page starts where the previous one ended. In any other order, each page scans all items and keeps the first ones
+//! after its cursor.
 
 use super::ApiState;
 use super::cursor::{ListPosition, PageRequest};
@@ -10,12 +11,13 @@ use events::time::Timestamp;
 use projector::Projector;
 use std::collections::BTreeMap;
 
-/// Items that are looked at, matching or not, in one read of the projector.
+/// Items examined per read of the projector, whether or not they match.
 pub(super) const LOOKED_AT_MAX: usize = 4_000;
-/// A page in the order of numbers reads the projector at most this often. So a rare condition is found among a quarter of a million.
+/// The maximum number of reads for a page in the default order, enough to scan a quarter of a million items for a rare
+/// match.
 const PARTS_OF_A_PAGE: usize = 64;
 
-/// Something of the item with this number.
+/// An accessor for a property of the item with this number.
 pub(super) type Of<T> = fn(&Projector, u32) -> T;
 
 pub(super) struct Listing {
@@ -26,7 +28,7 @@ pub(super) struct Listing {
     pub(super) count: u32,
     /// The only items that can match, if an index knows them.
     pub(super) among: Option<Vec<u32>>,
-    /// What the list is ordered by; none for the items' numbers.
+    /// The sort key, or `None` to sort by item number.
     pub(super) key: Option<Of<u64>>,
     pub(super) descending: bool,
     pub(super) changed_since: Option<Timestamp>,
@@ -41,7 +43,7 @@ pub(super) struct ListedPage<T> {
 }
 
 impl Listing {
-    /// `wanted` gives the item of a number if it matches the other conditions.
+    /// Builds one page. `wanted` returns the item with a given number if it matches the other filters.
     pub(super) async fn page<T>(
         mut self,
         state: &ApiState,
@@ -59,7 +61,7 @@ impl Listing {
                     if rank >= self.ask.from.rank && !is_beyond && self.has_changed(fold, at) {
                         found.extend(wanted(fold, at).map(|item| (rank, item)));
                     }
-                    // One more than a page is kept: the next page begins with it.
+                    // Keep one extra item, at which the next page starts.
                     if found.len() > limit + 1 {
                         found.pop_last();
                     }
@@ -83,7 +85,7 @@ impl Listing {
         ListedPage { items: found.into_values().collect(), next, as_of }
     }
 
-    /// Whatever these pages lack changes at this time or later, also if a node that lags gave one of them.
+    /// Any change missing from these pages has this time or a later one, even if a lagging node served one of them.
     fn as_of(&self) -> Option<Timestamp> {
         let earlier = Some(self.ask.from.as_of).filter(|earlier| *earlier != Timestamp::ZERO);
         self.changed_since.map(|_| earlier.map_or(self.stamp, |earlier| earlier.min(self.stamp)))
@@ -109,7 +111,7 @@ impl Listing {
         (key.map_or(0, |key| self.turned(key)), self.turned(at))
     }
 
-    /// A number that ascends along the list.
+    /// Inverts `number` for a descending list, so that the result always ascends along the list.
     fn turned<N: std::ops::Not<Output = N>>(&self, number: N) -> N {
         if self.descending { !number } else { number }
     }

@@ -1,5 +1,5 @@
-//! Live changes as server-sent events. Each watcher reads from a ring that the projector writes without waiting. A watcher
-//! that is too slow is told so and disconnected; one that does not read at all loses its place.
+//! Streams live changes as server-sent events. Each watcher reads from a ring buffer that the projector writes without
+//! blocking. A watcher that is too slow is notified and disconnected; one that does not read at all loses its slot.
 
 use super::ApiState;
 use super::access::Caller;
@@ -27,10 +27,10 @@ use tokio_util::sync::CancellationToken;
 
 /// A comment is sent this often, so that both ends notice a broken connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// How many events may wait to be sent, and for how long before the watcher loses its place.
+/// How many events may be queued, and for how long, before the watcher loses its slot.
 const UNREAD_MAX: usize = 8;
 const READ_WITHIN: Duration = Duration::from_secs(30);
-/// Tells nginx to pass each event on at once.
+/// Disables response buffering in nginx.
 pub const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 /// The header in which `EventSource` names the last event that it read.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -79,16 +79,16 @@ pub(super) async fn events(
 
 /// The stream of one watcher.
 struct Watcher {
-    /// It knows the references of licenses.
+    /// Used to look up the references of licenses.
     projector: SharedProjector,
     /// The index after which it begins, if the request names none.
     begins_after: Option<LogIndex>,
-    /// Kept changes, which are sent before live ones.
+    /// Buffered past changes, which are sent before live ones.
     kept: VecDeque<Arc<FeedEntry>>,
     live: broadcast::Receiver<Arc<FeedEntry>>,
     /// If set, changes are complete only from this index on.
     reset: Option<LogIndex>,
-    /// The index that was sent last, or that the watcher named.
+    /// The last index sent, or the one that the watcher requested.
     seen: LogIndex,
     restore: LastRestore,
     cut: bool,
@@ -105,7 +105,7 @@ fn watch<P: Send + 'static>(
 ) -> impl Stream<Item = Event> + use<P> {
     let subscribed = feed.subscribe(after.map(index_of));
     let seen = after.map_or(0, index_of);
-    // An index beyond the end of this log is from the log before a restore.
+    // An index beyond the end of this log dates from before a restore.
     let of_another_log = (seen > subscribed.applied).then_some(subscribed.applied + 1);
     let doubted = after.is_some_and(|id| subscribed.restore.doubts(id)).then_some(seen + 1);
     let reset = subscribed.gap.or(of_another_log).or(doubted);
@@ -134,7 +134,7 @@ fn watch<P: Send + 'static>(
 
 impl Watcher {
     async fn next_or_sign_of_life(&mut self) -> Option<Event> {
-        // Receiving can be cancelled without losing an event.
+        // Receiving is cancel-safe.
         match tokio::time::timeout(KEEP_ALIVE, self.next()).await {
             Ok(event) => event,
             Err(_) => Some(Event::default().comment("")),
@@ -186,7 +186,7 @@ impl Watcher {
         }
     }
 
-    /// With an id, so that a client that reconnects does not ask for missing changes again.
+    /// Builds a reset event. It has an id, so that a client that reconnects does not request the missing changes again.
     fn begin_again(&mut self, from: LogIndex) -> Event {
         let after = std::mem::replace(&mut self.seen, from - 1);
         let restored_at = self.restore.recent();
@@ -201,7 +201,7 @@ fn sse_event(event: &LiveEvent, id: Option<LogIndex>) -> Event {
         LiveEvent::Reset { .. } => "reset",
         LiveEvent::Cut { .. } => "cut",
     };
-    // A struct of strings and numbers has a JSON form.
+    // Serializing strings and numbers cannot fail.
     let data = clock_times::with_times(&serde_json::to_vec(event).unwrap_or_default());
     let sse_event = Event::default().event(name).data(in_ascii(&String::from_utf8_lossy(&data)));
     match id {
@@ -210,8 +210,8 @@ fn sse_event(event: &LiveEvent, id: Option<LogIndex>) -> Event {
     }
 }
 
-/// The same JSON with `\u` escapes for all but ASCII. Some clients read the stream as Latin-1, or end lines at other
-/// characters than the line feed.
+/// Escapes all non-ASCII characters with `\u`. Some clients read the stream as Latin-1, or split lines at characters
+/// other than the line feed.
 fn in_ascii(json: &str) -> String {
     let mut ascii = String::with_capacity(json.len());
     for unit in json.encode_utf16() {
@@ -230,7 +230,7 @@ mod tests {
     use std::pin::Pin;
     use tokio::sync::oneshot;
 
-    /// A watcher whose place is `place`.
+    /// Starts a watcher that owns the slot `place`.
     fn watching<P: Send + 'static>(
         feed: &ChangeFeed,
         after: Option<LogIndex>,

@@ -1,4 +1,5 @@
-//! Logins: who the caller is, and whom the nodes refuse although token, certificate or session are good.
+//! Endpoints to identify the caller and to revoke logins. Nodes reject a revoked login even if its token, certificate
+//! or session is valid.
 
 use super::ApiState;
 use super::access::Caller;
@@ -46,7 +47,7 @@ pub(super) async fn name_account(
                 .await?;
     }
     let first = state.read(|fold| fold.name_of_account(&account).map(ToOwned::to_owned));
-    // Approvals and revocations under a name that is not recorded for this account would miss it.
+    // Approvals and revocations go by name, so they would not apply to an account that uses a name not recorded for it.
     if let Some(first) =
         first.as_ref().filter(|first| !state.read(|fold| fold.names_of_person(&name)).contains(first))
     {
@@ -139,7 +140,7 @@ pub(super) async fn restore(
     Ok(Json(Done { warning, ..done }))
 }
 
-/// Says so if the log knows nothing of this name, which may be misspelled.
+/// Warns if this name does not appear in the log, since it may be misspelled.
 pub(super) fn unknown_login(fold: &Projector, name: &str) -> Option<String> {
     if fold.login(name).is_some() {
         return None;

@@ -1,5 +1,5 @@
-//! Members of the cluster, and its restore from a backup. Decisions are written to the log; the leader carries them
-//! out ([`crate::leader::membership`]).
+//! Endpoints for membership changes and for declaring a restore from a backup. They write the decision to the log, and
+//! the leader carries it out ([`crate::leader::membership`]).
 
 use super::ApiState;
 use super::extract::{Id, Write};

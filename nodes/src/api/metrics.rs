@@ -1,4 +1,4 @@
-//! `GET /metrics`: everything that is counted and measured.
+//! The `GET /metrics` endpoint.
 
 mod readings;
 
@@ -15,7 +15,7 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
     responses((status = 200, body = String, content_type = "application/openmetrics-text")))]
 pub(super) async fn metrics(state: ApiState) -> Result<Response, Refused> {
     let counted = state.census.now(&state).await;
-    // Sizes of files and the space that is left are asked of the disk.
+    // Reading file sizes and free space is blocking disk I/O.
     let text = tokio::task::spawn_blocking(move || readings::text(&state, &counted)).await;
     let text = text
         .ok()

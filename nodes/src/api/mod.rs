@@ -1,16 +1,16 @@
-//! The operators' HTTPS API of every node. Reads come from this node's fold; writes are proposed to the leader, as
-//! all events are.
+//! The HTTPS API that every node serves to operators. Reads use this node's projector; writes are proposed to the
+//! leader, like all other events.
 //!
 //! ```text
-//!   TLS (serve) ─▶ who (access) ─▶ number, time (limits) ─▶ right ─▶ path, query, body (extract)
-//!                                                                      ├─▶ reads, status, live     this node's fold
-//!                                                                      ├─▶ evidence, whole_story   its log (history)
-//!                                                                      └─▶ licenses, people, factory, codes
-//!                                                                            write: Proposer ─▶ outcome ─▶ answer
+//!   TLS (serve) ─▶ caller (access) ─▶ limits ─▶ permission ─▶ path, query, body (extract)
+//!                                                               ├─▶ reads, status, live     this node's projector
+//!                                                               ├─▶ evidence, whole_story   its log (history)
+//!                                                               └─▶ licenses, orders, factory, codes
+//!                                                                     write: Proposer ─▶ outcome ─▶ response
 //! ```
 //!
-//! The OpenAPI document is made from the same table as the router ([`routes`]), so that they always agree. Only
-//! health checks need no authentication.
+//! The OpenAPI document is generated from the same table as the router ([`routes`]), so the two always agree. Only
+//! health checks are unauthenticated.
 
 mod access;
 mod audit;
@@ -128,10 +128,10 @@ use tokio_util::sync::CancellationToken;
 
 /// When the node stops, requests in progress may finish within this time.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
-/// After a write, the answer waits this long for this node to apply it.
+/// How long the response to a write waits for this node to apply it.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
 
-/// What the API needs.
+/// The API server's dependencies.
 pub struct ApiDeps {
     pub config: Arc<NodeConfig>,
     pub raft: MusterRaft,
@@ -147,7 +147,7 @@ pub struct ApiDeps {
     pub disk_guard: Arc<DiskGuard>,
     pub held: LeadershipHold,
     pub peer_counters: Arc<PeerCounters>,
-    /// Whether what this node takes in can be committed now.
+    /// Whether this node can currently get events committed.
     pub serving: watch::Receiver<bool>,
     pub disk_space: watch::Receiver<DiskSpace>,
     pub bus: watch::Receiver<BusHealth>,
@@ -155,24 +155,24 @@ pub struct ApiDeps {
     /// Whether this node is in the NATS queue group.
     pub joined: watch::Receiver<bool>,
     pub measures: Arc<Measures>,
-    /// Counters of other parts, by name.
+    /// Counters of other components, by name.
     pub more_counters: Arc<dyn Fn() -> BTreeMap<String, u64> + Send + Sync>,
-    /// Entries that this node's log lacks of history.
+    /// The number of historical entries that are missing from this node's log.
     pub missing_history: watch::Receiver<u64>,
-    /// Of such history, entries that no signed checkpoint vouched for yet.
+    /// The number of such entries that are not yet verified against a signed checkpoint.
     pub unproven_history: watch::Receiver<u64>,
-    /// How deliveries to webhooks go.
+    /// Webhook delivery statistics.
     pub webhooks: WebhookReadings,
-    /// Who signs the head of the log.
+    /// Signs checkpoints of the log.
     pub checkpoint_signer: Arc<CheckpointSigner>,
     /// The history on this node's disk, for proofs.
     pub history: Arc<NodeHistory>,
     pub past_changes: PastChanges,
-    /// How full ingress is.
+    /// The fill levels of ingress.
     pub ingress_levels: Arc<dyn Fn() -> IngressLevels + Send + Sync>,
 }
 
-/// What all requests share. As the argument of a handler it also has the caller.
+/// State shared by all requests. When extracted as a handler argument, it also contains the caller.
 #[derive(Clone)]
 struct ApiState {
     shared: Arc<StateInner>,
@@ -188,11 +188,11 @@ struct StateInner {
     census: census::Census,
     usage_budgets: authorizer::LogBudgets,
     last_read: past_events::PastChangesCache,
-    /// What the last look found, at most a second ago.
+    /// The health issues from the last check, at most a second ago.
     last_troubles: parking_lot::Mutex<Vec<Finding>>,
     /// The node is about to stop, so health checks say that it is not ready.
     draining: Arc<AtomicBool>,
-    /// Cancelled when the node stops, to end streams that have no end of their own.
+    /// Canceled when the node stops, to end open-ended streams.
     stopping: CancellationToken,
 }
 
@@ -236,12 +236,12 @@ impl ApiState {
         self.write_request.as_deref()
     }
 
-    /// Reads this node's fold. Apply waits meanwhile, so `reader` must be quick.
+    /// Reads this node's state. This blocks the projector, so `reader` must be quick.
     fn read<T>(&self, reader: impl FnOnce(&Projector) -> T) -> T {
         self.deps.projector.read(reader)
     }
 
-    /// The counters of all parts, by the names that status and metrics give them.
+    /// The counters of all components, by their names in status and metrics.
     fn counters_by_name(&self) -> BTreeMap<String, u64> {
         let ApiCounters { requests, unauthorized, forbidden, busy, share_taken, timed_out } = &self.counters;
         let own = [
@@ -257,7 +257,7 @@ impl ApiState {
         all.map(|(name, count)| (name.to_owned(), count)).chain((self.deps.more_counters)()).collect()
     }
 
-    /// Waits a little until this node applied `index`, so that the answer shows what was just written.
+    /// Waits briefly for this node to apply `index`, so that the response reflects the write.
     async fn caught_up(&self, index: LogIndex) {
         let mut applied = self.deps.projector.applied();
         let reached = applied.wait_for(|applied| *applied >= index);
@@ -265,7 +265,7 @@ impl ApiState {
     }
 }
 
-/// Whether the files of the API's TLS are what they should be.
+/// Validates the API's TLS files.
 pub fn check_tls(config: &ApiConfig) -> Result<(), ApiError> {
     serve::tls(config).map(drop)
 }
@@ -314,7 +314,7 @@ impl ApiServer {
         Ok(ApiServer { handle, task, leadership, troubles, draining, stopping })
     }
 
-    /// From now on health checks say that the node is not ready; everything else continues.
+    /// Makes health checks report that the node is not ready. All other requests are still served.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Relaxed);
     }
@@ -329,7 +329,7 @@ impl ApiServer {
     }
 }
 
-/// Tells watchers who leads, and counts how often that changed.
+/// Publishes leader changes to watchers, and counts them.
 async fn tell_leadership(raft: MusterRaft, projector: SharedProjector, measures: Arc<Measures>) {
     let mut server = raft.server_metrics();
     let mut last = (None, 0);
@@ -353,7 +353,7 @@ async fn tell_leadership(raft: MusterRaft, projector: SharedProjector, measures:
     }
 }
 
-/// Why the API does not serve.
+/// Why the API server could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
     #[error(transparent)]
@@ -362,8 +362,8 @@ pub enum ApiError {
     Listen(#[from] std::io::Error),
 }
 
-/// Whether a server that showed this certificate is the node that has the certificate in `file`. The file may be renewed
-/// while the node runs, so a common host name is enough.
+/// Whether a server that presented the certificate `shown` is the node whose certificate is in `file`. The file may be
+/// renewed while the node runs, so a shared host name is enough.
 pub fn is_same_host(shown: &[u8], file: &std::path::Path) -> Result<bool, TlsError> {
     let names = |certificate: &[u8]| -> Vec<String> {
         let certificate = rustls::pki_types::CertificateDer::from(certificate);

@@ -1,4 +1,5 @@
-//! Labels and references: the operators' own text for units, codes and licenses, which they can change and erase.
+//! Endpoints for labels and references: free text that operators attach to units, codes and licenses, and can change or
+//! erase.
 
 use super::ApiState;
 use super::codes::digest;
@@ -100,13 +101,13 @@ pub(super) async fn refer_to_license(
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<ReferToLicense>,
 ) -> Answer<Done> {
-    // A license is named by the code that created it.
+    // A license has the id of the code that created it.
     let codes = vec![CodeDigest::from_bytes(*license.as_bytes())];
     let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);
     commit(&state, key, ReferenceSet { codes, reference, by }.into()).await
 }
 
-/// The items without those at the places `unknown`, if any is left.
+/// Removes the items at the indices in `unknown`. Returns `None` if no items remain.
 fn known<T>(items: Vec<T>, unknown: &[usize]) -> Option<Vec<T>> {
     let known = items.into_iter().enumerate().filter(|(at, _)| unknown.binary_search(at).is_err());
     Some(known.map(|(_, item)| item).collect::<Vec<_>>()).filter(|items| !items.is_empty())
@@ -139,7 +140,7 @@ fn within(field: &str, got: usize, most: usize) -> Result<(), Refused> {
     )))
 }
 
-/// A name as it is stored: one line without blanks around it; empty to erase it.
+/// Normalizes a name for storage: a single trimmed line, or empty to erase it.
 pub(super) fn name(field: &str, text: Option<String>) -> Result<String, Refused> {
     let Some(text) = text else { return Ok(String::new()) };
     let text = text.trim();

@@ -1,4 +1,4 @@
-//! The OpenAPI 3.1 document of this API, made from its handlers: `GET /v1/openapi.json`, `muster node openapi`.
+//! Generates this API's OpenAPI 3.1 document from its handlers, for `GET /v1/openapi.json` and `muster node openapi`.
 
 mod generators;
 
@@ -29,13 +29,13 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement
 )]
 pub(super) struct Head;
 
-/// The document as it is sent. Making it takes longer than all other answers.
+/// The serialized document. It is cached because it takes longer to generate than any other response.
 static TEXT: LazyLock<Bytes> = LazyLock::new(|| openapi().to_string().into());
 
 /// The whole document.
 #[must_use]
 pub fn openapi() -> Value {
-    // A document of strings, numbers and lists has a JSON form.
+    // Serializing strings, numbers and lists cannot fail.
     let mut document = serde_json::to_value(routes::document()).unwrap_or_default();
     generators::complete(&mut document);
     document
@@ -48,7 +48,7 @@ pub(super) async fn document() -> Response {
     ([(CONTENT_TYPE, "application/json")], TEXT.clone()).into_response()
 }
 
-/// Adds what belongs to all routes.
+/// Adds the definitions that all routes share.
 pub(super) fn finish(document: &mut utoipa::openapi::OpenApi) {
     document.info.version = env!("CARGO_PKG_VERSION").to_owned();
     let token = HttpBuilder::new()

@@ -1,5 +1,5 @@
-//! Operations that a person orders, for one device or for many, such as those of a stolen delivery: the same events as
-//! automation's, with a name and a reason.
+//! Endpoints with which operators issue commands to one device or to many, such as a stolen shipment. They log the same
+//! events as automation, with the operator's name and a reason.
 
 use super::ApiState;
 use super::access::Caller;
@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 
 /// The most devices that one request may name.
 pub const DEVICES_MAX: usize = 1000;
-/// A terminal has so long to answer a challenge, if the order does not say.
+/// The default time that a terminal has to answer a challenge.
 const CHALLENGE_SECONDS: u64 = 15 * 60;
 
 /// One command for several devices.
@@ -121,10 +121,10 @@ pub(super) async fn for_each_device(
     Ok(Json(OrderedMany { devices: answers }))
 }
 
-/// Whether a device that cannot be ordered this stands already as the order wants it, and without end.
+/// Whether a device that rejected the command is already permanently in the requested state.
 fn stands_so(fold: &Projector, order: &OrderOperation, stands: Option<Legitimacy>) -> bool {
     let wanted: &[Legitimacy] = match order.kind {
-        // Before the first adoption of policies, restrictions that end could not be replaced either.
+        // Before policies are first adopted, the command is also rejected for a device with a temporary restriction.
         OperationKind::Restrict if order.for_seconds.is_none() && fold.policies().is_some() => {
             &[Legitimacy::Restricted]
         }
@@ -135,7 +135,7 @@ fn stands_so(fold: &Projector, order: &OrderOperation, stands: Option<Legitimacy
     stands.is_some_and(|stands| wanted.contains(&stands))
 }
 
-/// Who gives an order, why, and when.
+/// Who issues a command, why, and when.
 struct OrderAuthor {
     by: String,
     reason: String,
@@ -153,7 +153,7 @@ fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<Or
     Ok(OrderAuthor { by, reason, now: super::freshness::now(state) })
 }
 
-/// The order for one device.
+/// Builds the command event for one device.
 fn event(order: &OrderOperation, device: DeviceId, given: &OrderAuthor) -> Event {
     let (by, reason) = (given.by.clone(), given.reason.clone());
     let in_seconds = |seconds: u64| given.now.plus_millis(seconds.saturating_mul(1000));

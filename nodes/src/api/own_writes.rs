@@ -1,5 +1,5 @@
-//! `?min_index=`: lets a client read its own write from any node. The answer to a write names its log index; a read
-//! with that index waits until this node applied it, or is refused.
+//! Read-your-writes consistency on any node, through `?min_index=`. The response to a write contains its log index. A
+//! read with that index waits until this node has applied it, or fails.
 
 use super::ApiState;
 use super::refusal::Refused;
@@ -10,10 +10,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use events::ids::LogIndex;
 
-/// The parameter, of every read.
+/// The query parameter, which every read accepts.
 pub(super) const MIN_INDEX: &str = "min_index";
 
-/// Takes the parameter out of the query, since handlers refuse unknown parameters, and waits.
+/// Waits for the index. Removes the parameter from the query, because handlers reject unknown parameters.
 pub(super) async fn wait_for_index(state: ApiState, mut request: Request, next: Next) -> Response {
     if request.method() != Method::GET {
         return next.run(request).await;
@@ -38,7 +38,7 @@ pub(super) async fn wait_for_index(state: ApiState, mut request: Request, next: 
     next.run(request).await
 }
 
-/// The value of the parameter, and the address without it.
+/// Returns the parameter's value, and the URI without it.
 fn split(uri: &Uri) -> Option<(String, Uri)> {
     let mut wanted = None;
     let pairs = uri.query()?.split('&').filter(|pair| match pair.split_once('=') {

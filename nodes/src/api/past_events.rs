@@ -1,4 +1,4 @@
-//! Past changes, page by page: from those that this node keeps in memory, or by folding its log again.
+//! Lists past changes page by page, from this node's in-memory buffer or by replaying its log.
 
 use super::ApiState;
 use super::extract::QueryParams;
@@ -11,10 +11,10 @@ use events::ids::LogIndex;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// Entries that changed something and are read from the log at once, since each reading takes as long as a replay.
+/// How many entries with changes are read from the log at once. Each read takes as long as a replay.
 const READ_AT_ONCE: usize = 32_768;
 
-/// What was read from the log last: the pages that follow come from it.
+/// Caches the last read from the log, to serve the following pages.
 #[derive(Default)]
 pub(super) struct PastChangesCache(Mutex<Option<Part>>);
 
@@ -36,7 +36,7 @@ pub(super) async fn past_events(
     let limit = super::cursor::page_limit(query.limit)?;
     let after = index_of(query.after);
     if query.after != after || state.read(LastRestore::of).recent().is_some() {
-        // A node that only lags must not take the id for one of another history.
+        // Catch up first, so that a lagging node does not mistake the id for one from another history.
         state.caught_up(after).await;
     }
     let subscribed = state.deps.projector.feed().subscribe(Some(after));
@@ -58,7 +58,7 @@ pub(super) async fn past_events(
 }
 
 impl PastChangesCache {
-    /// What changed above `after` and up to `through`, or the first part of it, and whether it is all.
+    /// Returns the changes after `after` up to `through`, or the first part of them, and whether they are complete.
     async fn between(
         &self,
         past: &PastChanges,
@@ -77,7 +77,7 @@ impl PastChangesCache {
 }
 
 impl Part {
-    /// None if it does not say what comes next after `after`.
+    /// Returns `None` if this part does not cover the entries right after `after`.
     fn above(&self, after: LogIndex, through: LogIndex) -> Option<(Vec<Arc<FeedEntry>>, bool)> {
         let (is_all, begin) =
             (through <= self.through, self.changed.partition_point(|one| one.index <= after));
@@ -96,7 +96,7 @@ fn event(state: &ApiState, changed: &FeedEntry) -> Option<LiveEvent> {
     }
 }
 
-/// There is a next page if there is one more than `limit`, or if these are not `all`.
+/// Builds a page. There is a next page if `events` exceeds `limit`, or if `all` is false.
 fn page(mut events: Vec<LiveEvent>, limit: usize, all: bool) -> PastEventPage {
     let has_more = events.len() > limit || !all;
     events.truncate(limit);

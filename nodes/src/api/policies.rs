@@ -1,4 +1,4 @@
-//! Policies: what is in force, whether a file makes sense, and its adoption.
+//! Endpoints to list, validate and adopt policies.
 
 use super::ApiState;
 use super::extract::{UnchangedSince, Write};
@@ -65,7 +65,7 @@ pub(super) async fn adopt(
     commit_unless_changed(&state, key, (WriteSubject::Policies, since), event).await
 }
 
-/// Reads policies that can select something. `field` is where the text stood.
+/// Parses policies, and checks that they can match something. `field` is the request field that contained the text.
 pub(super) fn read(field: &str, text: &str, there: &PolicyTargets) -> Result<Vec<Policy>, Refused> {
     let policies = policy::read(text).and_then(|policies| there.check(text).map(|()| policies));
     policies.map_err(|error| Refused::malformed(format!("`{field}`, {error}")))

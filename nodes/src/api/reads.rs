@@ -1,5 +1,5 @@
-//! Lists and details from this node's fold. Apply waits while the projector is read, so a page looks at a bounded number
-//! of items, however few of them match.
+//! List and detail endpoints, served from this node's state. Reading blocks the projector, so a page examines a bounded
+//! number of items, however few of them match.
 
 use super::ApiState;
 use super::cursor::PageRequest;
@@ -23,9 +23,9 @@ use projector::view::{Charts, FlagSubject, LicenseView, OperationView, PLAYS, Se
 use projector::{DeviceView, Flag, Order, Projector};
 use std::collections::BTreeMap;
 
-/// Devices per read of the projector, where only their rows (what heartbeats touch) are looked at.
+/// Devices per read of the projector, when only their rows (the state that heartbeats update) are examined.
 const ROWS_AT_ONCE: u32 = 16_384;
-/// Orders of one device in its detail; the list of operations has them all.
+/// The number of commands in a device's detail view. The operations list has them all.
 const OPERATIONS_SHOWN: usize = 100;
 const NOBODY_IS_RETIRED: &str =
     "this version does not retire devices; `muster license list --cancelled` shows the customers who left";
@@ -108,7 +108,7 @@ pub(super) async fn devices(
     Ok(Json(DevicePage { devices, next, as_of, warning }))
 }
 
-/// Conditions that earlier versions lack, as a part of a query's name. Without them their nodes and these share cursors.
+/// Formats newer filters for a cursor's query name. If none is set, cursors stay compatible with older nodes.
 fn if_given(conditions: impl std::fmt::Debug) -> String {
     Some(format!(" {conditions:?}")).filter(|text| text.contains("Some")).unwrap_or_default()
 }
@@ -247,8 +247,8 @@ pub(super) async fn flags(
     Ok(Json(FlagPage { warning, ..page }))
 }
 
-/// The command line of release `be4b88a` sends `open=false` for "all", and no `User-Agent`. That of `8917827` sends none
-/// either, but never `open=false`.
+/// The CLI of release `be4b88a` sends `open=false` to mean "all", and no `User-Agent`. The CLI of `8917827` sends no
+/// `User-Agent` either, but never sends `open=false`.
 fn open_as_meant(open: Option<bool>, heads: &HeaderMap) -> Option<bool> {
     open.filter(|open| *open || heads.contains_key(USER_AGENT))
 }
@@ -311,7 +311,7 @@ pub(super) async fn licenses(
     let key: Option<Of<u64>> = match order {
         None | Some(LicenseOrder::Created) => None,
         Some(LicenseOrder::Changed) => Some(|fold, at| millis(fold.license_changed_at(at))),
-        // Zero, which is without end, becomes the highest number.
+        // Zero means no expiry, and wraps around to sort last.
         Some(LicenseOrder::Expires) => Some(|fold, at| fold.license_expires(at).as_millis().wrapping_sub(1)),
     };
     let listing = state.read(|fold| {
@@ -346,7 +346,7 @@ pub(super) async fn licenses(
     responses((status = 200, body = LotPage)))]
 pub(super) async fn lots(state: ApiState, QueryParams(query): QueryParams<PageQuery>) -> Answer<LotPage> {
     let ask = PageRequest::new(&state, "lots".to_owned(), query.after.as_ref(), query.limit)?;
-    // Lots are ordered by id, and new ones come in between, so a page begins at an id and not at a number.
+    // Lots are sorted by id and new ones can be inserted anywhere, so the cursor is an id rather than an offset.
     let place = |lot: &LotId| u64::from(u32::from_be_bytes(*lot.as_bytes()));
     Ok(Json(state.read(|fold| {
         let mut rest = fold.lots().filter(|lot| place(&lot.lot) >= ask.from);
@@ -396,9 +396,9 @@ pub(super) fn page<T>(ask: &PageRequest, all: impl Iterator<Item = Option<T>>) -
     fill(ask, all, |looked_at| ask.from + looked_at)
 }
 
-/// As [`page`], from the end of a list that only grows. A position counts the items below the page, so that what is
-/// added meanwhile shifts nothing; zero, with which every list begins, is the list's end.
-/// `wanted` gives the item of a number if it is wanted.
+/// Like [`page`], but backward from the end of an append-only list. A position counts the items below the page, so
+/// concurrent appends do not shift it. Position zero, where every listing starts, means the end of the list. `wanted`
+/// returns the item with a given number if it matches.
 pub(super) fn from_end<T>(
     ask: &PageRequest,
     count: u32,

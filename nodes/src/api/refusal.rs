@@ -1,4 +1,4 @@
-//! Why a request was refused, as it goes out: a status, a code, a reason, what happened, and what to do.
+//! API error responses: an HTTP status, a code, a reason, a message, and advice on what to do.
 
 use super::shapes::{Refusal, RefusalCode};
 use crate::proposer::ProposeError;
@@ -11,7 +11,7 @@ use projector::Decline;
 /// What a handler returns.
 pub(super) type Answer<T> = Result<Json<T>, Refused>;
 
-/// A refusal on its way out.
+/// A `Refusal` that a handler can return as an HTTP response.
 #[derive(Debug)]
 pub struct Refused(pub Refusal);
 
@@ -29,17 +29,17 @@ impl Refused {
         })
     }
 
-    /// The state does not allow it, for a reason that the node finds without the log.
+    /// A conflict with the current state that the node detects without proposing the write.
     pub(super) fn conflict(reason: &str, message: impl Into<String>, what_to_do: impl Into<String>) -> Self {
         Refused::new(RefusalCode::Declined, message, what_to_do).because(reason)
     }
 
-    /// With a reason that says more than the code. `docs/api.md` lists those that a shop meets.
+    /// Sets a reason that is more specific than the code. `docs/api.md` lists those that a shop can encounter.
     pub(super) fn because(self, reason: &str) -> Self {
         Refused(Refusal { reason: reason.to_owned(), ..self.0 })
     }
 
-    /// With the places of the items at fault.
+    /// Sets the indices of the invalid items.
     pub(super) fn in_rows(self, rows: impl IntoIterator<Item = usize>) -> Self {
         Refused(Refusal { rows: rows.into_iter().collect(), ..self.0 })
     }
@@ -48,13 +48,13 @@ impl Refused {
         Refused::new(RefusalCode::Malformed, message, "correct the request")
     }
 
-    /// What the log would decline, with the field that is wrong.
+    /// An error for a value that the projector would decline, naming the invalid field.
     pub(super) fn out_of_bounds(field: impl std::fmt::Display) -> Self {
         let Refused(refusal) = Refused::declined(Decline::Malformed);
         Refused(Refusal { message: format!("{}: {field}", refusal.message), ..refusal })
     }
 
-    /// A list of a request has 1 to `most` items. `items` is what they are.
+    /// Checks that a list in a request has 1 to `most` items. `items` describes them in the error message.
     pub(super) fn unless_some(field: &str, items: &str, count: usize, most: usize) -> Result<(), Self> {
         match (1..=most).contains(&count) {
             true => Ok(()),
@@ -64,7 +64,7 @@ impl Refused {
         }
     }
 
-    /// The projector would decline a longer list too, without a number.
+    /// Checks a list's maximum length. The projector would also decline a longer list, but without stating the limit.
     pub(super) fn unless_at_most(field: &str, count: usize, most: usize) -> Result<(), Self> {
         match count <= most {
             true => Ok(()),
@@ -74,12 +74,12 @@ impl Refused {
         }
     }
 
-    /// Whether this is the refusal for that decline.
+    /// Whether this error corresponds to `decline`.
     pub(super) fn is(&self, decline: Decline) -> bool {
         self.0.message == decline.to_string()
     }
 
-    /// Replaces the advice, if this is the refusal for that decline.
+    /// Replaces the advice if this error corresponds to `decline`.
     pub(super) fn with_advice(mut self, decline: Decline, what_to_do: &str) -> Self {
         if self.is(decline) {
             what_to_do.clone_into(&mut self.0.what_to_do);
@@ -208,7 +208,7 @@ fn name_of(variant: impl serde::Serialize) -> String {
     serde_json::to_value(variant).unwrap_or_default().as_str().unwrap_or_default().to_owned()
 }
 
-/// Reads each item of a request's list. A refusal names the item's row.
+/// Converts each item of a request's list. An error identifies the item's row.
 pub(super) fn each_row<T, U>(
     items: impl IntoIterator<Item = T>,
     mut read: impl FnMut(T) -> Result<U, Refused>,
@@ -228,7 +228,7 @@ impl IntoResponse for Refused {
     }
 }
 
-/// The headers that HTTP demands with some answers: how to authenticate (RFC 9110, 11.6.1), and when to try again.
+/// The headers that HTTP requires for some responses: how to authenticate (RFC 9110, 11.6.1), and when to retry.
 fn required_header(code: RefusalCode) -> Option<(HeaderName, &'static str)> {
     match code {
         RefusalCode::Unauthorized => Some((WWW_AUTHENTICATE, "Bearer")),

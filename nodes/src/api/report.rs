@@ -1,4 +1,4 @@
-//! The report of a month.
+//! The monthly detection report endpoint.
 
 use super::ApiState;
 use super::extract::QueryParams;
@@ -28,7 +28,7 @@ pub(super) async fn month(
 ) -> Answer<MonthReport> {
     let month = Month::read(query.month.as_deref().unwrap_or("this"), state.read(Projector::stamp))
         .map_err(|why| Refused::malformed(format!("`month`: {why}")))?;
-    // A month may have very many findings, and apply must not wait for them.
+    // A month can have many flags, so work on a copy to avoid blocking the projector.
     let copy = state.read(Projector::trial_copy);
     let report =
         move || copy.month_report(month.before().starts_at(), month.starts_at(), month.after().starts_at());

@@ -1,4 +1,4 @@
-//! The table of routes: what each needs, and its place in the OpenAPI document.
+//! The route table: each route's required permission, its limits, and its entry in the OpenAPI document.
 
 use super::access::Requirement;
 use super::authorizer::{feed, keys, usage};
@@ -20,12 +20,12 @@ use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-/// A body, in bytes, where nothing else is said.
+/// The default body size limit, in bytes.
 pub(super) const BODY_BYTES_MAX: usize = 64 * 1024;
-/// A manifest's or an issue of codes' body, in bytes.
+/// The body size limit for importing a manifest or issuing codes, in bytes.
 pub(super) const LARGE_BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Everything that is served.
+/// Builds the router for all routes.
 pub(super) fn router(state: ApiState) -> Router {
     let (routed, _) = table(&state).split_for_parts();
     routed
@@ -41,7 +41,7 @@ pub(super) fn router(state: ApiState) -> Router {
         .layer(from_fn(connections::visit))
 }
 
-/// The same routes as a document.
+/// Builds the OpenAPI document for the same routes.
 pub(super) fn document() -> utoipa::openapi::OpenApi {
     let open = OpenApiRouter::with_openapi(openapi::Head::openapi()).merge(open_to_all());
     let all = groups().fold(open, |open, (_, _, routes)| open.merge(routes));
@@ -61,7 +61,7 @@ fn open_to_all() -> OpenApiRouter<ApiState> {
     group![health::live, health::api, health::ready]
 }
 
-/// All routes that need a right.
+/// All routes that require a permission.
 fn groups() -> impl Iterator<Item = (Requirement, Bounds, OpenApiRouter<ApiState>)> {
     let plain =
         plain_groups().into_iter().map(|(right, bounds, routes)| (Requirement::Only(right), bounds, routes));
@@ -72,7 +72,7 @@ fn groups() -> impl Iterator<Item = (Requirement, Bounds, OpenApiRouter<ApiState
     )
 }
 
-/// The routes that `Right::Sales` opens too.
+/// The routes that `Right::Sales` also permits.
 fn sales_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
     vec![
         (Right::Read, Bounds::Small, group![reads::licenses, licenses::show, codes::find, batches::show]),
@@ -107,7 +107,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 evidence::checkpoints
             ],
         ),
-        // What support needs while a customer is on the telephone.
+        // What support needs during a customer call.
         (
             Right::Support,
             Bounds::Small,
@@ -115,7 +115,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         ),
         (Right::Look, Bounds::Small, group![status::status, metrics::metrics, reads::lots, reads::charts]),
         (Right::Read, Bounds::Small, group![large_changes::list, large_changes::show]),
-        // Each needs the right that the change needed.
+        // Each also requires the permission of the original change.
         (
             Right::Identify,
             Bounds::Small,
@@ -127,7 +127,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::Authorize, Bounds::UsageReports, group![usage::report]),
         (Right::Identify, Bounds::Small, group![logins::me, logins::name_account]),
         (Right::Read, Bounds::Small, group![audit::list, logins::list, logins::access]),
-        // An order that takes something from a device also needs `Right::Operate`.
+        // A command that reduces a device's service also requires `Right::Operate`.
         (
             Right::Assist,
             Bounds::Small,
@@ -204,7 +204,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::License, Bounds::BySize, group![licenses::change_licenses]),
         (Right::Provision, Bounds::Large, group![import::manifest]),
         (Right::Sell, Bounds::BySize, group![codes::issue]),
-        // They may list thousands of devices.
+        // These requests can list thousands of devices.
         (Right::Operate, Bounds::BySize, group![updates::create, steering::change_group]),
         (Right::Read, Bounds::Proofs, group![evidence::prove]),
         (

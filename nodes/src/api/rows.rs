@@ -1,4 +1,4 @@
-//! Writes of lists about codes and licenses: all rows are in one entry of the log, and each has a result of its own.
+//! Multi-row writes for codes and licenses. All rows go into one log entry, and each has its own result.
 
 use super::ApiState;
 use super::refusal::Refused;
@@ -9,8 +9,8 @@ use events::ids::CodeDigest;
 use events::vocabulary::{Event, WriteKeyed};
 use projector::{Decline, Outcome};
 
-/// A row is the code that it is about and its events, of which the first gives its result. A row with a code that the cluster
-/// does not know is declined as `unknown`, and is not logged.
+/// Each row is a code and its events, the first of which determines the row's result. A row with an unknown code is
+/// declined as `unknown`, and is not logged.
 pub(super) async fn commit_rows(
     state: &ApiState,
     key: Option<WriteKeyed>,

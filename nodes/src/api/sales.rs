@@ -1,4 +1,4 @@
-//! What was sold under the reference of an order or a customer: lists it, takes it back, and replaces a lost card.
+//! Endpoints for the codes sold under an order or customer reference: list them, refund them, and replace a lost card.
 
 use super::ApiState;
 use super::cursor::PageRequest;
@@ -53,7 +53,7 @@ pub(super) fn sold(fold: &Projector, code: &CodeDigest) -> Option<SoldCode> {
     Some(SoldCode { license, fate, batch, plan, reseller, redeemed, extended, reference, device })
 }
 
-/// A license is named by the code that creates it.
+/// A license has the id of the code that creates it.
 fn license_of(code: &CodeDigest) -> LicenseId {
     LicenseId::from_bytes(*code.as_bytes())
 }
@@ -86,7 +86,7 @@ pub(super) async fn void(
     }
     let warning = refund_warning(&foreign, &converted);
     let proposed = propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await;
-    // A dry run and a question for confirmation show the warning too, before the time is lost.
+    // Include the warning in dry runs and confirmation prompts too, before the paid time is lost.
     let (index, outcomes) = proposed.map_err(|mut refused| {
         let mut noted = state.write_request().map(|request| request.noted.lock());
         let of_dry_run = noted.as_mut().and_then(|noted| noted.impact.as_mut());
@@ -132,7 +132,7 @@ fn refund_warning(
     ended.into_iter().chain(kept).reduce(|first, second| format!("{first}. Also, {second}"))
 }
 
-/// The time of such a license is in another code, which is counted instead.
+/// Whether the license's paid time was converted to another code, which is counted instead.
 fn is_converted(license: &LicenseView) -> bool {
     let ends = [LicenseOperation::ConvertedToCode, LicenseOperation::Refunded];
     let last = license.moves.iter().rev().filter_map(|done| done.operation).find(|done| ends.contains(done));
@@ -161,7 +161,7 @@ fn foreign_top_ups(fold: &Projector, code: &CodeDigest, reference: &str) -> Vec<
     top_ups.into_iter().map(|code| (license, code)).collect()
 }
 
-/// Read in parts, so that apply waits for one part at a time.
+/// Reads in chunks, so that the projector is blocked only briefly.
 async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, Refused> {
     let (mut codes, mut from) = (Vec::new(), 0);
     while codes.len() <= CODES_PER_ISSUE_MAX {

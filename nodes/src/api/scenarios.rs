@@ -1,4 +1,4 @@
-//! Detection rules: those in force, a back-test of others, their adoption, and exceptions.
+//! Endpoints to list, back-test and adopt detection rules (scenarios), and to exempt subjects from them.
 
 use super::ApiState;
 use super::extract::{UnchangedSince, Write};
@@ -149,7 +149,7 @@ pub(super) async fn back_test(
     test.await.map(Json)
 }
 
-/// Blocks.
+/// Runs the back-test. Blocking.
 fn judge(
     log: &HistoryReader,
     rules: &TrialRules,
@@ -174,7 +174,7 @@ fn judge(
     Ok(test.unwrap_or_else(|| BackTest::after(&fold, rules.clone())).report(fold.applied(), fold.stamp()))
 }
 
-/// Declined, so that commands still adopt what needs no test.
+/// Reports the failure as `Declined`, so that the CLI can still adopt rules that need no test.
 fn not_tested(error: HistoryError) -> Refused {
     let Refused(refusal) = error.into();
     let (why, what_to_do) = (refusal.message, refusal.what_to_do);
@@ -226,8 +226,8 @@ pub(super) async fn allow(
     })
 }
 
-/// Scenarios that are in force already may stay as they are. Also returns the names of those that were kept because an
-/// older client cannot have sent them.
+/// Parses a scenario set. Scenarios that are already active may stay unchanged. Also returns the names of those that
+/// were kept because an older client cannot have sent them.
 fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet, Vec<String>), Refused> {
     let in_force = state.read(|fold| fold.scenarios().cloned()).unwrap_or_default();
     let malformed = |error| Refused::malformed(format!("`text`: {error}"));
@@ -251,8 +251,8 @@ fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet,
     Ok((set, kept))
 }
 
-/// The feature level whose scenarios the client can parse. Released command lines parse the text in force: that of
-/// `8917827` sends no `User-Agent`, and that of `07bd963f` sends version 0.1.0.
+/// The feature level whose scenarios the client can parse. Released CLIs parse the text of the active scenarios:
+/// `8917827` sends no `User-Agent`, and `07bd963f` sends version 0.1.0.
 fn client_level(heads: &HeaderMap) -> u16 {
     match heads.get(USER_AGENT) {
         None => 10,

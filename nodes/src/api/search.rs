@@ -1,10 +1,10 @@
-//! Search by an id, a code, a label, a reference, a source, or the number of a case.
+//! Searches by id, code, label, reference, source or case number.
 //!
 //! ```text
-//!   words ─▶ what they name whole: id, code, source, case   found at once
-//!        ├─▶ all labels and references, in parts            apply waits for one part at a time
-//!        └─▶ nothing found: the same with typing errors     listed apart, only the most similar
-//!                 └─▶ nothing either: what the words look like, and why they find nothing
+//!   term ─▶ exact match: id, code, source, case             direct lookup
+//!        ├─▶ scan all labels and references, in chunks      blocks the projector for one chunk at a time
+//!        └─▶ no match: search again, allowing typos         listed separately, only the closest
+//!                 └─▶ still no match: explain what the term looks like, and why it matches nothing
 //! ```
 
 use super::ApiState;
@@ -23,12 +23,12 @@ use zeroize::Zeroizing;
 
 /// Items that are looked at in one read of the projector.
 const LOOKED_AT_ONCE: u32 = 4_000;
-/// The most results of one answer, for whole matches and for partial matches each.
+/// The maximum number of results per response, for exact and for partial matches each.
 const FOUND_MAX: usize = 50;
 const WORDS_CHARS_MAX: usize = 200;
-/// The most results with typing errors.
+/// The maximum number of approximate matches.
 const SIMILAR_MAX: usize = 10;
-/// The letters and digits that a part of a code may have, if somebody reads out two groups or more.
+/// The number of letters and digits in a partial code, when a customer reads out two or more groups.
 const CODE_PART: std::ops::Range<usize> = 10..21;
 /// What a customer may read out between “case” and its number.
 const BEFORE_A_NUMBER: [&str; 4] = ["number", "no", "nr", "id"];
@@ -81,7 +81,8 @@ pub(super) async fn search(
     Ok(Json(answer))
 }
 
-/// The licenses of devices that were found by another name. Only for what is shown, since many more may match.
+/// Adds the licenses of devices that matched by another field. This runs only for the listed results, since many more
+/// may match.
 fn add_licenses(fold: &Projector, found: &mut [SearchResult]) {
     for SearchResult { device, license, by, .. } in found {
         let Some(device) = device.as_ref().filter(|_| license.is_none()) else { continue };
@@ -91,13 +92,13 @@ fn add_licenses(fold: &Projector, found: &mut [SearchResult]) {
     }
 }
 
-/// The words without what only surrounds them: the mark of an id that a page shortened, and the word before the number of a
-/// case, which a customer reads out too.
+/// Strips decoration from a search term: the marker of an id that the console truncated, and the word that a customer
+/// reads out before a case number.
 fn as_meant(words: &str) -> &str {
     let words = words.trim_end_matches('…').trim_end();
     let Some(rest) = without_word(words, "case") else { return words };
     let rest = BEFORE_A_NUMBER.iter().find_map(|word| without_word(rest, word)).unwrap_or(rest);
-    // A label may begin so, too.
+    // A label can have the same prefix.
     match rest.parse::<CaseNumber>() {
         Ok(_) | Err(CaseNumberError::CheckDigit(_)) => {
             rest.trim_start_matches(|symbol: char| !symbol.is_ascii_digit())
@@ -106,14 +107,14 @@ fn as_meant(words: &str) -> &str {
     }
 }
 
-/// What follows `word`, in any case, at the beginning of `text`.
+/// Strips the prefix `word` from `text`, ignoring case.
 fn without_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     let text = text.trim_start_matches(|symbol: char| !symbol.is_alphanumeric());
     let (first, rest) = text.split_at_checked(word.len())?;
     (first.eq_ignore_ascii_case(word) && !rest.starts_with(char::is_alphabetic)).then_some(rest)
 }
 
-/// The reason why words that look like the number of a case, a code or another id find nothing.
+/// Explains why a term that looks like a case number, a code or another id has no match.
 fn why_nothing(words: &str) -> Option<String> {
     if let Ok(flag) = words.parse::<FlagId>() {
         return Some(format!("this is the id of a flag: `muster flag show {flag}`"));
@@ -142,7 +143,7 @@ fn why_nothing(words: &str) -> Option<String> {
     }
 }
 
-/// Where the mistake is, if the words are one known code with a typing error.
+/// Locates the typo, if the term is a mistyped form of exactly one known code.
 fn typing_error(state: &ApiState, words: &str) -> Option<String> {
     let mut meant = ActivationCode::corrections_of(words);
     meant.retain(|code| {
@@ -153,7 +154,7 @@ fn typing_error(state: &ApiState, words: &str) -> Option<String> {
     Some(format!("this code has a typing error: {}", difference(words, code)))
 }
 
-/// Names only the groups that differ, so that the answer does not hold the whole code.
+/// Reports only the groups that differ, so that the response does not reveal the whole code.
 fn difference(typed: &str, code: &ActivationCode) -> String {
     let as_read = |symbol: char| match symbol.to_ascii_uppercase() {
         'O' => '0',
@@ -172,8 +173,8 @@ fn difference(typed: &str, code: &ActivationCode) -> String {
     }
 }
 
-/// What the words mean if they have a typing error or two: only what has the fewest errors. A code may have one, since
-/// its check symbol finds it.
+/// Finds matches within one or two typos, keeping only the closest. A code may have one typo, which its check symbol
+/// detects.
 async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<SearchResult> {
     let meant = ActivationCode::corrections_of(words);
     let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
@@ -230,7 +231,7 @@ impl SearchResults {
     }
 }
 
-/// Looks at all items, part by part, and yields in between.
+/// Scans all items in chunks, yielding in between.
 pub(super) async fn look_through<T>(
     state: &ApiState,
     look: impl Fn(&Projector, u32, u32) -> Option<Vec<T>>,
@@ -248,7 +249,7 @@ fn plain_find(by: FoundBy) -> SearchResult {
     SearchResult { by, whole: true, device: None, license: None, source: None, case: None }
 }
 
-/// Whom a case is about, by the number that a terminal shows.
+/// Finds the subject of a case, by the number that a terminal displays.
 fn of_case(fold: &Projector, words: &str) -> Option<SearchResult> {
     let case = fold.case(words.parse().ok()?)?;
     let device = case.device.and_then(|device| found_device(fold, fold.slot_of(&device)?));

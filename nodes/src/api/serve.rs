@@ -1,5 +1,4 @@
-//! The socket of the API: TLS with or without a client certificate, the limit of connections, and time limits for
-//! slow clients.
+//! The API's listener: TLS with optional client certificates, the connection limit, and timeouts for slow clients.
 
 use super::ApiError;
 use super::access::ClientCertificate;
@@ -25,17 +24,17 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tower::Layer;
 
-/// A client that does not finish its handshake, or its request's head, is disconnected after this time.
+/// A client that does not finish its handshake or its request headers in this time is disconnected.
 pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(10);
 /// Streams of one HTTP/2 connection.
 const STREAMS_MAX: u32 = 32;
 
-/// The files of a server's TLS. They are read again when they change.
+/// A server's TLS files, which are reloaded when they change.
 #[derive(Clone)]
 pub struct TlsFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
-    /// With it, a client may show a certificate.
+    /// The CA for optional client certificates.
     pub client_authority: Option<PathBuf>,
 }
 
@@ -52,7 +51,7 @@ pub(super) fn tls(config: &ApiConfig) -> Result<Reloadable<Arc<ServerConfig>>, A
     TlsFiles { certificate, key, client_authority }.load()
 }
 
-/// Serves another application, such as the console, with the limits of the API's socket.
+/// Serves another application, such as the console, with the same limits as the API's listener.
 pub fn serve_https(
     listener: TcpListener,
     tls: TlsFiles,
@@ -127,8 +126,8 @@ impl<S: Send + 'static> Accept<TcpStream, S> for ApiAcceptor {
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
         let (tls, connections) = (self.tls.clone(), self.connections.clone());
         Box::pin(async move {
-            // Without it, an answer in two parts waits 40 ms on a kept connection until the client acknowledges the
-            // first.
+            // Otherwise Nagle's algorithm delays a two-part response on a keep-alive connection by 40 ms, until the
+            // client acknowledges the first part.
             stream.set_nodelay(true)?;
             let place = connections.enter(stream.peer_addr()?.ip());
             let tls =

@@ -1,11 +1,11 @@
-//! The types of the operators' API, shared by server and client. Requests refuse unknown fields.
+//! The API's request and response types, shared by server and client. Request types reject unknown fields.
 //!
-//! Requests and their answers are described in the OpenAPI document (`GET /v1/openapi.json`, `muster node openapi`),
-//! which is made from the handlers.
+//! The OpenAPI document (`GET /v1/openapi.json`, `muster node openapi`), which is generated from the handlers,
+//! describes all requests and responses.
 //!
-//! Any other answer than 2xx carries a [`Refusal`]. 503 and 504 mean that this node cannot say now; everything that
-//! is posted may be posted again, to any node: the projector drops what it has already. With an `Idempotency-Key` the log
-//! itself remembers the key, so that a request that comes again is not done again even if the state moved on.
+//! Every non-2xx response carries a [`Refusal`]. 503 and 504 mean that this node cannot answer right now. Any POST can
+//! be retried on any node, because the projector ignores duplicates. With an `Idempotency-Key`, the log records the
+//! key, so a retry is not applied again even if the state has changed since.
 
 mod access;
 mod archive;

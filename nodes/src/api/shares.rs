@@ -1,4 +1,4 @@
-//! Places of one kind, of which one caller has at most a share. A caller that asks for too much at once delays only
+//! A pool of concurrency slots with a per-caller limit, so that a caller that sends too many requests delays only
 //! itself.
 
 use crate::connection_limiter::Bounds;
@@ -9,30 +9,30 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// One caller has at most this fraction of all places, rounded up.
+/// One caller can use at most this fraction of all slots, rounded up.
 const SHARE: usize = 4;
 
 pub(super) struct Shares {
     bounds: Bounds,
     all: Arc<Semaphore>,
-    /// The share of each caller that has or wants a place; others are not in it.
+    /// A semaphore for each caller that has or awaits a slot. Other callers have no entry.
     callers: Mutex<HashMap<String, Arc<Semaphore>>>,
 }
 
-/// One place; dropping it gives it back.
+/// A concurrency slot, released on drop.
 pub(super) struct SharePlace {
     shares: Arc<Shares>,
     caller: String,
-    /// One place of the caller's share and one of all; none once they are given back.
+    /// Permits from the caller's share and from the whole pool; `None` once released.
     held: Option<(OwnedSemaphorePermit, OwnedSemaphorePermit)>,
 }
 
-/// Why there is no place.
+/// Why no slot is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NoPlace {
     /// All are taken.
     All,
-    /// There are places, but the caller has used up its share of this many.
+    /// Slots are free, but the caller has reached its limit of this many.
     Share(usize),
 }
 
@@ -42,7 +42,7 @@ impl Shares {
         Arc::new(Shares { bounds, all: Arc::new(Semaphore::new(all)), callers: Mutex::default() })
     }
 
-    /// How many places are taken.
+    /// The number of slots in use.
     pub fn taken(&self) -> usize {
         self.bounds.all - self.all.available_permits()
     }
@@ -54,8 +54,8 @@ impl Shares {
         Ok(place.holding(own, all))
     }
 
-    /// As [`Shares::enter`], and waits a little for a place, in the order in which requests came: many short requests
-    /// at once should not be refused.
+    /// Like [`Shares::enter`], but waits briefly for a slot in FIFO order, so that a burst of short requests is not
+    /// rejected.
     pub async fn enter_within(
         self: &Arc<Self>,
         caller: &str,
@@ -78,7 +78,7 @@ impl Shares {
         self.callers.lock().entry(caller.to_owned()).or_insert_with(share).clone()
     }
 
-    /// Forgets the caller when it is dropped, if it was the last of its places.
+    /// Creates a handle that removes the caller's entry on drop, if it was the caller's last slot.
     fn place_of(self: &Arc<Self>, caller: &str) -> SharePlace {
         SharePlace { shares: Arc::clone(self), caller: caller.to_owned(), held: None }
     }
@@ -95,7 +95,7 @@ impl Drop for SharePlace {
     fn drop(&mut self) {
         self.held = None;
         let mut callers = self.shares.callers.lock();
-        // Others that have or await a place of this caller hold the share too.
+        // The caller's other requests, running or waiting, also have a reference to the semaphore.
         if callers.get(&self.caller).is_some_and(|share| Arc::strong_count(share) == 1) {
             callers.remove(&self.caller);
         }

@@ -1,5 +1,5 @@
-//! What came of the findings of each scenario, and of what the protocol proves: how many there were, on how many paying
-//! devices, and how often people found them right.
+//! Flag statistics for each scenario and for each kind of detection that the protocol proves: the number of flags, the
+//! licensed devices affected, and how often operators confirmed them.
 
 use super::shapes::{ScenarioStanding, ScenariosInForce};
 use events::case_notice::reason;
@@ -11,15 +11,15 @@ use projector::scenario::{Scenario, ScenarioSet, Status};
 use projector::{Flag, Projector};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Findings are counted for so long, however often the set changed meanwhile.
+/// Flags are counted over this window, however often the scenario set changed during it.
 const COUNTED_MILLIS: u64 = 30 * DAY_MILLIS;
-/// What answers a clone before the first adoption of policies. No policy can have this name.
+/// The name of the built-in response to a clone, before policies are first adopted. No policy can have this name.
 const BUILT_IN: &str = "built in";
 
 /// What raised a flag.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin<'a> {
-    /// With its version.
+    /// A scenario's name and version.
     Scenario(&'a str, u32),
     Protocol(FlagKind),
 }
@@ -33,7 +33,7 @@ impl<'a> Origin<'a> {
     }
 }
 
-/// What came of the findings of one origin.
+/// The outcomes of the flags from one origin.
 #[derive(Default)]
 struct Tally {
     raised: u32,
@@ -41,12 +41,12 @@ struct Tally {
     cleared: u32,
     confirmed: u32,
     last: Option<Timestamp>,
-    /// Those that its open flags name.
+    /// The devices named by open flags.
     devices: BTreeSet<DeviceId>,
 }
 
 impl Tally {
-    /// `is_right` is what people said of it, if anybody did.
+    /// Counts a flag. `is_right` is the result of its review, if any.
     fn take(&mut self, flag: &Flag, is_right: Option<bool>) {
         self.raised += 1;
         self.last = self.last.max(Some(flag.raised_at));
@@ -75,9 +75,9 @@ pub(super) fn standings(fold: &Projector) -> ScenariosInForce {
         }
         standings.tallies.entry(Origin::of(flag)).or_default().take(flag, fold.is_right(flag));
     }
-    // The protocol proves things since the cluster began. Its first flag says at least how old it is.
+    // Protocol detections have run since the cluster was created. The first flag gives a lower bound on its age.
     let began = fold.flags().next().map_or(now, |flag| flag.raised_at);
-    // Before the first adoption it proved other kinds, too.
+    // Before scenarios were first adopted, the built-in rules raised other kinds too.
     let mut proven: BTreeSet<FlagKind> = PROVEN.into();
     proven.extend(standings.tallies.keys().filter_map(|origin| match origin {
         Origin::Protocol(kind) => Some(*kind),
@@ -119,7 +119,7 @@ impl Standings<'_> {
         }
     }
 
-    /// The numbers; the caller fills in the rest.
+    /// Fills in the counts; the caller fills in the rest.
     fn of(&self, origin: Origin<'_>, since: Timestamp) -> ScenarioStanding {
         let none = Tally::default();
         let tally = self.tallies.get(&origin).unwrap_or(&none);

@@ -45,7 +45,7 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
     stopped_parts.retain(|part| part.open);
     let digests: Vec<DigestAt> = deps.projector.digests().into_iter().map(DigestAt::from).collect();
     let reports = deps.reports.borrow().clone();
-    // The restored log may tell of an earlier restore.
+    // The restored log may contain the record of an earlier restore.
     let is_latest = |restore: &RestoreProgress| {
         !deps.measures.restore_is_pending.load(Ordering::Relaxed)
             && restore.generation == deps.projector.read(Projector::generation)
@@ -163,7 +163,7 @@ fn clock(verdict: ClockVerdict) -> ClockView {
     }
 }
 
-/// Raft's members, and those that people decided on and that it does not have yet.
+/// Lists Raft's members, and those that operators added but that Raft does not have yet.
 fn members(state: &ApiState, reports: &PeerReports, applied: u64) -> Vec<MemberView> {
     let decided: BTreeMap<NodeId, Option<MemberPlace>> =
         state.read(|fold| fold.members().map(|(node, place)| (node, place.cloned())).collect());

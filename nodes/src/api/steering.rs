@@ -1,5 +1,5 @@
-//! Steering of a running rollout: list it device by device, retry failed devices, begin the next phase. None of it
-//! needs a new signature. Also the named groups of devices with which rollouts begin.
+//! Endpoints that control a running rollout: list its devices, retry failed ones, and start the next phase. None of
+//! them needs a new signature. This module also manages the named device groups with which rollouts start.
 
 use super::ApiState;
 use super::cursor::PageRequest;
@@ -21,9 +21,9 @@ use std::collections::BTreeSet;
 
 /// Devices that are looked at in one read of the projector.
 const SLOTS_AT_ONCE: u32 = 16_384;
-/// A page of groups ends once it lists so many devices.
+/// A page of groups ends once it lists this many devices.
 const GROUPED_DEVICES_TARGET: usize = 10_000;
-/// The most unknown devices that a refusal names.
+/// The maximum number of unknown devices that an error lists.
 const UNKNOWN_NAMED_MAX: usize = 5;
 
 /// Lists the status of a rollout on each device. For a failure, it includes the reason and the last output of the install hook.
@@ -85,7 +85,7 @@ pub(super) async fn push(
     let view = find(&state, rollout)?;
     let is_last = view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len();
     let phase = view.phase + 1;
-    // The log judges it, since a repeated request may itself have begun the last phase.
+    // Leave this check to the projector, since an earlier attempt of this request may have started the last phase.
     let done = commit(&state, key, rollout, UpdatePushed { rollout, phase, by, reason }.into()).await;
     done.map_err(|refused| {
         if !is_last || refused.0.code != RefusalCode::Declined {
@@ -152,7 +152,7 @@ pub(super) async fn change_group(
     done.map_err(|refused| name_unknown(&state, &joined, refused))
 }
 
-/// The projector would decline it too, without a number.
+/// The projector would also decline this, but without stating the limit.
 fn refuse_too_many(
     state: &ApiState,
     group: &str,
@@ -185,7 +185,7 @@ fn refuse_too_many(
     if count > UPDATE_CHOSEN_MAX { Err(too_many(count)) } else { Ok(()) }
 }
 
-/// The refusal of more chosen devices than a group or a first phase may have.
+/// The error for more devices than a group or a first phase may have.
 pub(super) fn too_many(count: usize) -> Refused {
     let why = format!("{count} devices exceed the limit of {UPDATE_CHOSEN_MAX} for a group or a first phase");
     Refused::new(
@@ -195,7 +195,7 @@ pub(super) fn too_many(count: usize) -> Refused {
     )
 }
 
-/// If the log refused these devices because some are unknown, names those.
+/// If the projector declined these devices because some are unknown, lists those in the error.
 pub(super) fn name_unknown(state: &ApiState, devices: &[DeviceId], refused: Refused) -> Refused {
     if !refused.is(Decline::UnknownDevice) {
         return refused;

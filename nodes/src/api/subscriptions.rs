@@ -1,4 +1,4 @@
-//! Plan changes, pauses, top-ups, conversions to a code, and their undo. Repeating a request changes nothing more.
+//! Endpoints for plan changes, pauses, top-ups, conversions to a code, and undoing them. All are idempotent.
 
 use super::ApiState;
 use super::codes;

@@ -1,4 +1,4 @@
-//! The stolen mark. Support sets it, and only an operator lifts it.
+//! Endpoints that mark a device as stolen. Support can set the mark, but only an operator can remove it.
 
 use super::ApiState;
 use super::extract::{Id, Write};

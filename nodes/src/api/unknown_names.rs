@@ -10,7 +10,7 @@ use projector::find::SearchWords;
 use projector::names::{same, unknown};
 use projector::view::FlagSubject;
 
-/// What `find` finds, if the first page of a list is empty.
+/// Returns the warning from `find`, if the first page of a list is empty.
 pub(super) fn of_empty_page<T, const N: usize>(
     state: &ApiState,
     (items, after): (&[T], &Option<Cursor>),
@@ -27,13 +27,13 @@ pub(super) fn device(fold: &Projector, device: Option<DeviceId>) -> Option<Strin
     fold.unknown_name(&FlagSubject::Device(device?))
 }
 
-/// The projector knows a region only after a terminal spoke there.
+/// The projector knows a region only after a terminal has been seen there.
 pub(super) fn region(state: &ApiState, fold: &Projector, region: &RegionName) -> Option<String> {
     let has_node = state.deps.config.members.iter().any(|member| member.region == *region);
     fold.unknown_name(&FlagSubject::Region(region.clone())).filter(|_| !has_node)
 }
 
-/// Nothing if a code has this reference, redeemed or not.
+/// Returns `None` if any code has this reference, redeemed or not.
 pub(super) async fn reference(state: &ApiState, reference: &str) -> Option<String> {
     if state.read(|fold| fold.codes_with_reference(reference, 0).next().is_some()) {
         return None;

@@ -1,6 +1,6 @@
-//! Requests that are answered before their body was read. On HTTP/1 the connection cannot be used any more, and the
-//! answer must say so: otherwise the client's next request fails with "server disconnected". On HTTP/2 the
-//! stream is reset, which RFC 9113, 8.1 allows, but curl then drops the answer. So the stream stays open for a while.
+//! Handles requests that get a response before their body was read. On HTTP/1 the connection cannot be reused, and the
+//! response must say so, or the client's next request fails with "server disconnected". On HTTP/2 the stream would be
+//! reset, which RFC 9113, 8.1 allows, but curl then drops the response. The stream is therefore kept open for a while.
 
 use super::routes::LARGE_BODY_BYTES_MAX;
 use axum::body::{Body, HttpBody};
@@ -22,10 +22,10 @@ use std::time::Duration;
 /// arrived already.
 const REST_BYTES_MAX: usize = 1024 * 1024;
 const REST_WITHIN: Duration = Duration::from_millis(100);
-/// On HTTP/2 a larger or slower body may go on for this long after the answer.
+/// On HTTP/2, a larger or slower body may continue for this long after the response.
 const STREAM_KEPT: Duration = Duration::from_secs(2);
 
-/// Discards the rest of a refused request, or announces that the connection ends.
+/// Drains the rest of a rejected request's body, or announces that the connection will close.
 pub(super) async fn read_away_or_close(request: Request, next: Next) -> Response {
     if request.body().is_end_stream() {
         return next.run(request).await;

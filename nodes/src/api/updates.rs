@@ -1,5 +1,5 @@
-//! Software update: a signed offer comes in, its signature is checked, and a rollout begins; people pause, resume and
-//! abort it. Each is idempotent by its rollout id.
+//! Software update endpoints: verify a signed offer and start a rollout, then pause, resume or abort it. Each is
+//! idempotent by rollout id.
 
 use super::ApiState;
 
@@ -21,7 +21,7 @@ use events::vocabulary::{
 use projector::view::RolloutView;
 use projector::{Decline, Projector, names};
 
-/// Rollouts of one answer.
+/// The maximum number of rollouts per response.
 const LIST_MAX: usize = 100;
 
 const UNCHECKED: &str = "`update_keys` is not set on this node, so it cannot check that the terminals pin the signing key; if they \
@@ -61,7 +61,7 @@ pub(super) async fn create(
     let (signed_offer, rules) = (body.offer.0.clone(), body.rules);
     let mut chosen = Vec::new();
     Refused::unless_at_most("rules.phases", rules.phases.len(), UPDATE_PHASES_MAX)?;
-    // Members of level 9 know only rollouts without a plan.
+    // Members at feature level 9 support only rollouts without a plan.
     let event = match body.plan {
         None if !super::levels::all_know(&state, 10) => {
             UpdateCreated { offer: signed_offer, rules, by, reason }.into()
@@ -84,7 +84,8 @@ pub(super) async fn create(
     Ok(Json(UpdateDone { warning, ..done }))
 }
 
-/// A warning if the artifact ran as another version. That is the way back, unless the artifact contains its version.
+/// Warns if the artifact was already installed as another version. That is how a rollback works, but it fails if the
+/// artifact embeds its version.
 fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
     let digest = HEXLOWER.encode(&offer.digest);
     let runs = |known: &RolloutView| {
@@ -98,7 +99,8 @@ fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
     ))
 }
 
-/// If the log refused a first phase because the offer is not for all of its devices, names one of those.
+/// If the projector declined a first phase because the offer does not cover all its devices, names one of them in the
+/// error.
 fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refused: Refused) -> Refused {
     if !refused.is(Decline::NotApplicable) {
         return refused;
@@ -141,7 +143,7 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
     Ok(RolloutPlan { first, not_before: not_before.unwrap_or_default(), windows, utc_offset_minutes })
 }
 
-/// The update key that a request names, if the terminals pin it as far as this node was told.
+/// Parses the request's update key, and checks it against the pinned keys in this node's configuration.
 fn update_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
     let why =
         "the update key is not listed in this node's configuration, so no terminal would accept the offer";

@@ -1,5 +1,5 @@
-//! The complete history of a device. The state keeps only its first and latest lines; the others come from folding
-//! the log a second time.
+//! Serves a device's complete history. The state keeps only the first and the latest entries, so the rest come from
+//! replaying the log.
 
 use super::ApiState;
 use super::extract::Id;
@@ -45,7 +45,7 @@ pub(super) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<()
     Ok(())
 }
 
-/// Blocks.
+/// Replays the log to collect a device's history. Blocking.
 fn fold_story(log: &HistoryReader, device: DeviceId, through: LogIndex) -> Result<Story, Refused> {
     let (mut fold, mut story) = (Projector::new(), WholeStory::of(device));
     log.try_read(0, through, |entry| {

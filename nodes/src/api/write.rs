@@ -1,4 +1,4 @@
-//! Writes: proposes events, and turns their outcomes into answers.
+//! The API's write path: proposes events, and converts their outcomes to responses.
 
 use super::ApiState;
 use super::access::{Caller, limit_reach, limit_shop};
@@ -13,7 +13,7 @@ use events::ids::LogIndex;
 use events::vocabulary::{Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteListed, WriteSubject};
 use projector::{Outcome, Outcomes};
 
-/// A name or a reason, in characters.
+/// The maximum length of a name or a reason, in characters.
 const WORDS_MAX: usize = 200;
 
 /// Commits one event.
@@ -21,10 +21,10 @@ pub(super) async fn commit(state: &ApiState, key: Option<WriteKeyed>, event: Eve
     commit_with(state, key, event, None).await.map(Json)
 }
 
-/// Commits one event, unless `subject` was changed after its sender read it.
+/// Commits one event, unless `subject` changed after the client read it.
 ///
-/// While older members run, the condition is ignored, as they do. This node cannot judge it alone: it would take the change
-/// of a repeated request for that of somebody else.
+/// While older members are running, the condition is ignored, because they ignore it too. This node cannot evaluate it
+/// alone: it would mistake the first attempt of a retried request for someone else's change.
 pub(super) async fn commit_unless_changed(
     state: &ApiState,
     key: Option<WriteKeyed>,
@@ -37,7 +37,7 @@ pub(super) async fn commit_unless_changed(
     done(index, outcomes.last().ok_or_else(no_outcome)?).map(Json)
 }
 
-/// Commits an event, and another one after it in the same entry. The answer is that to the first.
+/// Commits an event followed by another in the same entry. The response describes the first.
 pub(super) async fn commit_with(
     state: &ApiState,
     key: Option<WriteKeyed>,
@@ -63,8 +63,8 @@ fn no_outcome() -> Refused {
     Refused::malformed("the log returned no outcome for the event")
 }
 
-/// Gets events committed in one entry; with a key, once per key, whatever node it comes to. Returns the entry's index, or
-/// that of the first time if the request came before, and an outcome for each event.
+/// Commits events in one entry, at most once per idempotency key across all nodes. Returns the entry's index (for a
+/// retry, the original index) and an outcome for each event.
 pub(super) async fn propose(
     state: &ApiState,
     key: Option<WriteKeyed>,
@@ -81,7 +81,8 @@ pub(super) async fn propose(
     Ok((index, outcomes))
 }
 
-/// The one way from the API into the log, which gets the caller's name too. It does not wait until this node has applied the entry.
+/// The only path from the API into the log. It adds the caller's name for the audit log, and does not wait for this
+/// node to apply the entry.
 pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
     require_known(state, events)?;
     if let Some(caller) = state.caller() {
@@ -109,14 +110,14 @@ pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcome
     Ok(outcomes)
 }
 
-/// The event that precedes a write with an idempotency key. Older members know only the variant that is remembered
-/// for a short time.
+/// The event that precedes a write with an idempotency key. Older members support only the variant with a short
+/// retention.
 fn head(state: &ApiState, key: WriteKeyed) -> Event {
     let (older, event) = (RequestKeyed { key: key.key, content: key.bytes }, Event::from(key));
     if all_know(state, event.level()) { event } else { older.into() }
 }
 
-/// Turns an outcome into the answer to the write.
+/// Converts an outcome to the write's response.
 pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
     match outcome {
         Outcome::Duplicate => Ok(Done { index, duplicate: true, warning: None }),
@@ -135,8 +136,8 @@ pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
     }
 }
 
-/// Who did it and why, as the log keeps it. The authenticated caller's name comes first, so that the name in the
-/// request cannot hide it. A person acts only in the own name.
+/// Returns the author and reason to log. The authenticated caller's name comes first, so that the name in the request
+/// cannot hide it. A user can act only in their own name.
 pub(super) fn author_and_reason(
     caller: &Caller,
     by: Option<String>,
@@ -154,7 +155,7 @@ pub(super) fn author(caller: &Caller, by: Option<String>) -> Result<String, Refu
     })
 }
 
-/// A text by a person: not empty, and of bounded length.
+/// Validates free text: it must be non-empty and of bounded length.
 pub(super) fn words(field: &'static str, text: String) -> Result<String, Refused> {
     let length = text.chars().count();
     if text.chars().any(char::is_control) {
@@ -170,8 +171,8 @@ pub(super) fn words(field: &'static str, text: String) -> Result<String, Refused
     Ok(text)
 }
 
-/// The key that a request names in `field`, if it is one of those that the configuration lists; without a list any is.
-/// `why` and `what_to_do` are for another one.
+/// Parses the key in the request's `field`, and checks that the configuration lists it. If the list is empty, any key
+/// is accepted. `why` and `what_to_do` form the error for an unlisted key.
 pub(super) fn trusted_key(
     field: &'static str,
     given: &Base64,

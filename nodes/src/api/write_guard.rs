@@ -1,10 +1,10 @@
-//! Stands before the log for every write of the API, and knows no route. It answers a dry run, wants the number of a large
-//! change confirmed, and lets the projector decide whether a second approver is needed.
+//! Checks every API write before it is proposed, whatever its route. It answers dry runs, requires the caller to
+//! confirm the size of a bulk change, and lets the projector decide whether a second approver is needed.
 //!
 //! ```text
-//!   events ─▶ whom do they hit? ─▶ dry run ─▶ the impact, and nothing is written
+//!   events ─▶ compute the impact ─▶ dry run ─▶ return the impact, write nothing
 //!                   ├─▶ more than a few, and not confirmed ─▶ needs_number
-//!                   └─▶ WriteGuarded, events ─▶ the fold ─▶ done, or needs_second_person
+//!                   └─▶ WriteGuarded, events ─▶ projector ─▶ done, or needs_second_person
 //! ```
 
 use super::ApiState;
@@ -20,10 +20,10 @@ use projector::view::Impact;
 use projector::{Decline, Outcome, features};
 use std::collections::BTreeSet;
 
-/// The event that must stand before these events, if any. They begin after the idempotency key.
+/// Returns the guard event that must precede `events`, if any. `events` excludes the idempotency key.
 pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGuarded>, Refused> {
     let Some(caller) = state.caller() else { return Ok(None) };
-    // A confirmation has asked for its number already, and most undos only give back.
+    // An approval has already had its count confirmed, and most undos only restore service.
     let takes_something = || {
         events
             .iter()
@@ -41,11 +41,11 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
     let list = list(state);
     let mut what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
     let only_gives = what.is_empty();
-    // Without a list id, parts are joined by their words, which a renewal among cancellations must not change.
+    // Without a list id, parts are grouped by their description, which a renewal among cancellations must not change.
     if (only_gives || list.is_some()) && state.read(|fold| fold.has_level(features::BULK_LISTS)) {
         what.extend(events.iter().filter_map(gift_in_words).map(ToOwned::to_owned));
     }
-    // A part of a list that takes nothing away may have to wait with the other parts.
+    // A part of a list that removes no service may still have to await approval with the other parts.
     let first = events.iter().find(|event| in_words(event, now).is_some() || gift_in_words(event).is_some());
     let Some(first) = first.or(events.first()).filter(|_| !what.is_empty() || list.is_some()) else {
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
@@ -64,7 +64,8 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
             "upgrade all members (`muster cluster status` lists the older ones), then retry the request",
         ));
     }
-    // This node's state may be old, so under a limit the projector counts also what seems to hit nobody.
+    // This node's state may be stale, so if the caller has a limit, the projector also counts writes that seem to
+    // affect nothing.
     let is_part = || list.is_some() || state.read(|fold| fold.continues_large_change(&write));
     let is_counted = write.alone_max.is_some() && !only_gives;
     Ok((has_level && (impact.total() > FEW || is_counted || is_part())).then_some(write))
@@ -81,8 +82,8 @@ pub(super) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Result<(), R
     Err(Refused::conflict("dry_run", "this is a dry run", "nothing was changed"))
 }
 
-/// Refuses unless the confirmed number covers the impact, and is at least `least`. Terminals come and go while a person
-/// types, so 2 % more are covered too.
+/// Fails unless the confirmed count covers the impact, and is at least `least`. The fleet changes while a user types,
+/// so the impact may exceed the count by 2%.
 pub(super) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> Result<(), Refused> {
     let confirmed = confirmed(state).unwrap_or(0);
     if confirmed >= least && impact.count <= confirmed.saturating_add(confirmed / 50) {
@@ -98,7 +99,7 @@ pub(super) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> R
     Err(Refused(Refusal { impact: Some(Box::new(impact.clone())), ..refusal }))
 }
 
-/// Refuses a write that the projector did not let pass. `outcome` is that of its `WriteGuarded`.
+/// Returns an error if the projector blocked the write. `outcome` is the outcome of its `WriteGuarded` event.
 pub(super) async fn require_passed(
     state: &ApiState,
     (write, events): (&WriteGuarded, &[Event]),
@@ -125,13 +126,13 @@ pub(super) async fn require_passed(
     }))
 }
 
-/// For a write that adopts rules, since only its handler can try them.
+/// Records the impact of a write that adopts rules, which only its handler can evaluate.
 pub(super) fn note_hit_by_rules(state: &ApiState, count: u32) {
     state.write_request().into_iter().for_each(|request| request.noted.lock().hit_by_rules = count);
 }
 
-/// For a handler that writes in several entries: checks the number of all of them. If they need a second approver, the first
-/// one waits too.
+/// Checks the total impact of a write that spans several entries. If the total needs a second approver, the first entry
+/// waits too.
 pub(super) fn check_all_parts(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
     let impact = state.read(|fold| fold.harmed_by(events));
     let needs_second_person = alone_max(state, caller).is_some_and(|max| impact.count > max);
@@ -174,7 +175,8 @@ fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event:
     }
 }
 
-/// A write that may take something away, in a few words; none for any other. The parts of one list must get the same words.
+/// Briefly describes a write that may remove service, or returns `None`. All parts of one list must get the same
+/// description.
 fn in_words(event: &Event, now: Timestamp) -> Option<String> {
     let lasting = |until: Timestamp| {
         let seconds = until.millis_since(now).div_ceil(1_000);
@@ -221,7 +223,8 @@ fn in_words(event: &Event, now: Timestamp) -> Option<String> {
     })
 }
 
-/// A write that gives service, in a few words. Many of them are recorded, so that they can be undone.
+/// Briefly describes a write that grants service. Large numbers of these are recorded as a bulk change, so that they
+/// can be undone.
 const fn gift_in_words(event: &Event) -> Option<&'static str> {
     match event {
         Event::LicenseRenewed(_) => Some("renew licenses"),

@@ -1,4 +1,5 @@
-//! What a write says beside its body, whatever its route is: that it is a dry run, and which number its sender confirmed.
+//! Parses the options that every write accepts: whether it is a dry run, and the impact count that the client
+//! confirmed.
 
 use super::refusal::Refused;
 use super::shapes::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode};
@@ -15,8 +16,7 @@ use projector::view::Impact;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 
-/// Requests by POST that look at no `Idempotency-Key`, and have no dry run: they write nothing, or what they write twice does no
-/// harm.
+/// POST routes that ignore `Idempotency-Key` and have no dry run, because they write nothing or are harmless to repeat.
 pub(super) const WITHOUT_KEY: [&str; 9] = [
     "/v1/accounts",
     "/v1/checkpoints",
@@ -40,19 +40,20 @@ pub(super) struct WriteRequest {
     pub(super) noted: Mutex<Noted>,
 }
 
-/// What becomes known while the request is handled.
+/// Facts collected while the request is handled.
 pub(super) struct Noted {
-    /// The last right that the caller had to have.
+    /// The last permission that was required of the caller.
     pub(super) right: Right,
     /// See `WriteGuarded`.
     pub(super) hit_by_rules: u32,
-    /// What all entries of the request hit together, if it has several.
+    /// The total impact of the request, if it spans several entries.
     pub(super) hit_in_all: u32,
-    /// The answer to a dry run.
+    /// The response to a dry run.
     pub(super) impact: Option<Impact>,
 }
 
-/// Reads the extension. A dry run is answered with what the guard found, whatever its handler made of being stopped.
+/// Middleware that attaches the extension. For a dry run, it returns the impact that the write guard found, whatever
+/// the interrupted handler returned.
 pub(super) async fn read(
     State(right): State<Right>,
     request: Request,
@@ -92,7 +93,7 @@ pub(super) async fn read(
     Ok(impact.map_or(response, |impact| (StatusCode::ACCEPTED, Json(impact)).into_response()))
 }
 
-/// Also as people misspell it, since a dry run that is taken for a write does harm.
+/// Also accepts common misspellings, because mistaking a dry run for a real write is harmful.
 fn in_query(query: &str) -> Result<bool, Refused> {
     let mut is_dry_run = false;
     for pair in query.to_ascii_lowercase().split('&') {
@@ -107,7 +108,8 @@ fn in_query(query: &str) -> Result<bool, Refused> {
     Ok(is_dry_run)
 }
 
-/// Nodes of earlier versions refuse the field, and ignore the query. So the field is the safe way while one of them runs.
+/// Older nodes reject the body field but ignore the query parameter, so the field is the safe choice while any of them
+/// runs.
 async fn take_from_body(request: Request) -> Result<(Request, bool), Refused> {
     let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     if length.is_none_or(|length: usize| length > SEARCHED_BYTES_MAX) {

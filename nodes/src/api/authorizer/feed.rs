@@ -1,9 +1,9 @@
-//! The feed of who may play. It carries each device's current state instead of events, so a page can be repeated, and
-//! a reader can continue at any node.
+//! The device authorization feed. It carries each device's current state instead of events, so a page can be repeated,
+//! and a reader can continue at any node.
 //!
-//! A reader that is up to date gets the devices that recent entries changed. Otherwise the node scans the fleet for changes
-//! since the reader's last scan, page by page. Every reader gets such a scan once a minute, because a ban at the NATS auth
-//! callout also ends when the device's heartbeats arrive another way, which no entry lists as a change.
+//! A reader that is up to date gets the devices that recent entries changed. Otherwise the node scans the fleet for
+//! changes since the reader's last scan, page by page. Every reader gets such a scan once a minute, because a ban at
+//! the NATS auth callout also ends when the device's heartbeats arrive another way, which no entry lists as a change.
 
 use super::require_level;
 use crate::api::ApiState;
@@ -23,10 +23,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// An answer without changes comes after this time, which is less than a client waits before it asks another node.
+/// The long-poll timeout. It is shorter than the time after which a client tries another node.
 const WAIT_FOR_CHANGE: Duration = Duration::from_secs(1);
 const SCAN_EVERY_MILLIS: u64 = 60_000;
-/// The projector waits while a page is made, so a page lists and examines a bounded number of devices.
+/// Building a page blocks the projector, so a page lists and examines a bounded number of devices.
 const LISTED_MAX: usize = 5_000;
 const EXAMINED_MAX: u32 = 100_000;
 
@@ -46,7 +46,7 @@ pub struct FeedCursor {
     index: LogIndex,
     /// The log time at which its last complete scan began; zero before the first.
     scanned: Timestamp,
-    /// Of a scan in progress: when it began, and its next slot. The slot is zero if there is none.
+    /// The start time and next slot of the scan in progress. The slot is zero if no scan is in progress.
     began: Timestamp,
     next_slot: Slot,
 }
@@ -89,7 +89,7 @@ pub(in crate::api) async fn follow(
         Err(full) => return Ok(limits::refuse(&state, full, "feed requests")),
     };
     if cursor.is_some_and(|cursor| cursor.index > state.read(Projector::applied)) {
-        // Either this node is behind the reader's last one, or the log was restored from a backup.
+        // Either this node is behind the node that the reader used last, or the log was restored from a backup.
         freshness::require_current(&state).await?;
     }
     let deadline = tokio::time::Instant::now() + WAIT_FOR_CHANGE;
@@ -162,7 +162,7 @@ fn scan<'a>(fold: &'a Projector, cursor: &mut FeedCursor, page: &mut PageBuilder
             return Some(cursor.began);
         };
         cursor.next_slot += 1;
-        // A first listing leaves out the stock that was never sold.
+        // The initial listing omits stock that was never sold.
         let is_listed = match cursor.scanned {
             Timestamp::ZERO => device.service().reason != Some(ServiceReason::NoLicense),
             scanned => device.changed_at().is_none_or(|changed| changed >= scanned),

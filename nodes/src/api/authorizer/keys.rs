@@ -1,4 +1,4 @@
-//! The keys of authorizers, and their rotation.
+//! Endpoints that return and rotate the authorizers' keys.
 
 use super::require_level;
 use crate::api::ApiState;
@@ -17,7 +17,7 @@ use projector::AuthorizerKeyNumbers;
     responses((status = 200, body = AuthorizerKeys)))]
 pub(in crate::api) async fn show(state: ApiState) -> Answer<AuthorizerKeys> {
     require_level(&state)?;
-    // A node that is behind would hand out a key that was revoked, and to a login that was revoked.
+    // A lagging node could return a revoked key, or return keys to a revoked login.
     crate::api::freshness::require_current(&state).await?;
     let numbers = state.read(|fold| fold.authorizer_keys().clone());
     let failed = || Refused::new(RefusalCode::Unavailable, "key derivation failed", "try another node");

@@ -23,7 +23,7 @@ impl LogBudgets {
         self.0.lock().keys().any(|login| login.eq_ignore_ascii_case(name))
     }
 
-    /// Takes the bytes for up to `wanted` entries, and returns how many may be logged.
+    /// Deducts the bytes for up to `wanted` entries from the budget, and returns how many may be logged.
     pub(super) fn take(&self, login: &str, instance: &str, wanted: usize, now: Timestamp) -> usize {
         let mut logins = self.0.lock();
         let instances = logins.entry(login.to_owned()).or_default();
@@ -45,7 +45,7 @@ impl LogBudgets {
 mod tests {
     use super::*;
 
-    /// The bytes that a reporter gets logged in an hour if it sends a full report every `every` milliseconds.
+    /// The bytes logged in an hour for a reporter that sends a full report every `every` milliseconds.
     fn logged(every: usize, instance: impl Fn(u64) -> String) -> u64 {
         let budgets = LogBudgets::default();
         let taken = (0..HOUR_MILLIS).step_by(every).map(|millis| {

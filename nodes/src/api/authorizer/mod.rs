@@ -1,4 +1,4 @@
-//! The routes of authorizers.
+//! The endpoints that authorizers call.
 
 pub(super) mod feed;
 pub(super) mod keys;

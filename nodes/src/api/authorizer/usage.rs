@@ -1,4 +1,5 @@
-//! Usage reports: the node keeps what is unusual, replaces addresses by digests, and logs a bounded part.
+//! Processes usage reports. The node keeps only the anomalies, replaces addresses with digests, and logs a bounded
+//! number of entries.
 
 use super::require_level;
 use crate::api::ApiState;
@@ -20,7 +21,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 const INSTANCE_BYTES_MAX: usize = 64;
-/// Sessions that are compared with the state at once, while the projector waits.
+/// Sessions compared with the state per read, which blocks the projector.
 const SESSIONS_AT_ONCE: usize = 1_000;
 
 /// Reports how devices used the service. Detection rules (scenarios) receive the logged observations as `service_…` signals.
@@ -62,7 +63,7 @@ pub(in crate::api) async fn report(
     Ok(Json(receipt))
 }
 
-/// The entries that a report gives, the most important first: the kinds take turns, so that one attack cannot hide
+/// Converts a report to log entries, most important first. Kinds are interleaved so that one attack cannot hide
 /// another, and within a kind the largest amounts come first.
 #[must_use]
 pub fn usage_entries(

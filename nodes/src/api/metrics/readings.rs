@@ -1,7 +1,7 @@
-//! Metrics as OpenMetrics text. Names carry their unit; labels are of a bounded number, and none names a device, a
-//! license or a source.
+//! Renders metrics as OpenMetrics text. Names include their unit. Labels have bounded cardinality, and none identifies
+//! a device, a license or a source.
 //!
-//! The table of names stands in `docs/metrics.md` beside this crate's manifest; a test holds it against what is served.
+//! `docs/metrics.md` lists the metrics, and a test compares that list with what the node serves.
 
 use crate::api::census::FleetCounts;
 use crate::api::troubles::readiness::hanging_disk;
@@ -25,10 +25,10 @@ use prometheus_client::registry::{Registry, Unit};
 use std::fmt;
 use std::path::Path;
 
-/// The text of one scrape. Blocking: it asks the disk.
+/// Renders one scrape. Blocking: it accesses the disk.
 ///
-/// A watched value is borrowed for one statement only: a longer borrow would block its writer, and the next borrow of the
-/// same value would wait for that writer for ever.
+/// Each `watch` value is borrowed for one statement only. A longer borrow would block its writer, and the next borrow
+/// of the same value would then deadlock with that writer.
 pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fmt::Error> {
     let mut page = Page::default();
     raft(&state.deps, &mut page);
@@ -249,7 +249,7 @@ fn webhooks(deps: &ApiDeps, page: &mut Page) {
     );
 }
 
-/// Refusals under one name with their reasons; every other counter under its own.
+/// Exports rejections as one metric labeled by reason, and every other counter under its own name.
 fn counters(state: &ApiState, page: &mut Page) {
     let mut refused = Vec::new();
     for (name, count) in state.counters_by_name() {
@@ -331,7 +331,7 @@ impl Collector for Page {
     }
 }
 
-/// Bytes of the files in a folder; one that cannot be read has none.
+/// The total size of the files in a directory, or 0 if it cannot be read.
 fn size_of(folder: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
     entries

@@ -1,5 +1,5 @@
-//! Completes the document: what all routes have in common and, for client generators, a name for each operation and
-//! variant and a description of each answer.
+//! Post-processes the OpenAPI document. It adds what all routes have in common and, for client generators, a name for
+//! each operation and variant and a description of each response.
 
 use crate::api::clock_times;
 use crate::api::own_writes::MIN_INDEX;
@@ -8,14 +8,14 @@ use crate::api::write_request::WITHOUT_KEY;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// Names of handlers that say nothing without their part of the API.
+/// Handler names that are ambiguous without the name of their resource.
 const BARE: [&str; 17] = [
     "show", "list", "create", "pause", "resume", "abort", "transfer", "renew", "suspend", "reissue", "add",
     "remove", "issue", "void", "sign", "cancel", "replace",
 ];
 const SCHEMAS: &str = "#/components/schemas/";
 
-/// Completes a document that utoipa made of the handlers.
+/// Completes the document that utoipa generated from the handlers.
 pub(super) fn complete(document: &mut Value) {
     let mut sent = BTreeSet::new();
     for (path, operations) in members_of(&mut document["paths"]) {
@@ -61,7 +61,7 @@ fn members_of(value: &mut Value) -> impl Iterator<Item = (&String, &mut Value)> 
     value.as_object_mut().into_iter().flatten()
 }
 
-/// What a path is about, in the singular: `license` of `/v1/licenses/{id}/renew`.
+/// The resource of a path, in the singular: `license` for `/v1/licenses/{id}/renew`.
 fn noun_of(path: &str) -> String {
     let segment = path.split('/').nth(2).unwrap_or_default();
     match segment.strip_suffix("ies") {
@@ -93,7 +93,7 @@ fn shorten_summary(operation: &mut Value) {
     }
 }
 
-/// It follows the parameters of the path: generated clients take them in this order.
+/// Adds the header after the path parameters, because generated clients take their arguments in this order.
 fn add_idempotency_key(operation: &mut Value) {
     let schema = json!({ "type": ["string", "null"] });
     let mut parameters = operation["parameters"].as_array().cloned().unwrap_or_default();
@@ -105,7 +105,8 @@ fn add_idempotency_key(operation: &mut Value) {
     operation["parameters"] = parameters.into();
 }
 
-/// What every write takes for bulk changes. These come last, so that calls of generated clients stay as they are.
+/// Adds the bulk change parameters that every write accepts. They come last, so that existing calls of generated
+/// clients still work.
 fn add_dry_run(operation: &mut Value) {
     let dry_run = json!({
         "name": DRY_RUN,
@@ -141,7 +142,7 @@ fn add_dry_run(operation: &mut Value) {
         json!({ "description": "Dry run: nothing was written", "content": impact });
 }
 
-/// What every read takes, whatever its own query is.
+/// Adds the parameters that every read accepts.
 fn add_read_parameters(operation: &mut Value) {
     let current = json!({
         "name": "Muster-Read",
@@ -165,7 +166,7 @@ fn add_read_parameters(operation: &mut Value) {
     }
 }
 
-/// OpenAPI demands a description of each answer.
+/// OpenAPI requires a description for each response.
 fn describe_answers(operation: &mut Value) {
     for (status, answer) in members_of(&mut operation["responses"]) {
         let words = if status == "default" { "Error; `code` and `reason` give the cause" } else { "Done" };
@@ -210,9 +211,9 @@ fn name_variants(name: &str, schema: &mut Value, named: &mut Map<String, Value>)
     schema["oneOf"] = kept.into();
 }
 
-/// What stands within a variant, as in `{"transferred": {"from": …, "to": …}}`.
+/// Names the schemas nested in a variant, as in `{"transferred": {"from": …, "to": …}}`.
 fn name_contents(variant: &str, schema: &mut Value, named: &mut Map<String, Value>) {
-    // An index would add what is not there, as null.
+    // Indexing would insert a null for a missing key.
     for (_, property) in schema.get_mut("properties").into_iter().flat_map(members_of) {
         if property.get("properties").is_some() {
             let own = format!("{variant}Data");

@@ -1,4 +1,4 @@
-//! Callers: who they are, what they did, and whose login is revoked.
+//! Types for caller identity, the audit log and login revocation.
 
 use super::Cursor;
 use super::pages::page_query;
@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::{IntoParams, ToSchema};
 
-/// With this header the console names the [`Person`] for whom it asks.
+/// The header in which the console names the [`Person`] on whose behalf it acts.
 pub const PERSON_HEADER: &str = "muster-person";
-/// The name of a person, in bytes.
+/// The maximum length of a user's name, in bytes.
 pub const PERSON_NAME_BYTES_MAX: usize = 128;
 
-/// Somebody who logged in at the console. As a header: `kim@example.com support,billing`.
+/// A user who logged in to the console. The header format is `kim@example.com support,billing`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
     pub name: String,
@@ -23,7 +23,7 @@ pub struct Person {
 }
 
 impl Person {
-    /// A name is visible ASCII, so that no two names look the same in the log. Capitals do not count.
+    /// A name must be visible ASCII, so that no two names look the same in the log. Names are case-insensitive.
     pub fn new(name: &str, jobs: BTreeSet<Job>) -> Result<Self, String> {
         if !(1..=PERSON_NAME_BYTES_MAX).contains(&name.len())
             || !name.bytes().all(|byte| byte.is_ascii_graphic())
@@ -117,16 +117,16 @@ pub struct CallerAccess {
 }
 
 page_query! {
-    /// Which changes. The latest first.
+    /// Filters for the audit log, which is listed newest first.
     AuditQuery {
-        /// Those of this person, token or certificate.
+        /// Only changes made by this user, token or certificate.
         name: String,
-        /// Those that concern this device.
+        /// Only changes that affect this device.
         device: DeviceId,
-        /// Those at this time or later.
+        /// Only changes made at or after this time.
         #[serde(deserialize_with = "super::moment::given")]
         since: Timestamp,
-        /// Those before this time.
+        /// Only changes made before this time.
         #[serde(deserialize_with = "super::moment::upper_bound")]
         before: Timestamp,
     }

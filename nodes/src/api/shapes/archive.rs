@@ -1,4 +1,4 @@
-//! How a node's archive stands.
+//! The status of a node's archive.
 
 use crate::telemetry::measures::ArchiveReport;
 use serde::{Deserialize, Serialize};

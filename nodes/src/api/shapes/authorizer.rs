@@ -1,4 +1,4 @@
-//! What authorizers and nodes exchange: keys, the feed of who may play, and usage reports.
+//! Types that authorizers and nodes exchange: keys, the device authorization feed, and usage reports.
 
 use super::Base64;
 use events::ids::{ClusterId, DeviceId, LicenseId, LogIndex};
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// Violations of one usage report.
+/// The maximum number of violations in a usage report.
 pub const VIOLATIONS_MAX: usize = 3_000;
-/// Sessions of one usage report.
+/// The maximum number of sessions in a usage report.
 pub const SESSIONS_MAX: usize = 20_000;
 
 /// The authorizers' keys. Keep them secret.

@@ -1,4 +1,4 @@
-//! Bans of sources.
+//! Types for bans of NATS users (sources).
 
 use super::Cursor;
 use super::pages::page_query;
@@ -30,9 +30,9 @@ pub struct UnbanSource {
 }
 
 page_query! {
-    /// Which bans. In the order in which they were ordered.
+    /// Filters for bans, which are listed oldest first.
     BanQuery {
-        /// The ban of this source: `<region>.<source>`, or the name alone for all regions.
+        /// Only the ban on this source: `<region>.<source>`, or the name alone for all regions.
         source: SourceId,
     }
 }

@@ -1,13 +1,13 @@
-//! Dates and times as people and programs write them: RFC 3339, ISO 8601 without separators, and their shorter forms. What
-//! has no offset is UTC.
+//! Parses dates and times: RFC 3339, ISO 8601 without separators, and their shorter forms. A time without an offset is
+//! UTC.
 
 use events::time::Timestamp;
 use std::time::UNIX_EPOCH;
 
-/// What a text means.
+/// A parsed date or time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DayOrMoment {
-    /// A day, by its beginning.
+    /// A date, represented by the start of that day.
     Day(Timestamp),
     Moment(Timestamp),
 }

@@ -1,4 +1,4 @@
-//! Activation codes: issued, found and voided.
+//! Types for issuing, looking up and voiding activation codes.
 
 use events::ids::{CodeBatchId, LogIndex};
 use events::vocabulary::license::Plan;

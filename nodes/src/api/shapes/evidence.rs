@@ -1,4 +1,4 @@
-//! The log as evidence: signed heads of it, proofs; and under which keys its secrets are kept.
+//! Types for signed checkpoints, Merkle proofs and key usage.
 
 use events::ids::{Generation, LogIndex};
 use events::time::Timestamp;
@@ -57,8 +57,8 @@ pub enum CheckpointVerdict {
     Unknown,
 }
 
-/// What a proof is to show: an entry (`index`), one item of an entry's batch (`index` and `item`), or that the log only grew
-/// since it had so many entries (`since`).
+/// Selects what to prove: the inclusion of an entry (`index`), the inclusion of one item of an entry's batch (`index`
+/// and `item`), or that the log was only appended to since it had a given number of entries (`since`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AskProof {
@@ -91,7 +91,8 @@ pub struct KeyUse {
 }
 
 impl KeyUse {
-    /// Whether terminals are lost without the key. Earlier sessions of a terminal are kept only to recognise its copies.
+    /// Whether terminals would be lost without the key. A terminal's earlier sessions are kept only to recognize its
+    /// clones.
     #[must_use]
     pub fn is_needed(&self) -> bool {
         self.terminals.unwrap_or(self.secrets) > 0

@@ -1,12 +1,12 @@
-//! Names of the headers that muster adds to HTTP. Nodes of earlier versions ignore them.
+//! Muster's custom HTTP headers. Older nodes ignore them.
 
-/// Of a request, with the value `current`: the node first makes sure that it knows every change that was confirmed.
+/// Request header. With the value `current`, the node first makes sure that it has applied every acknowledged write.
 pub const READ_HEADER: &str = "muster-read";
-/// Of an answer whose state may lack changes: the age of that state in seconds.
+/// Response header, set if the state may be stale: the age of that state in seconds.
 pub const STATE_AGE_HEADER: &str = "muster-state-age";
-/// Of a write: how many terminals, codes and units its sender knows that it hits.
+/// Write header: the number of affected terminals, codes and units that the client confirms.
 pub const CONFIRMED_HEADER: &str = "muster-confirmed";
-/// Of a write: it is declined if its subject was changed after this log index.
+/// Write header: the write is declined if its subject changed after this log index.
 pub const UNCHANGED_SINCE_HEADER: &str = "muster-unchanged-since";
-/// Of a write: an id that the client gives to all parts of one list, so that they are one bulk change.
+/// Write header: an id that the client sends with all parts of one list, so that they form one bulk change.
 pub const LIST_HEADER: &str = "muster-list";

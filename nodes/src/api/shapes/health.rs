@@ -1,4 +1,4 @@
-//! Answers of the health checks.
+//! Health check responses.
 
 use super::TroubleView;
 pub use crate::troubles::NotReadyCode;
@@ -6,7 +6,7 @@ use events::ids::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The process answers, and neither storage nor raft has failed.
+/// Whether the process responds, and neither storage nor Raft has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Live)]
 pub struct Liveness {

@@ -1,4 +1,4 @@
-//! Bulk changes: writes that hit many terminals.
+//! Types for bulk changes: writes that affect many terminals.
 
 use super::Cursor;
 use super::pages::page_query;
@@ -7,14 +7,15 @@ use projector::view::{LargeChangeStanding, LargeChangeView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// A parameter of the query or a field of the body, of every write: say whom it would hit, and write nothing.
+/// A query parameter or body field that every write accepts. It reports what the write would affect, without applying
+/// it.
 pub const DRY_RUN: &str = "dry_run";
 
 page_query! {
-    /// Which bulk changes. The latest first.
+    /// Filters for bulk changes, which are listed newest first.
     LargeChangeQuery {
         standing: LargeChangeStanding,
-        /// Only those that wait, and those that can be undone and were made within a day.
+        /// Only pending changes, and changes from the last day that can be undone.
         current: bool,
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of a license by a person. `by` is who asked for it; the caller if left out.
+//! Types for manual license changes. `by` is who requested the change, and defaults to the caller.
 
 use super::{PlainCode, moment};
 use events::ids::{DeviceId, LicenseId, LogIndex};

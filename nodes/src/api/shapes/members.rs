@@ -1,4 +1,4 @@
-//! The cluster's members, and changes of them.
+//! Types for cluster members and membership changes.
 
 use events::ids::{LogIndex, NodeId, RegionName};
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ pub struct RemoveMember {
     pub reason: String,
 }
 
-/// The nodes' data was put back from a backup.
+/// Declares that the nodes' data was restored from a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Restored)]

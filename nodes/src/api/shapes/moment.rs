@@ -1,4 +1,5 @@
-//! Times in requests: milliseconds since 1970, or text in RFC 3339 as answers have it. Without an offset it is UTC.
+//! Deserializes times in requests: milliseconds since 1970, or RFC 3339 text as in responses. A time without an offset
+//! is UTC.
 
 use super::calendar::{self, DayOrMoment};
 use events::time::Timestamp;
@@ -10,12 +11,12 @@ pub(super) fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::E
     from.deserialize_any(TimeVisitor)?.ok_or_else(|| D::Error::custom(format_args!("expected {EXPECTED}")))
 }
 
-/// As [`read`]; nothing for `null`.
+/// Like [`read`], but returns `None` for `null`.
 pub(super) fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
     from.deserialize_any(TimeVisitor)
 }
 
-/// As [`given`], for the end of a period. A time in seconds would be in 1970, and select nothing.
+/// Like [`given`], for the end of a period. A time mistakenly given in seconds would fall in 1970, and select nothing.
 pub(super) fn upper_bound<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
     match given(from)?.map(Timestamp::as_millis) {
         Some(seconds @ 1_000_000_000..100_000_000_000) => {

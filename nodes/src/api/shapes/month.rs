@@ -1,4 +1,4 @@
-//! A calendar month in UTC, as people write it.
+//! Parses and formats a calendar month in UTC.
 
 use super::calendar::{self, DayOrMoment};
 use events::text::{is_blank, is_dash, trim};

@@ -1,5 +1,5 @@
-//! Pages of lists, and their filters. A page holds at most 1000 items; a cursor continues the query that gave it, and
-//! no other. A page may be short although there are more: `next` alone says whether there are.
+//! Paginated lists and their filters. A page has at most 1000 items, and a cursor is valid only for the query that
+//! returned it. A short page does not mean the end of the list; only `next` indicates whether more items follow.
 
 use super::moment;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LogIndex, LotId, RegionName, SourceId};
@@ -18,7 +18,7 @@ use utoipa::{IntoParams, ToSchema};
 #[serde(transparent)]
 pub struct Cursor(pub String);
 
-/// The query of a list: a page of it, and conditions that must all hold if they are given.
+/// Defines the query type of a list: pagination parameters, and optional filters that must all match.
 macro_rules! page_query {
     ($(#[$($doc:tt)*])* $name:ident { $($(#[$($about:tt)*])* $field:ident: $type:ident,)* }) => {
         $(#[$($doc)*])*
@@ -26,10 +26,10 @@ macro_rules! page_query {
         #[serde(deny_unknown_fields, default)]
         #[into_params(parameter_in = Query)]
         pub struct $name {
-            /// `next` of the page before.
+            /// The `next` cursor from the previous page.
             #[serde(skip_serializing_if = "Option::is_none")]
             pub after: Option<Cursor>,
-            /// Items of a page, 1 to 1000; 100 if left out.
+            /// Items per page, from 1 to 1000. Defaults to 100.
             #[serde(skip_serializing_if = "Option::is_none")]
             #[param(minimum = 1, maximum = 1000)]
             pub limit: Option<usize>,
@@ -45,40 +45,41 @@ macro_rules! page_query {
 pub(super) use page_query;
 
 page_query! {
-    /// Which devices: all conditions that are given must hold.
+    /// Filters for devices. All given filters must match.
     DeviceQuery {
         legitimacy: Legitimacy,
         lot: LotId,
-        /// The source that spoke last for the device: `<region>.<source>`, or the name alone for all regions.
+        /// The source that the device last used: `<region>.<source>`, or the name alone for all regions.
         source: SourceId,
-        /// An open flag of this kind on the device.
+        /// Only devices with an open flag of this kind.
         flag: FlagKind,
-        /// The state of the license that the device has.
+        /// The state of the device's license.
         license: LicenseState,
-        /// Devices that spoke before and missed more than three heartbeats; `false` for the others.
+        /// `true` for previously seen devices that missed more than three heartbeats; `false` for the others.
         silent: bool,
-        /// Devices whose activation a restore has lost, and that need their code again.
+        /// Devices whose activation was lost in a restore, and that need their code again.
         activation_lost: bool,
-        /// The region that the device spoke in last.
+        /// The region in which the device was last seen.
         region: RegionName,
-        /// Devices with this whole label, in any case.
+        /// Only devices with exactly this label. Case-insensitive.
         label: String,
-        /// Devices whose license has this whole reference, in any case.
+        /// Only devices whose license has exactly this reference. Case-insensitive.
         reference: String,
         /// Devices that run this version.
         firmware: u32,
-        /// Devices that were heard, and run a lower version.
+        /// Only previously seen devices that run a lower version.
         firmware_below: u32,
-        /// As `service.may_play`.
+        /// Filters by `service.may_play`.
         may_play: bool,
-        /// Only what changed at this time or later: `as_of` of the last reading, or 0 for the first one.
+        /// Only devices that changed at or after this time. Pass `as_of` from the previous poll, or 0 for the first
+        /// poll.
         #[serde(deserialize_with = "moment::given")]
         changed_since: Timestamp,
-        /// `imported` if left out.
+        /// The sort order. Defaults to `imported`.
         order: DeviceOrder,
-        /// The other way round.
+        /// Reverses the sort order.
         descending: bool,
-        /// As `service.reason`.
+        /// Filters by `service.reason`.
         reason: String,
         hardware_key: HardwareKeyFilter,
     }
@@ -121,10 +122,10 @@ pub struct DevicePage {
 }
 
 page_query! {
-    /// Which flags. The latest first.
+    /// Filters for flags, which are listed newest first.
     FlagQuery {
-        /// `true`: only flags that nobody closed; `false`: only closed ones, but all for a client without `User-Agent`;
-        /// all if left out.
+        /// `true` for open flags and `false` for closed ones; all flags if omitted. For a client without a
+        /// `User-Agent`, `false` also lists all flags.
         open: bool,
         kind: FlagKind,
         /// Flags on this device.
@@ -158,27 +159,29 @@ pub struct FlagPage {
 }
 
 page_query! {
-    /// Which licenses.
+    /// Filters for licenses.
     LicenseQuery {
         state: LicenseState,
         reseller: String,
         /// The license of this device.
         device: DeviceId,
-        /// Licenses of codes of this issue.
+        /// Only licenses created by codes from this batch.
         batch: CodeBatchId,
-        /// Licenses with this whole reference of a customer or an order, in any case.
+        /// Only licenses with exactly this customer or order reference. Case-insensitive.
         reference: String,
-        /// Licenses that end before this time, in milliseconds since 1970 or RFC 3339; none that are without end.
+        /// Only licenses that end before this time, in milliseconds since 1970 or RFC 3339. Excludes licenses that
+        /// never expire.
         #[serde(deserialize_with = "moment::upper_bound")]
         ends_before: Timestamp,
         /// Licenses that were cancelled and not renewed since, ended or not; `false` for the others.
         cancelled: bool,
-        /// Only what changed at this time or later: `as_of` of the last reading, or 0 for the first one.
+        /// Only licenses that changed at or after this time. Pass `as_of` from the previous poll, or 0 for the first
+        /// poll.
         #[serde(deserialize_with = "moment::given")]
         changed_since: Timestamp,
-        /// `created` if left out. By `expires`, those without end come last.
+        /// The sort order. Defaults to `created`. With `expires`, licenses that never expire come last.
         order: LicenseOrder,
-        /// The other way round.
+        /// Reverses the sort order.
         descending: bool,
     }
 }
@@ -204,13 +207,13 @@ pub struct LicensePage {
 }
 
 page_query! {
-    /// Which orders. The latest first.
+    /// Filters for commands, which are listed newest first.
     OperationQuery {
-        /// `true`: only orders that are not settled; `false`: only settled ones, but all for a client without
-        /// `User-Agent`; all if left out.
+        /// `true` for pending commands and `false` for completed ones; all commands if omitted. For a client without a
+        /// `User-Agent`, `false` also lists all commands.
         open: bool,
         kind: OperationKind,
-        /// Orders for this device.
+        /// Only commands for this device.
         device: DeviceId,
     }
 }

@@ -58,11 +58,11 @@ pub struct AdoptPolicies {
 }
 
 page_query! {
-    /// Which cases: all conditions that are given must hold. The latest first.
+    /// Filters for cases, which are listed newest first. All given filters must match.
     CaseQuery {
-        /// True: only those in force, or in which people are asked. False: only those that ended.
+        /// `true` for cases that are in force or awaiting approval; `false` for cases that have ended.
         open: bool,
-        /// `true`: only those in which people are asked to allow a step; `false`: only the others.
+        /// `true` for cases with a step that is awaiting approval; `false` for the others.
         asks: bool,
         kind: FlagKind,
         device: DeviceId,
@@ -117,13 +117,13 @@ pub struct DecidedCase {
 }
 
 page_query! {
-    /// Which steps that the breaker holds: all conditions that are given must hold.
+    /// Filters for the steps that the circuit breaker is holding. All given filters must match.
     HeldQuery {
-        /// Only those that this policy wants.
+        /// Only steps of this policy.
         policy: String,
-        /// Only because of findings of this kind.
+        /// Only steps for flags of this kind.
         kind: FlagKind,
-        /// Only because of findings of this scenario.
+        /// Only steps for flags that this scenario raised.
         scenario: String,
     }
 }

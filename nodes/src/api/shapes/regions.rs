@@ -1,4 +1,4 @@
-//! How far the members are apart, and which NATS server each uses.
+//! Status types for round-trip times between members, and for the NATS server that each uses.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

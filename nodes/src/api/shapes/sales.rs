@@ -1,4 +1,4 @@
-//! What was sold under a reference, and lists of changes.
+//! Types for codes sold under a reference, and for multi-row writes.
 
 use super::pages::page_query;
 use super::{CodeFate, Cursor, FoundDevice, PlainCode, Refusal, VoidCode};
@@ -8,13 +8,13 @@ use projector::view::{CodeBatchView, LicenseView, ResellerView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// Rows of a list in one request.
+/// The maximum number of rows per request.
 pub const ROWS_MAX: usize = 1_000;
 
 page_query! {
-    /// Which codes. In the order of their issue.
+    /// Selects codes, which are listed in the order in which they were issued.
     SaleQuery {
-        /// The whole reference of an order or a customer, in any case.
+        /// The complete order or customer reference. Case-insensitive.
         #[param(required = true)]
         reference: String,
     }
@@ -30,11 +30,11 @@ pub struct SalePage {
 }
 
 page_query! {
-    /// Which code batches.
+    /// Filters for code batches.
     BatchQuery {
-        /// The whole name, in any case.
+        /// The reseller's complete name. Case-insensitive.
         reseller: String,
-        /// The latest first.
+        /// Lists the newest batch first.
         descending: bool,
     }
 }

@@ -1,4 +1,4 @@
-//! Scenarios as operators see and adopt them.
+//! Types for listing, testing and adopting detection rules (scenarios).
 
 use super::moment;
 use events::time::Timestamp;

@@ -1,4 +1,4 @@
-//! What a search finds.
+//! Search queries and results.
 
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, LicenseId, SourceId};

@@ -1,4 +1,5 @@
-//! Plan changes, pauses, top-ups, conversions, undo and the stolen mark. `by` is who asked for it; the caller if left out.
+//! Types for plan changes, pauses, top-ups, conversions, undo and the stolen mark. `by` is who requested the change,
+//! and defaults to the caller.
 
 use super::{LicenseDone, PlainCode, moment};
 use events::ids::{DeviceId, LicenseId, LogIndex};

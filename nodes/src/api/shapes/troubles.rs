@@ -1,4 +1,4 @@
-//! What is wrong now.
+//! Health issues as the API reports them.
 
 use crate::troubles::{Finding, NotReadyCode, Seen, Severity};
 use serde::{Deserialize, Serialize};

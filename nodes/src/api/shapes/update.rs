@@ -1,4 +1,5 @@
-//! Rollouts of software update, as people start, see and stop them. `by` is who asks, the caller itself if left out.
+//! Types for starting, viewing and stopping software rollouts. `by` is who requested the change, and defaults to the
+//! caller.
 
 use super::pages::page_query;
 use super::{Base64, Cursor, moment};
@@ -91,7 +92,7 @@ pub struct UpdateList {
     pub left_out: u64,
 }
 
-/// Which devices of a rollout.
+/// Selects devices of a rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AskUpdateDevices {
@@ -125,11 +126,11 @@ pub struct ChangeGroup {
 }
 
 page_query! {
-    /// Which groups. In the order of their names.
+    /// Filters for groups, which are sorted by name.
     GroupQuery {
         /// Only the group of this name.
         group: String,
-        /// `false`: without their devices, only with their `count`.
+        /// `false` omits each group's devices, and returns only its `count`.
         devices: bool,
     }
 }

@@ -1,4 +1,4 @@
-//! Terminals that are silent because of a ban are no fault of NATS or the network, so nobody is sent to look there.
+//! Attributes silent terminals to bans, so that operators do not look for a fault in NATS or the network.
 
 use super::measured::unusually_silent;
 use crate::api::census::FleetCounts;
@@ -7,7 +7,7 @@ use crate::troubles::{
     TERMINALS_SILENT,
 };
 
-/// Replaces the health issues of silence that bans explain. An outage beside a ban keeps its own trouble.
+/// Replaces the silent-terminal health issues that bans explain. An outage that coincides with a ban is still reported.
 pub(super) fn explain_silence(found: &mut Vec<Finding>, counted: &FleetCounts) {
     let Some((largest, _)) = counted.banned.iter().max_by_key(|(_, count)| **count) else { return };
     let banned: u64 = counted.banned.values().sum();

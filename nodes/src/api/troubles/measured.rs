@@ -1,4 +1,4 @@
-//! The health issues that a node detects in what its status does not contain.
+//! Detects health issues from measurements that are not part of the node's status.
 
 use super::reported::FLEET_MIN;
 use crate::api::ApiState;
@@ -53,8 +53,8 @@ fn late_deliveries(
     Some(format!("the receiver {name} has not accepted an event from {since}, which blocks all later events"))
 }
 
-/// In many fleets people switch a large part of the devices off every night, so twice the number of a day ago is usual. A
-/// whole region that is silent never becomes usual.
+/// In many fleets a large share of the devices is switched off every night, so up to twice the previous day's count is
+/// normal. A completely silent region is never normal.
 pub(super) fn unusually_silent(counted: &FleetCounts) -> Option<String> {
     let (mut all, mut count, mut regions) = (0, 0, Vec::new());
     for (region, &RegionTerminals { heard, silent }) in &counted.terminals {

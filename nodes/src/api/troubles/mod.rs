@@ -1,14 +1,14 @@
-//! Detects this node's health issues (`crate::troubles` has the list), and writes their beginning and end to the log.
+//! Detects this node's health issues (listed in `crate::troubles`), and logs when each begins and ends.
 //!
-//! | file | looks at |
+//! | File | Checks |
 //! |---|---|
-//! | `readiness` | what keeps the node from serving now, and the board |
+//! | `readiness` | what currently prevents the node from serving, and the `TroubleBoard` |
 //! | `reported` | the node's status |
-//! | `measured` | what the status does not contain |
-//! | `banned` | whether a ban is why terminals are silent |
-//! | `restore` | whether a restore is why terminals are silent |
-//! | `times` | an older disk, and clocks that went ahead |
-//! | `trends` | how the status changes |
+//! | `measured` | measurements that are not in the status |
+//! | `banned` | whether a ban explains silent terminals |
+//! | `restore` | whether a restore explains silent terminals |
+//! | `times` | a rolled-back disk, and clocks that jumped ahead |
+//! | `trends` | how the status changes over time |
 
 mod banned;
 mod measured;
@@ -33,12 +33,12 @@ use std::time::Duration;
 use trends::{Sample, Trends};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A health issue is logged at this look, so that an election or a reconnection is not.
+/// A health issue is logged after this many consecutive checks, so that an election or a reconnect is not logged.
 const LOGGED_AT_LOOK: u32 = 3;
-/// It is logged again after so many looks, if its text changed.
+/// An issue is logged again after this many checks, if its text changed.
 const LOOKS_PER_LINE: u32 = 60;
 
-/// While the first exists, the second would add nothing.
+/// In each pair, the first issue makes the second redundant.
 static INCLUDES: [(&Trouble, &Trouble); 12] = [
     (&ARCHIVE_MISSING, &ARCHIVE_FAILS),
     (&NATS_FULL, &NATS_SERVER_FAILS),
@@ -54,7 +54,7 @@ static INCLUDES: [(&Trouble, &Trouble); 12] = [
     (&TERMINALS_SILENT, &DEVICES_SILENT),
 ];
 
-/// All health issues of this node now, in the order of the list.
+/// Returns this node's current health issues, in the order of the list.
 pub(super) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> Vec<Finding> {
     let mut found = readiness::troubles(state);
     found.extend(troubles_in(status));
@@ -73,7 +73,7 @@ pub(super) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> V
     found
 }
 
-/// Looks once a second, also while nobody asks.
+/// Checks for health issues once a second, even if no client asks.
 pub(super) async fn watch(state: ApiState) {
     let (mut trends, mut log) = (Trends::default(), TroubleLog::default());
     loop {
@@ -89,7 +89,7 @@ pub(super) async fn watch(state: ApiState) {
     }
 }
 
-/// By code, the looks that a health issue has lasted, and its last line.
+/// For each code, the number of checks that the issue has lasted, and its last log line.
 #[derive(Default)]
 struct TroubleLog(BTreeMap<&'static str, (u32, Option<String>)>);
 

@@ -1,4 +1,5 @@
-//! What keeps this node from serving now. Health checks ask without a token, so all of this is cheap.
+//! Detects what currently prevents this node from serving. Health checks are unauthenticated, so everything here must
+//! be cheap.
 
 use crate::api::ApiState;
 use crate::bus::BusHealth;
@@ -16,7 +17,7 @@ use std::time::Duration;
 /// A write to the log takes milliseconds.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
-/// The health issues that make this node not ready, and all that its parts raised.
+/// Returns the health issues that make this node not ready, and all those that its components raised.
 pub fn troubles(state: &ApiState) -> Vec<Finding> {
     let deps = &state.deps;
     let metrics = deps.raft.metrics().borrow_watched().clone();
@@ -30,7 +31,7 @@ pub fn troubles(state: &ApiState) -> Vec<Finding> {
     let bus = deps.bus.borrow().clone();
     match bus {
         BusHealth::Refused(why) => found.push(troubles::NATS_REFUSES.because(why)),
-        // The probe of the servers usually knows more.
+        // The server probe usually reports a more specific cause.
         BusHealth::Disconnected if !has(&found, NotReadyCode::NoBus) => {
             found.push(troubles::NATS_UNREACHABLE.found());
         }
@@ -89,7 +90,7 @@ fn answers(state: &ApiState, peer: NodeId) -> bool {
     state.deps.reports.borrow().get(&peer).is_some_and(|report| report.reachable)
 }
 
-/// Names the members that the leader waits for, so that nobody looks for the fault at the leader.
+/// Names the members that the leader is waiting for, so that operators do not look for the fault on the leader.
 fn why_the_leader_waits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> String {
     if state.deps.clock_guard.verdict().is_off() {
         return "it is the leader, but its clock differs from those of the other members".to_owned();

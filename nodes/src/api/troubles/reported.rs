@@ -1,4 +1,4 @@
-//! The health issues that a node's status shows.
+//! Derives health issues from a node's status.
 
 use crate::api::shapes::{ClockView, KeyUse, NatsView, Status};
 use crate::troubles::{self, Finding};
@@ -7,11 +7,11 @@ use projector::PartView;
 use projector::view::BreakerView;
 use std::time::Duration;
 
-/// Fewer terminals may well be switched off all at once.
+/// A smaller fleet could plausibly be switched off all at once.
 pub(super) const FLEET_MIN: u64 = 10;
 
-/// The health issues that follow from the other fields of a status. A node of an earlier version reports no health issues, so its
-/// clients call this.
+/// Derives health issues from the other fields of a status. Older nodes report no health issues, so their clients call
+/// this.
 #[must_use]
 pub fn troubles_in(status: &Status) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -21,7 +21,7 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
         found.extend(archive.failure.iter().map(fails));
     }
     if let ClockView::Off { by_millis } = status.clock {
-        // A positive difference of the others means that this clock is behind.
+        // A positive offset of the other clocks means that this clock is behind.
         let way = if by_millis < 0 { "ahead of" } else { "behind" };
         let time = humantime::format_duration(Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000));
         found.push(
@@ -53,7 +53,7 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
 }
 
 impl NatsView {
-    /// For the status of a node of an earlier version, which does not say more.
+    /// Derives the issue from an older node's status, which has no further details.
     #[must_use]
     pub fn trouble(&self) -> Option<Finding> {
         match &self.refused {
@@ -68,7 +68,7 @@ pub(super) fn heard_and_silent(status: &Status) -> (u64, u64) {
     regions.fold((0, 0), |(heard, silent), region| (heard + region.heard, silent + region.silent))
 }
 
-/// A few that are still connected, or that somebody runs in a lab, do not hide an outage.
+/// A few terminals that are still connected, or that run in a lab, must not mask an outage.
 pub(super) fn are_all_silent(heard: u64, silent: u64) -> bool {
     silent >= FLEET_MIN && heard * 100 < silent
 }

@@ -1,4 +1,4 @@
-//! Terminals that are silent after a restore have lost their sessions, which is no fault of NATS or the network.
+//! Attributes silent terminals to a restore, which loses their sessions, rather than to NATS or the network.
 
 use crate::api::shapes::Status;
 use crate::troubles::{
@@ -7,7 +7,7 @@ use crate::troubles::{
 };
 use projector::view::RestoreProgress;
 
-/// By then a part of any fleet is back, so a fleet that is still silent as a whole has another problem.
+/// By then part of any fleet has reconnected, so a completely silent fleet has another problem.
 const ALL_SILENT_MILLIS: u64 = 30 * 60_000;
 /// By then the slowest agents are back.
 const SOME_SILENT_MILLIS: u64 = 2 * 3_600_000;

@@ -1,4 +1,4 @@
-//! The health issues of a disk that went back in time, and of clocks that went ahead.
+//! Detects a disk that was rolled back, and clocks that jumped ahead.
 
 use crate::api::ApiState;
 use crate::clock_guard::{ClockJump, catch_up_millis};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// The clocks of two leaders may differ by some seconds.
 const LOG_AHEAD_MILLIS_MAX: u64 = 30_000;
 
-/// Why the node takes no part.
+/// Reports why the node's disk keeps it from participating in the cluster.
 pub(super) fn of_disk(state: &ApiState) -> Option<Finding> {
     let older = "it restarted with an older copy of its disk";
     match &*state.deps.disk_guard.state().borrow() {
@@ -60,7 +60,7 @@ fn named(nodes: &BTreeSet<NodeId>) -> String {
     nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(" and ")
 }
 
-/// To the largest unit of which there are two, so that the text seldom changes.
+/// Rounds to the largest unit that fits at least twice, so that the text rarely changes.
 fn rounded(millis: u64) -> String {
     let seconds = millis / 1_000;
     let unit = [86_400, 3_600, 60].into_iter().find(|unit| seconds >= 2 * unit).unwrap_or(1);

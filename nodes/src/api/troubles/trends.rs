@@ -1,5 +1,5 @@
-//! The health issues that show only over time. Time is counted in looks, one a second, so that a process that was suspended finds
-//! nothing because of that.
+//! Detects health issues that appear only over time. Time is counted in checks (`looks`), one per second, so that
+//! suspending the process raises no false alarms.
 
 use super::reported::{FLEET_MIN, are_all_silent, heard_and_silent};
 use crate::api::shapes::{MemberStanding, MemberView, Status};
@@ -12,20 +12,20 @@ use std::collections::{BTreeMap, VecDeque};
 const STILL_LOOKS_MAX: u64 = 10;
 const MINUTE: usize = 60;
 const HOUR: usize = 3_600;
-/// Fewer slow verdicts or refusals in a minute mean nothing.
+/// Fewer slow verdicts or rejections per minute are noise.
 const COUNT_MIN: u64 = 3;
 
-/// What one look found.
+/// The measurements from one check.
 #[derive(Clone, Default)]
 pub(super) struct Sample {
     /// The last entry that any member applied; none unless a leader and a majority of the voters answer.
     applied: Option<LogIndex>,
     heard: u64,
     silent: u64,
-    /// Since the start, as the two below.
+    /// Cumulative since startup, like the next two fields.
     verdicts: u64,
     slow_verdicts: u64,
-    /// Messages and logins, by the name of their counter.
+    /// Rejected messages and logins, by counter name.
     refused: BTreeMap<String, u64>,
 }
 
@@ -40,7 +40,7 @@ impl Sample {
             && answering.iter().any(|member| Some(member.id) == status.leader);
         let (heard, silent) = heard_and_silent(status);
         let refused = status.counters.iter().filter(|(name, _)| {
-            // A node that cannot commit has another trouble.
+            // A node that cannot commit reports a different health issue.
             name.starts_with("gate_refused_")
                 || (name.starts_with("ingress_refused_") && !name.ends_with("UNAVAILABLE"))
         });
@@ -59,13 +59,13 @@ impl Sample {
 pub(super) struct Trends {
     /// The samples of the last minute, the oldest first.
     minute: VecDeque<Sample>,
-    /// The terminals that were heard at each look of the last hour.
+    /// The number of recently seen terminals at each check in the last hour.
     hour: VecDeque<u64>,
     still_looks: u64,
 }
 
 impl Trends {
-    /// Each health issue of this file, with its cause if it exists after this look.
+    /// Adds a sample. Returns each health issue of this module, with its cause if it is active.
     pub fn after(&mut self, now: Sample) -> [(&'static Trouble, Option<String>); 4] {
         let stands =
             now.applied.is_some() && self.minute.back().is_some_and(|last| last.applied == now.applied);
@@ -88,7 +88,7 @@ impl Trends {
         ))
     }
 
-    /// Refusals alone raise nothing, since anybody can cause them. They only tell why a fleet is silent.
+    /// Rejections alone raise no issue, since anyone can cause them. They only explain why a fleet is silent.
     fn refused(&self, now: &Sample) -> Option<String> {
         let is_silent = |sample: &&Sample| are_all_silent(sample.heard, sample.silent);
         let since = self.minute.iter().rev().take_while(is_silent).last().filter(|_| is_silent(&now))?;
@@ -133,7 +133,7 @@ fn keep<T>(values: &mut VecDeque<T>, value: T, count: usize) {
 mod tests {
     use super::*;
 
-    /// The codes after so many looks, each with the sample of its number.
+    /// Runs `looks` checks, passing each check's number to `sample`, and returns the active codes.
     fn after(trends: &mut Trends, looks: u64, sample: impl Fn(u64) -> Sample) -> Vec<&'static str> {
         let last = (0..looks).map(|look| trends.after(sample(look))).last().unwrap();
         last.into_iter().filter(|(_, what)| what.is_some()).map(|(trouble, _)| trouble.code).collect()
