@@ -1,14 +1,14 @@
-//! The Merkle tree of the entries that this node applied. It is compared with the checkpoints in the log.
+//! The Merkle tree of the entries that this node has applied, which is compared with the checkpoints in the log.
 //!
-//! It is kept outside of the projector, so that a replay, which only folds, does not hash. In a snapshot its frontier
-//! stands after the state:
+//! It is kept outside the projector, so that a plain replay does no hashing. A snapshot stores the tree's frontier
+//! after the state:
 //!
 //! ```text
 //! snapshot = state ‖ frontier ‖ length of the frontier u16 LE ‖ "MUSTTREE"
 //! ```
 //!
-//! A snapshot that was made while the tree was unknown has no frontier. Until the tree is known again, no entry is
-//! added to it, and this node neither signs nor judges checkpoints.
+//! A snapshot that was taken while the tree was unknown has no frontier. Until the tree is known again, no entry is
+//! added to it, and this node neither signs nor verifies checkpoints.
 
 use events::batch::BatchError;
 use events::ids::LogIndex;
@@ -33,7 +33,7 @@ struct Inner {
     compared: watch::Sender<CheckpointComparison>,
 }
 
-/// A head of the log that may be signed: its entries are committed.
+/// A tree head that may be signed, because its entries are committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     pub size: u64,
@@ -45,14 +45,14 @@ pub struct Head {
 pub struct CheckpointComparison {
     pub last: Option<CheckpointView>,
     pub verdict: Verdict,
-    /// The first one with another root than this node's.
+    /// The first checkpoint whose root differs from this node's.
     pub difference: Option<Difference>,
 }
 
 /// How the last checkpoint compares with this node's tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
-    /// There was none yet, or its size is not known here any more.
+    /// There is no checkpoint yet, or this node no longer has the root for its size.
     #[default]
     Unknown,
     Equal,
@@ -76,7 +76,7 @@ impl Default for AppliedTree {
 }
 
 impl AppliedTree {
-    /// The entry was applied.
+    /// Adds an applied entry to the tree.
     pub(crate) fn push<B: AsRef<[u8]>>(
         &self,
         term: u64,
@@ -134,14 +134,14 @@ impl AppliedTree {
         });
     }
 
-    /// How the checkpoints in the log compare with this node's tree; a watch reports each further one.
+    /// Watches how the checkpoints in the log compare with this node's tree.
     #[must_use]
     pub fn compared(&self) -> watch::Receiver<CheckpointComparison> {
         self.0.compared.subscribe()
     }
 }
 
-/// The state's bytes with the frontier of its log after them.
+/// Appends the frontier to the encoded state.
 #[must_use]
 pub fn with_frontier(mut state: Vec<u8>, frontier: Option<&Frontier>) -> Vec<u8> {
     let Some(frontier) = frontier.map(Frontier::encode) else { return state };

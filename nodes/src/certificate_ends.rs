@@ -1,4 +1,4 @@
-//! When certificates end, and those that a node sees only on connections.
+//! Reads certificate expiry dates, and tracks the certificates that a node sees only on connections.
 
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode as _, Reader as _, SliceReader, Tagged as _};
@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// An operator's certificate that was not used for so long may be renewed, or its owner gone.
+/// An operator's certificate that was unused for this long is forgotten: it may have been renewed, or its owner may
+/// have left.
 const REMEMBERED_FOR: Duration = Duration::from_millis(7 * DAY_MILLIS);
 const OPERATORS_MAX: usize = 1_000;
 
-/// What a certificate says about its end.
+/// A certificate's expiry information.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validity {
     pub end: Timestamp,
@@ -20,12 +21,12 @@ pub struct Validity {
     issuer: Vec<u8>,
 }
 
-/// How near an end is.
+/// How soon a certificate expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nearness {
     Far,
     WithinMonth,
-    /// Or past.
+    /// Within a week, or already expired.
     WithinWeek,
 }
 
@@ -46,7 +47,7 @@ impl Validity {
         Some(Validity { end, subject: subject.value().to_vec(), issuer: issuer.value().to_vec() })
     }
 
-    /// The authority that signed it. Of an old and a renewed one with the same name, the later counts.
+    /// Finds the CA that issued this certificate. If an old and a renewed CA have the same name, returns the later one.
     #[must_use]
     pub fn authority_among<'a>(&self, authorities: &'a [Validity]) -> Option<&'a Validity> {
         authorities.iter().filter(|it| it.subject == self.issuer).max_by_key(|it| it.end)
@@ -79,7 +80,7 @@ fn fields_of(sequence: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
     Some(fields)
 }
 
-/// A time that is left, rounded down.
+/// Formats a remaining time, rounded down.
 #[must_use]
 pub fn roughly(time: Duration) -> String {
     match time.as_secs() / 60 {
@@ -90,7 +91,7 @@ pub fn roughly(time: Duration) -> String {
     }
 }
 
-/// The verified certificates that others have shown to this node.
+/// The verified certificates that others have presented to this node.
 #[derive(Debug, Default)]
 pub struct SeenCertificates {
     /// The last chain of each nats-server, by its address.
@@ -99,7 +100,7 @@ pub struct SeenCertificates {
 }
 
 impl SeenCertificates {
-    /// Of several certificates with one name, that with the latest end counts.
+    /// Records an operator's certificate. Of several with the same name, the one that expires last is kept.
     pub fn note_operator(&self, name: &str, certificate: &[u8]) {
         let Some(shown) = Validity::of(certificate) else { return };
         let mut operators = self.operators.lock();
@@ -108,7 +109,7 @@ impl SeenCertificates {
         }
     }
 
-    /// Those that were used lately and have not ended.
+    /// Returns the operators' certificates that were used recently and have not expired.
     #[must_use]
     pub fn operators(&self, now: Timestamp) -> Vec<(String, Validity)> {
         let mut operators = self.operators.lock();

@@ -1,10 +1,12 @@
-//! Whether this node's clock may stamp the log (protocol.md rule 10).
+//! Decides whether this node's clock may timestamp log entries (protocol.md rule 10).
 //!
-//! - A node stamps only while its clock agrees with those of a majority (itself counted), within 5 s.
-//! - A node that a majority disagrees with neither leads nor stamps.
-//! - Log time never goes back. So a jump forward is believed only after a majority has kept it for a while: until then
-//!   stamps follow the monotonic clock. A node that starts cannot see a jump, and believes a majority at once.
-//! - Log time that is ahead of the clocks goes on at three quarters of their speed, so that timers and limits still work.
+//! - A node timestamps entries only while its clock is within 5 s of a majority's clocks, counting its own.
+//! - A node whose clock disagrees with a majority neither leads nor timestamps.
+//! - Log time never goes backward, so a forward jump is accepted only after a majority has kept it for a while. Until
+//!   then, timestamps follow the monotonic clock. A starting node cannot detect a jump, and trusts a majority
+//!   immediately.
+//! - If log time is ahead of the clocks, it advances at three quarters of their speed, so that timers and limits still
+//!   work.
 
 use crate::clock::Clock;
 use events::time::Timestamp;
@@ -17,13 +19,14 @@ use tokio::sync::watch;
 /// Clocks further apart than this disagree, in milliseconds.
 pub const CLOCK_APART_MILLIS_MAX: u64 = 5_000;
 
-/// A jump forward is doubted for its own length, and at most this long. Machines that were paused see a true jump, and their
-/// log is behind for this time.
+/// A forward jump is distrusted for its own length, up to this maximum. Machines that were paused see a real jump, and
+/// their log time lags for that long.
 pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
-/// Log time that is ahead loses one of so many milliseconds. A slower one would make legitimate terminals look busy.
+/// Log time that is ahead loses one in this many milliseconds. Slowing it more would make legitimate terminals look
+/// busy.
 const LOSES_ONE_IN: u64 = 4;
 
-/// After how long the clocks reach a log time that is this far ahead.
+/// How long the clocks take to catch up with a log time that is this far ahead.
 #[must_use]
 pub fn catch_up_millis(ahead_millis: u64) -> u64 {
     ahead_millis.saturating_mul(LOSES_ONE_IN)
@@ -36,10 +39,10 @@ pub struct ClockJump {
     pub believed_in_millis: u64,
 }
 
-/// What a majority of the members' clocks says of this node's.
+/// How this node's clock compares with a majority of the members' clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClockVerdict {
-    /// Too few peers were heard so far.
+    /// Too few peers have responded so far.
     #[default]
     Unjudged,
     Agrees,
@@ -50,14 +53,14 @@ pub enum ClockVerdict {
 }
 
 impl ClockVerdict {
-    /// A node whose clock is off neither leads nor stamps.
+    /// A node whose clock is off neither leads nor timestamps entries.
     #[must_use]
     pub fn is_off(self) -> bool {
         matches!(self, ClockVerdict::Off { .. })
     }
 }
 
-/// Why there is no stamp.
+/// Why this node cannot provide a timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoStamp {
     #[error("this node's clock has not been compared with a majority of the members yet")]
@@ -83,7 +86,7 @@ impl Anchor {
         later.monotonic_millis.saturating_sub(self.monotonic_millis)
     }
 
-    /// Whether the wall clock came to `later` without a jump.
+    /// Whether the wall clock reached `later` without a jump.
     fn leads_to(self, later: Anchor) -> bool {
         self.at(later).as_millis().abs_diff(later.time.as_millis()) <= CLOCK_APART_MILLIS_MAX
     }
@@ -91,9 +94,9 @@ impl Anchor {
 
 #[derive(Default)]
 struct Anchors {
-    /// The last wall time that a majority agreed with and that is believed.
+    /// The last trusted wall time that a majority agreed with.
     believed: Option<Anchor>,
-    /// The first wall time after a jump that is doubted.
+    /// The first wall time after a jump that is not trusted yet.
     doubted: Option<Anchor>,
     /// The log's time when it was found ahead.
     ahead: Option<Anchor>,
@@ -112,7 +115,7 @@ impl Anchors {
         (self.believed, self.doubted) = (Some(now), None);
     }
 
-    /// There is nothing to doubt about a jump that the log has made, by the stamp of another leader.
+    /// Accepts a jump that the log has already made through another leader's timestamp.
     fn follow(&mut self, log_time: Timestamp) {
         if let Some(jumped) =
             self.doubted.take_if(|jumped| jumped.time.millis_since(log_time) <= CLOCK_APART_MILLIS_MAX)
@@ -155,12 +158,12 @@ impl ClockGuard {
         guard
     }
 
-    /// Voters came or went.
+    /// Updates the number of voters.
     pub fn count_members(&self, members: usize) {
         self.majority.store(majority_of(members), Ordering::Relaxed);
     }
 
-    /// Judges by how far the clocks of the peers that answered are ahead of this node's, in milliseconds.
+    /// Evaluates this node's clock, given how far each responding peer's clock is ahead of it, in milliseconds.
     pub fn judge(&self, ahead_millis: &[i64]) -> ClockVerdict {
         let majority = self.majority.load(Ordering::Relaxed);
         let near = |ahead: &&i64| ahead.unsigned_abs() <= CLOCK_APART_MILLIS_MAX;
@@ -173,7 +176,7 @@ impl ClockGuard {
             sorted.sort_unstable();
             self.verdict.send_replace(ClockVerdict::Off { by_millis: sorted[sorted.len() / 2] });
         }
-        // With fewer peers heard, nobody can tell which clock is wrong: the last verdict stays.
+        // With fewer responses it is impossible to tell which clock is wrong, so keep the last verdict.
         self.verdict()
     }
 
@@ -195,7 +198,7 @@ impl ClockGuard {
         judged.map_or(ClockVerdict::Unjudged, |verdict| *verdict)
     }
 
-    /// The time to stamp with, after an entry of `log_time`.
+    /// Returns the timestamp for the next entry, given the previous entry's `log_time`.
     pub fn stamp(&self, log_time: Timestamp) -> Result<Timestamp, NoStamp> {
         let (verdict, mut anchors) = (self.verdict(), self.anchors.lock());
         anchors.follow(log_time);
@@ -209,7 +212,7 @@ impl ClockGuard {
         Ok(anchors.slowed(log_time, now).unwrap_or(now.time))
     }
 
-    /// The jump that this node doubts, with a log at `log_time`.
+    /// Returns the clock jump that this node does not trust yet, given the current `log_time`.
     #[must_use]
     pub fn doubted_jump(&self, log_time: Timestamp) -> Option<ClockJump> {
         let (now, mut anchors) = (self.read(), self.anchors.lock());

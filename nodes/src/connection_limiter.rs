@@ -1,10 +1,9 @@
-//! A bounded number of connections, of which a new one is always accepted: when all places are taken, an older
-//! connection is closed for it. Nobody waits in a queue, since a flood of connections would fill the queue and make
-//! everybody wait.
+//! A connection limit that always accepts a new connection, evicting an older one when all slots are taken. There is no
+//! queue, because a connection flood would fill it and make every client wait.
 //!
 //! - An address that has used up its share loses one of its own connections. Otherwise the address with the most
 //!   connections loses one.
-//! - The caller decides by a rank which of these connections is closed.
+//! - A rank that the caller supplies determines which of that address's connections is closed.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -71,8 +70,8 @@ impl<K: Copy + Eq + Hash, T> ConnectionLimiter<K, T> {
     }
 }
 
-/// The name under which an address counts. An IPv6 address counts as its /64 network, since one host can use all 2^64
-/// addresses of it.
+/// Returns the key under which an address is counted. An IPv6 address counts as its /64 network, since one host can use
+/// all 2^64 addresses in it.
 pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         v4 @ IpAddr::V4(_) => v4,

@@ -10,10 +10,12 @@ use tokio::time::sleep;
 /// What `muster` and its nodes send as `User-Agent`.
 pub const USER_AGENT: &str = concat!("muster/", env!("CARGO_PKG_VERSION"));
 
-/// Each address is tried this long after the one before it. A connection to a peer has less than a second in all.
+/// The delay between attempts on successive addresses. The total timeout for connecting to a peer is less than a
+/// second.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(100);
 
-/// The first connection that `open` makes to an address of `host`. No attempt waits for the end of another.
+/// Races `open` across the addresses of `host`, and returns the first connection. No attempt waits for another to
+/// finish.
 pub async fn any_address<T, F: Future<Output = io::Result<T>>>(
     host: impl ToSocketAddrs,
     open: impl Fn(SocketAddr) -> F,

@@ -6,7 +6,7 @@ use rand_core::{Infallible, TryCryptoRng, TryRng};
 pub trait Entropy: Send + Sync + 'static {
     fn fill(&self, bytes: &mut [u8]);
 
-    /// A random number, for names such as the boot of a process.
+    /// A random number, for identifiers such as a process's boot id.
     fn number(&self) -> u64 {
         let mut bytes = [0; 8];
         self.fill(&mut bytes);
@@ -20,7 +20,7 @@ pub struct OsEntropy;
 
 impl Entropy for OsEntropy {
     fn fill(&self, bytes: &mut [u8]) {
-        // A node without randomness must not seal anything, so it stops.
+        // A node without randomness must not encrypt anything, so it stops.
         #[allow(clippy::expect_used, reason = "no key or nonce may be made without randomness")]
         getrandom::fill(bytes).expect("the operating system gives randomness");
     }

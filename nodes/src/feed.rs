@@ -1,5 +1,5 @@
-//! Changes of the state, for live watchers. The projector publishes them and never waits. The last ones are kept, so that
-//! a watcher whose connection broke can continue where it was.
+//! Broadcasts state changes to live watchers. The projector publishes them without blocking. Recent changes are
+//! retained, so that a watcher that reconnects can resume where it left off.
 
 mod changed_devices;
 mod event_kind;
@@ -23,7 +23,7 @@ pub const LIVE_KEPT: usize = 1024;
 /// How many changes are kept for a watcher that reconnects.
 const RECENT_KEPT: usize = 8 * LIVE_KEPT;
 
-/// Something that changed.
+/// One item of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedEntry {
     /// The entry that caused the change; for a change of leadership, the entry that was applied last.
@@ -47,7 +47,7 @@ pub enum FeedContent {
     Restored(LastRestore),
 }
 
-/// The last changes, as they are stored for the next start.
+/// The recent changes, as persisted across a restart.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct KeptChanges {
     /// All changes of entries above this index, up to `through`, are here.
@@ -75,9 +75,9 @@ struct Inner {
 pub struct FeedSubscription {
     pub kept: VecDeque<Arc<FeedEntry>>,
     pub live: broadcast::Receiver<Arc<FeedEntry>>,
-    /// Some of the requested changes are not kept any more; from this index on they are complete.
+    /// Set if some requested changes are no longer retained. Changes are complete from this index on.
     pub gap: Option<LogIndex>,
-    /// How far this node's state came.
+    /// This node's applied index.
     pub applied: LogIndex,
     pub restore: LastRestore,
 }
@@ -126,7 +126,7 @@ impl ChangeFeed {
         }
     }
 
-    /// A snapshot replaced the state. Its changes are unknown here, and watchers are told so.
+    /// Notifies watchers that a snapshot replaced the state, whose individual changes are unknown.
     pub fn stand_at(&self, applied: LogIndex) {
         let mut inner = self.inner.lock();
         inner.recent.clear();
@@ -134,7 +134,7 @@ impl ChangeFeed {
         let _ = self.live.send(Arc::new(FeedEntry { index: applied, content: FeedContent::Replaced }));
     }
 
-    /// What is kept, for the next start.
+    /// Returns the retained changes, to persist them across a restart.
     #[must_use]
     pub fn kept(&self) -> KeptChanges {
         let inner = self.inner.lock();
@@ -165,7 +165,7 @@ impl ChangeFeed {
         }
     }
 
-    /// How far this node's state came; whatever changed until then was told.
+    /// This node's applied index. All changes up to it have been published.
     #[must_use]
     pub fn applied(&self) -> LogIndex {
         self.inner.lock().applied
@@ -202,7 +202,7 @@ mod tests {
         indices.for_each(|index| feed.tell(index, Timestamp::ZERO, vec![Change::AutomationResumed]));
     }
 
-    /// A feed as a node has it that restarted from a snapshot at `snapshot` and applied up to 9.
+    /// The feed of a node that restarted from a snapshot at `snapshot` and applied entries up to 9.
     fn started_anew(before: &ChangeFeed, snapshot: LogIndex) -> ChangeFeed {
         let bytes = serde_json::to_vec(&before.kept()).unwrap();
         let feed = ChangeFeed::default();

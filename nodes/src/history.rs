@@ -1,4 +1,4 @@
-//! Reads this node's log again while the node serves, for what its state does not contain.
+//! Rereads this node's log while the node is serving, for queries that the current state cannot answer.
 
 mod past_changes;
 mod point_upkeep;
@@ -24,11 +24,11 @@ use std::time::{Duration, Instant};
 
 /// Bytes of the log that are read at once.
 const READ_BYTES: usize = 4 * 1024 * 1024;
-/// An entry that raft purged a moment ago is in the files after this time.
+/// An entry that Raft has just purged reaches the files within this time.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
 const LOOKS_AGAIN_AFTER: Duration = Duration::from_millis(5);
 
-/// Why the log gave no answer.
+/// Why a history query failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     #[error("the caller cancelled the request")]
@@ -50,24 +50,24 @@ pub enum HistoryError {
     Unfoldable(#[from] ApplyError),
 }
 
-/// The log for one reader.
+/// One reader's view of the log.
 pub struct HistoryReader {
     archive: NodeHistory,
     asked: Weak<()>,
-    /// Whether it leaves half of the core to others.
+    /// Whether it throttles itself to half of a core.
     rests: bool,
 }
 
 impl HistoryReader {
-    /// Reading stops once `asked` is dropped, since the node would otherwise work for nobody.
+    /// Reading stops once `asked` is dropped, so that the node does no work for an abandoned request.
     #[must_use]
     pub fn new(own: &NodeHistory, asked: &Arc<()>) -> Self {
-        // An archive of its own, since it remembers its place in the files: two readers that share one would begin
-        // anew at every read.
+        // Each reader needs its own archive handle, which remembers a file position. Two readers sharing one would
+        // start over on every read.
         HistoryReader { archive: own.again(), asked: Arc::downgrade(asked), rests: true }
     }
 
-    /// For a program that does nothing else.
+    /// Disables throttling, for a program that does nothing else.
     #[must_use]
     pub fn without_rest(self) -> Self {
         HistoryReader { rests: false, ..self }
@@ -82,7 +82,7 @@ impl HistoryReader {
     ) -> Result<FoldStart, HistoryError> {
         let Some(points) = self.archive.starting_points() else { return Ok(FoldStart::default()) };
         let entry_at = |index, hint| match self.first_of(index..=through.max(index), hint) {
-            // It may be of a longer history.
+            // The replay snapshot may belong to a longer history.
             Err(HistoryError::Incomplete { .. }) => Ok(None),
             first => first.map(|(entry, _)| Some(entry)),
         };
@@ -128,8 +128,8 @@ impl HistoryReader {
         goes_on.map(drop)
     }
 
-    /// Passes the entries from `from` up to `through` to `take`, until that returns true; a missing one is an error. It
-    /// sleeps as long as it works, so that ingress keeps at least half of the core. Blocks.
+    /// Passes the entries from `from` up to `through` to `take`, until that returns true. A missing entry is an error.
+    /// Blocking: it sleeps for as long as it works, so that ingress keeps at least half of the core.
     pub fn read(
         &self,
         from: LogIndex,
@@ -184,7 +184,7 @@ impl HistoryReader {
     }
 }
 
-/// Folds the next entry; none for one without a batch.
+/// Applies the next entry. Returns `None` for an entry without a batch.
 pub fn apply(state: &mut Projector, entry: &LogEntry) -> Result<Option<AppliedEntry>, ApplyError> {
     match &entry.body {
         EntryBody::Blank | EntryBody::Membership(_) => state.skip(entry.at.index).map(|()| None),

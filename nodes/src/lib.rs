@@ -1,39 +1,39 @@
-//! One member of the control plane: consensus and every wire.
+//! A node of the control plane: Raft consensus, storage, and all network interfaces.
 //!
 //! ```text
 //!   NATS ──▶ ingress/ ──batch──▶ proposer ──┬─ this node leads ──▶ raft/ ──▶ storage/   (fsync on a majority)
 //!     ▲      admit, batch          ▲        └─ another leads ──▶ peers/ ──▶ its proposer
 //!     │                            │                                │ committed
 //!     │                        api/, leader/                        ▼
-//!     └── egress/ ◀── outcomes ◀────────────────────────────── shared_projector   (the fold, on every node)
+//!     └── egress/ ◀── outcomes ◀────────────────────────────── shared_projector   (applied on every node)
 //! ```
 //!
-//! Modules import in one direction: each stands on those above it (`tests/tests/architecture/` checks it).
+//! Each module may import only those above it in this table (`tests/tests/architecture/` checks this).
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | [`clock`], [`entropy`] | the only doors to time and randomness |
-//! | [`reloadable`] | values from files that are renewed while the node runs |
-//! | [`crypto_engine`] | the P-384 arithmetic of nodes |
-//! | [`tls`] | certificates and keys, for every TLS of a node |
-//! | [`feed`] | what changed, for those who watch live |
-//! | [`config`] | the node's TOML file, parsed once into types that cannot be wrong |
-//! | [`troubles`] | the one list of what can be wrong |
-//! | [`storage`] | the disk: one ordered, checksummed log; the only fsync |
-//! | [`telemetry`] | logs, traces, measures |
-//! | [`clock_guard`] | whether this node's clock may stamp the log |
+//! | [`clock`], [`entropy`] | the only sources of time and randomness |
+//! | [`reloadable`] | values that are reloaded when their files change |
+//! | [`crypto_engine`] | the P-384 implementation for nodes |
+//! | [`tls`] | certificates and keys for all TLS connections |
+//! | [`feed`] | state changes, broadcast to live watchers |
+//! | [`config`] | the node's TOML file, parsed once into validated types |
+//! | [`troubles`] | the catalog of health issues |
+//! | [`storage`] | the ordered, checksummed log on disk; the only caller of fsync |
+//! | [`telemetry`] | logs, traces and metrics |
+//! | [`clock_guard`] | whether this node's clock may timestamp log entries |
 //! | [`applied_tree`] | the Merkle tree of the applied entries |
-//! | [`shared_projector`] | the projector, shared by who reads it |
-//! | [`peers`] | the wire between members: gRPC over mutual TLS, refused by identity first |
+//! | [`shared_projector`] | the projector, shared among its readers |
+//! | [`peers`] | the transport between members: gRPC over mutual TLS, with identity checked first |
 //! | [`raft_types`], [`raft_format`], [`raft`] | openraft: types, their serialized form, log, state machine, network |
-//! | [`history`] | this node's log, read again for what its state does not contain |
-//! | [`proposer`] | the one way into the log: stamp and propose, or forward to who leads |
-//! | [`leader`] | what only a leader does: tick, order what the projector wants, watch clocks and digests |
-//! | [`webhooks`] | sends what changed to other systems |
+//! | [`history`] | rereads this node's log for queries that the state cannot answer |
+//! | [`proposer`] | the only path into the log: timestamps and proposes, or forwards to the leader |
+//! | [`leader`] | leader-only tasks: ticks, issuing the projector's commands, monitoring clocks and digests |
+//! | [`webhooks`] | delivers changes to other systems |
 //! | [`bus`], [`egress`], [`ingress`] | NATS: messages in, verdicts and directives out |
-//! | [`gate`] | who may connect to NATS |
-//! | [`api`] | operators' HTTPS |
-//! | [`node`] | starts the parts of one node in order, and stops them in the reverse |
+//! | [`gate`] | the NATS auth callout |
+//! | [`api`] | the HTTPS API for operators |
+//! | [`node`] | starts a node's components in order, and stops them in reverse |
 
 #![warn(clippy::print_stderr, reason = "it panics on a full disk, and the exit code says nothing")]
 

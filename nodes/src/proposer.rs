@@ -1,21 +1,21 @@
-//! The one way into the log.
+//! Proposes batches to Raft. This is the only path into the log.
 //!
 //! ```text
-//!   batch ─▶ propose ─┬─ this node leads ───▶ stamp ─▶ raft ─▶ committed and applied ─▶ outcomes
-//!                     └─ another node leads ─▶ peers' wire ─▶ its propose_here ───────────▲
+//!   batch ─▶ propose ─┬─ this node leads ───▶ timestamp ─▶ Raft ─▶ committed and applied ─▶ outcomes
+//!                     └─ another node leads ─▶ peer transport ─▶ its propose_here ────────────▲
 //! ```
 //!
-//! A batch that was perhaps proposed may be proposed again: its [`BatchId`] makes the projector drop the second one and
-//! answer from what it kept. So the proposer tries again during a change of leader, until the time for a proposal is
-//! over.
+//! Proposing a batch is idempotent: the projector recognizes a duplicate by its [`BatchId`], and answers from the
+//! outcomes it retained. The proposer therefore retries across a leader change, until the proposal times out.
 //!
 //! Invariants:
-//! - Only a leader that applied the first entry of its term stamps, and its entry is dropped if it leads no more.
-//! - Only a node whose clock a majority agrees with stamps (protocol.md rule 10).
-//! - No event is committed before its level is in force, whatever proposed it: older members would halt at it.
+//! - A leader timestamps only after applying the first entry of its term, and its entry is dropped if it loses
+//!   leadership.
+//! - Only a node whose clock agrees with a majority timestamps entries (protocol.md rule 10).
+//! - No event is committed before its feature level is active, whatever proposed it, because older members would halt
+//!   on it.
 //! - `Unavailable` means that the batch was certainly not proposed, `Unknown` that it may have been.
-//! - Batches of one numbering are proposed one after the other, since the projector takes a lower number for a
-//!   repetition.
+//! - Batches in one sequence are proposed one at a time, since the projector treats a lower number as a duplicate.
 
 use crate::clock_guard::ClockGuard;
 use crate::entropy::Entropy;
@@ -41,21 +41,22 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
-/// Changes of operators that one node has in flight. The projector remembers the lanes of three processes.
+/// The number of operator writes that one node can have in flight, each in its own batch sequence (lane). The projector
+/// remembers the lanes of three processes.
 const LANES: usize = 128;
 /// Before this level the projector remembers too few lanes.
 const LEVEL_OF_LANES: u16 = 11;
 
-/// What a proposer needs.
+/// The proposer's dependencies.
 pub struct ProposerDeps {
     pub node: NodeId,
     pub raft: MusterRaft,
     pub projector: SharedProjector,
     pub transport: Arc<dyn PeerTransport>,
     pub clock_guard: Arc<ClockGuard>,
-    /// A proposal is given up after this time.
+    /// The timeout of a proposal.
     pub within: Duration,
-    /// One attempt at a leader that does not answer is given up after this time.
+    /// The timeout of one attempt to reach the leader.
     pub attempt_within: Duration,
 }
 
@@ -65,7 +66,7 @@ pub struct Proposer(Arc<Inner>);
 
 struct Inner {
     deps: ProposerDeps,
-    /// The last batch of [`Proposer::propose_events`]. Held while one is under way.
+    /// The last batch of [`Proposer::propose_events`]. Locked while a batch is in flight.
     in_turn: tokio::sync::Mutex<BatchId>,
     /// The last batch of each lane of [`Proposer::propose_alongside`], likewise.
     lanes: Vec<tokio::sync::Mutex<BatchId>>,
@@ -92,8 +93,8 @@ impl Proposer {
         self.propose_in_turn(|| Ok(events.to_vec())).await
     }
 
-    /// As [`Proposer::propose_events`], but the events are made when the earlier batches are done, so that they
-    /// describe the state at the time of their own proposal.
+    /// Like [`Proposer::propose_events`], but builds the events only after the earlier batches complete, so that they
+    /// reflect the state at the time of their own proposal.
     pub async fn propose_in_turn<E: From<ProposeError>>(
         &self,
         make: impl FnOnce() -> Result<Vec<Event>, E>,
@@ -102,16 +103,16 @@ impl Proposer {
         Ok(self.propose_after(&mut last, &make()?).await?)
     }
 
-    /// As [`Proposer::propose_events`], for the changes of operators: many are in flight, in any order.
+    /// Like [`Proposer::propose_events`], for operator writes: many can be in flight, and commit in any order.
     pub async fn propose_alongside(&self, events: &[Event]) -> Result<Outcomes, ProposeError> {
         if !self.0.deps.projector.read(|fold| fold.has_level(LEVEL_OF_LANES)) {
             return self.propose_events(events).await;
         }
         let _one_is_free = self.wait_for(self.0.free_lanes.acquire()).await?;
-        // The first free lane, so that a change that was given up cannot be applied after the next one of a quiet node.
+        // Use the first free lane, so that on an idle node a write that timed out cannot be applied after the next one.
         match self.0.lanes.iter().find_map(|lane| lane.try_lock().ok()) {
             Some(mut last) => self.propose_after(&mut last, events).await,
-            // Others took the lanes ahead while those behind became free.
+            // During the scan, other writes took the later lanes while earlier ones became free.
             None => self.propose_events(events).await,
         }
     }
@@ -129,8 +130,8 @@ impl Proposer {
         events.iter().try_for_each(|event| batch.push(event)).map_err(|e| malformed(e.to_string()))?;
         let bytes = batch.encode().map_err(|e| malformed(e.to_string()))?;
         let outcomes = self.propose(bytes).await?;
-        // The batch was applied before, and its first answer is lost. It may have been a refusal, so the caller must
-        // look at the state or ask again.
+        // The batch was already applied, and its original outcome is lost. It may have been declined, so the caller
+        // must check the state or retry.
         if outcomes.duplicate {
             let why = "it was committed, but the original response was lost".to_owned();
             return Err(ProposeError::Unknown { why });
@@ -138,8 +139,8 @@ impl Proposer {
         Ok(outcomes)
     }
 
-    /// Gets a batch (the bytes of `Batch::encode`) committed, wherever the leader is. Every outcome is as this
-    /// batch's own apply, or its first apply, gave it.
+    /// Commits a batch (the bytes of `Batch::encode`), wherever the leader is. Returns the outcomes from the first time
+    /// that the batch was applied.
     pub async fn propose(&self, batch: Vec<u8>) -> Result<Outcomes, ProposeError> {
         let batch = Bytes::from(batch);
         let deadline = Instant::now() + self.0.deps.within;
@@ -164,7 +165,7 @@ impl Proposer {
         }
     }
 
-    /// Stamps and proposes as leader; for batches of this node and those that peers forward. Returns the encoded
+    /// Timestamps and proposes a batch as the leader, whether it is local or forwarded by a peer. Returns the encoded
     /// outcomes.
     pub async fn propose_here(&self, batch: Bytes) -> Result<Bytes, ProposeError> {
         let deps = &self.0.deps;
@@ -202,8 +203,8 @@ impl Proposer {
         let call = deps.transport.call(leader, PeerRequest::Forward(request), within);
         let answer = tokio::select! {
             answer = call => answer,
-            // A leader that was cut off would be waited for until the time for this attempt is over. One that handed over may
-            // still answer.
+            // Otherwise this would wait for a partitioned leader until the attempt times out. A leader that transferred
+            // leadership may still respond.
             () = self.another_leads_for(deps.attempt_within / 5, leader.node) => {
                 return Err(ProposeError::Unknown { why: "another node is now the leader".to_owned() });
             }
@@ -221,8 +222,8 @@ impl Proposer {
         }
     }
 
-    /// A batch with a trace continues it: span `commit` lasts from the stamp until the entry is applied, span `apply`
-    /// is in the projector.
+    /// Continues the batch's trace, if any. The `commit` span lasts from timestamping until the entry is applied, and
+    /// the projector adds the `apply` span.
     async fn stamp_and_write(&self, batch: &[u8]) -> Result<Bytes, ProposeError> {
         if traceparent_of(&Span::current()).is_none() {
             return self.stamp_and_write_plain(batch).await;
@@ -266,13 +267,13 @@ impl Proposer {
         }
     }
 
-    /// Resolves `time` after another node began to lead.
+    /// Resolves `time` after another node becomes the leader.
     async fn another_leads_for(&self, time: Duration, before: NodeId) {
         let mut metrics = self.0.deps.raft.server_metrics();
         let is_another = |now: Option<NodeId>| now.is_some_and(|now| now != before);
         while !is_another(metrics.borrow_and_update().current_leader) {
             if metrics.changed().await.is_err() {
-                // Raft ended, so the call ends by itself.
+                // Raft has stopped, so the call will end by itself.
                 return std::future::pending().await;
             }
         }

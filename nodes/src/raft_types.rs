@@ -37,7 +37,7 @@ pub fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term), index)
 }
 
-/// What a raft entry carries: the leader's stamp before a batch's bytes ([`events::batch::stamped`]).
+/// The payload of a Raft entry: the leader's timestamp, followed by a batch's bytes ([`events::batch::stamped`]).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Payload(pub Bytes);
@@ -51,9 +51,9 @@ pub struct EncodedOutcomes(pub Bytes);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerNode {
-    /// `host:port` of the peers' wire.
+    /// The `host:port` of the peer transport.
     pub peers_address: String,
-    /// The operators' name of the node.
+    /// The name that operators gave the node.
     pub name: String,
     pub region: String,
 }

@@ -22,7 +22,7 @@ struct State {
 }
 
 impl RareLog {
-    /// For a fault that stays until a person repairs it.
+    /// For a fault that persists until an operator fixes it.
     pub(crate) fn once_a_minute() -> Self {
         RareLog { every: Duration::from_secs(60), ..RareLog::default() }
     }

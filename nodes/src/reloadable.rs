@@ -1,4 +1,4 @@
-//! A value that is made from files, such as certificates, which people and programs renew while a node runs.
+//! A value that is loaded from files, such as certificates, and reloaded when they change while the node runs.
 
 use fileio::text_file::read_bytes;
 use parking_lot::Mutex;
@@ -7,13 +7,13 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The value is made again when the content of one of its files has changed. While the files cannot be used, for
-/// example between the writing of a certificate and of its key, the last value stays.
+/// The value is rebuilt when the content of one of its files changes. While the files are unusable, for example between
+/// writing a certificate and writing its key, the last value is kept.
 #[derive(Clone)]
 pub struct Reloadable<T> {
     files: Arc<[PathBuf]>,
     make: Arc<dyn Fn() -> Result<T, String> + Send + Sync>,
-    /// The digest of the files at the last look, and the last value.
+    /// The digest of the files at the last check, and the last value.
     last: Arc<Mutex<([u8; 32], T)>>,
 }
 
@@ -24,7 +24,7 @@ impl<T: Clone> Reloadable<T> {
         make: impl Fn() -> Result<T, E> + Send + Sync + 'static,
     ) -> Result<Self, E> {
         let files: Arc<[PathBuf]> = files.into_iter().collect();
-        // The digest comes first, so that a change between the two is seen at the next look.
+        // Compute the digest first, so that a change between the two steps is detected at the next check.
         let last = Arc::new(Mutex::new((digest_of(&files), make()?)));
         Ok(Reloadable { files, make: Arc::new(move || make().map_err(|error| error.to_string())), last })
     }

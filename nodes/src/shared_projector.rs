@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{broadcast, watch};
 
-/// Digests kept for comparison with peers that lag or lead.
+/// Digests kept for comparison with peers that are behind or ahead.
 const DIGESTS_KEPT: usize = 64;
 /// How many effects a slow reader may be behind. The next verdict carries what it missed.
 const EFFECTS_KEPT: usize = 1024;
@@ -27,7 +27,7 @@ pub struct EntryEffect {
     pub effect: Effect,
 }
 
-/// A state digest and what it can be compared with: another member's of the same level at the same index.
+/// A state digest. It is comparable only with another member's digest at the same feature level and index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LevelDigest {
     /// `Projector::level` of the program that made it.
@@ -119,7 +119,7 @@ impl SharedProjector {
         reader(&self.0.fold.read())
     }
 
-    /// The applied index, and a way to wait for it to move.
+    /// Watches the applied index.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<LogIndex> {
         self.0.applied.subscribe()
@@ -201,15 +201,15 @@ impl SharedProjector {
         Ok(applied.outcomes)
     }
 
-    /// Older entries are history that a node folds again or catches up with; counted, they would look like a peak of
-    /// traffic. The age of the process decides, since its wall clock may have been set after the start.
+    /// Older entries are being replayed or caught up on, and counting them would look like a traffic spike. This uses
+    /// the age of the process, since the wall clock may have been set after startup.
     fn is_since_start(&self, stamp: Timestamp) -> bool {
         self.0.started.as_ref().is_none_or(|(clock, started)| {
             clock.now().millis_since(stamp) <= clock.monotonic_millis().saturating_sub(*started)
         })
     }
 
-    /// Passes over an entry that carries no batch (a new term, a membership).
+    /// Skips an entry that carries no batch (a new term or a membership change).
     pub(crate) fn skip(&self, index: LogIndex) -> Result<(), ApplyError> {
         let mut fold = self.0.fold.write();
         fold.skip(index)?;

@@ -1,4 +1,4 @@
-//! Certificates, keys and the provider of cryptography for every TLS of a node.
+//! Loads certificates and keys, and selects the crypto provider, for all of a node's TLS connections.
 
 use fileio::text_file::read_pem;
 use rustls::RootCertStore;
@@ -49,7 +49,7 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErro
     if found.is_empty() { Err(file_error(file, expected, &"none was found")) } else { Ok(found) }
 }
 
-/// The authorities of a PEM file, at least one.
+/// All CA certificates in a PEM file, at least one.
 pub fn roots(file: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(file)? {
@@ -58,7 +58,7 @@ pub fn roots(file: &Path) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-/// The authorities that this host trusts, at least one. `field` is the configuration field that could name another.
+/// The system's trusted CAs, at least one. `field` is the configuration field that could name another CA.
 pub fn roots_of_this_host(field: &'static str) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

@@ -159,7 +159,7 @@ pub struct ApiDeps {
     pub more_counters: Arc<dyn Fn() -> BTreeMap<String, u64> + Send + Sync>,
     /// The number of historical entries that are missing from this node's log.
     pub missing_history: watch::Receiver<u64>,
-    /// The number of such entries that are not yet verified against a signed checkpoint.
+    /// The number of fetched historical entries that are not yet verified against a signed checkpoint.
     pub unproven_history: watch::Receiver<u64>,
     /// Webhook delivery statistics.
     pub webhooks: WebhookReadings,

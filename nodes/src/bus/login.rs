@@ -6,7 +6,7 @@ use data_encoding::BASE32_NOPAD;
 use events::identity::nkey::{NatsKey, NkeyKind, seed_text};
 use zeroize::Zeroizing;
 
-/// The login in a URL counts if the configuration has no other.
+/// Credentials in the URL are used only if the configuration has no other login.
 pub(super) fn options(login: &NatsLogin, of_url: Option<&ServerAddr>) -> ConnectOptions {
     let (login, of_url) = (login.clone(), of_url.cloned());
     ConnectOptions::with_auth_callback(move |nonce| std::future::ready(auth(&login, of_url.as_ref(), &nonce)))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::{mpsc, watch};
 
-/// A bus whose messages never leave the process. Clones are one bus.
+/// A bus whose messages never leave the process. Clones share the same bus.
 #[derive(Clone)]
 pub struct MemBus {
     shared: Arc<Shared>,
@@ -92,7 +92,7 @@ impl Shared {
         let mut served: Vec<String> = Vec::new();
         let mut taken = 0;
         for place in places.iter().filter(|place| place.matches(message.subject.as_str())) {
-            // The first member of a group serves it; in this bus there is no nearest one.
+            // The first member of a group gets the message, since this bus has no notion of the nearest member.
             if let Some(group) = &place.group {
                 if served.contains(group) {
                     continue;

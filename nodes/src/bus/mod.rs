@@ -1,11 +1,11 @@
-//! The bus: how messages of terminals reach a node and how its answers leave. NATS in a cluster, memory in tests.
+//! The message bus between terminals and nodes: NATS in a cluster, and in-memory in tests.
 //!
 //! ```text
-//!   terminal ──publish──▶ muster.v1.<region>.up.<source>.<device>.<kind> ──queue group──▶ one node of all
+//!   terminal ──publish──▶ muster.v1.<region>.up.<source>.<device>.<kind> ──queue group──▶ any one node
 //!   terminal ◀─────────── _INBOX_<device>.<anything> ◀──────────────────publish────────── that node
 //! ```
 //!
-//! A queue group serves locally first and fails over by itself; a node that cannot commit leaves it.
+//! The queue group prefers local members and fails over automatically. A node that cannot commit leaves it.
 
 mod login;
 pub mod memory;
@@ -32,7 +32,7 @@ use tokio::sync::watch;
 /// The queue group of all nodes.
 pub const QUEUE_GROUP: &str = "muster-nodes";
 
-/// A message as it arrived. Only its subject can be trusted so far, since the server checked the sender's right to
+/// An incoming message. Only its subject can be trusted so far, since the server checked the sender's permission to
 /// publish on it.
 #[derive(Clone, Debug)]
 pub struct Message {
@@ -43,7 +43,7 @@ pub struct Message {
     pub trace: Option<Box<str>>,
 }
 
-/// An answer on its way out.
+/// An outgoing reply.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
     pub subject: Subject,
@@ -55,16 +55,16 @@ pub struct Outgoing {
 pub enum BusHealth {
     Connected,
     Disconnected,
-    /// The server must not be used, or does not let this node in; says why.
+    /// The server must not be used, or rejects this node, for the given reason.
     Refused(String),
 }
 
-/// What the node's own connection does not show.
+/// Probe results that reveal problems that the node's own connection does not.
 #[derive(Debug, Default)]
 pub struct BusProbe {
     /// Each server of `nats.urls`.
     pub servers: Vec<ServerProbe>,
-    /// The server dropped an answer since the last probe, for lack of a right.
+    /// The server dropped a reply since the last probe, for lack of permission.
     pub dropped_answer: bool,
 }
 
@@ -73,11 +73,11 @@ pub struct BusProbe {
 pub struct ServerProbe {
     /// `host:port`.
     pub address: String,
-    /// The certificates that it showed, none without TLS.
+    /// The certificates that the server presented; empty without TLS.
     pub outcome: std::io::Result<Vec<CertificateDer<'static>>>,
 }
 
-/// Why the bus did not do what it was asked.
+/// Why a bus operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BusError {
     #[error(
@@ -104,8 +104,8 @@ pub trait Bus: Send + Sync + 'static {
         group: &'a str,
     ) -> BoxFuture<'a, Result<Box<dyn Subscription>, BusError>>;
 
-    /// Sends all of `burst` in order and leaves it empty; waits while the connection is saturated, and refuses while
-    /// there is none.
+    /// Sends all of `burst` in order and leaves it empty. Waits while the connection is saturated, and fails if there
+    /// is no connection.
     fn publish<'a>(&'a self, burst: &'a mut Vec<Outgoing>) -> BoxFuture<'a, Result<(), BusError>>;
 
     fn health(&self) -> watch::Receiver<BusHealth>;
@@ -113,7 +113,7 @@ pub trait Bus: Send + Sync + 'static {
     /// Allows the bus to deliver messages up to `delay` late while they keep coming, so that one wake-up brings several.
     fn allow_delay(&self, _delay: std::time::Duration) {}
 
-    /// Which server carries the messages; none of a bus that has no servers.
+    /// The server in use; `None` for a bus that has no servers.
     fn server(&self) -> Option<watch::Receiver<Option<UsedServer>>> {
         None
     }
@@ -123,10 +123,10 @@ pub trait Bus: Send + Sync + 'static {
     }
 }
 
-/// A place in a queue group. Dropping it leaves the group and discards what was not taken.
+/// Membership in a queue group. Dropping it leaves the group and discards unread messages.
 pub trait Subscription: Send {
-    /// Ready once a message is there. Takes at most `max` of them and returns whether more can follow. Nothing is
-    /// taken while it is pending, so a caller may stop waiting at any moment.
+    /// Ready once a message is available. Takes at most `max` messages and returns whether more can follow. It takes
+    /// nothing while pending, so it is cancel-safe.
     fn poll_burst(&mut self, cx: &mut Context<'_>, into: &mut Vec<Message>, max: usize) -> Poll<bool>;
 
     /// Leaves the group. What was already delivered can still be taken; then the subscription ends.

@@ -1,8 +1,8 @@
-//! The bus on NATS, through the vendor's client: it reconnects by itself and subscribes again. It connects through a
-//! relay, which cleans what terminals wrote ([`super::relay`]).
+//! The NATS implementation of the bus. It uses the official client, which reconnects and resubscribes automatically. It
+//! connects through a relay that sanitizes terminals' messages ([`super::relay`]).
 //!
-//! Invariant: nothing is sent and no queue group is joined on a server whose version has known authorization
-//! bypasses; this is checked at the first connection and at every one after it.
+//! Invariant: the node neither publishes nor joins a queue group on a server whose version has known authorization
+//! bypasses. It checks the version on every connection.
 
 use super::relay::Relay;
 use super::sanitize::Writers;
@@ -42,13 +42,13 @@ const PING_INTERVAL: Duration = Duration::from_secs(3);
 /// Messages that were delivered before this node left the queue group arrive within this time, unless the connection
 /// broke.
 const LEAVES_WITHIN: Duration = Duration::from_secs(5);
-/// In a storm of logins a server takes connections only at the start of each second, also those of nodes. With this
-/// pause the attempts reach every part of a second soon.
+/// During a login storm, a server accepts connections only at the start of each second, even from nodes. With this
+/// delay, the attempts soon cover every part of a second.
 const RECONNECT_DELAY_MILLIS_MAX: u64 = 382;
 /// After a server refused a subscription, it is tried again after this time.
 const FORBIDDEN_AGAIN: Duration = Duration::from_secs(5);
 
-/// How this node finds its NATS servers and proves itself to them.
+/// How this node finds its NATS servers and authenticates to them.
 #[derive(Clone, Debug)]
 pub struct NatsOptions {
     pub config: NatsConfig,
@@ -56,7 +56,7 @@ pub struct NatsOptions {
     pub name: String,
 }
 
-/// A connection to NATS. Dropping it ends its watch over the connection.
+/// A connection to NATS. Dropping it stops the task that monitors the connection.
 pub struct NatsBus {
     client: Client,
     health: watch::Receiver<BusHealth>,
@@ -67,9 +67,9 @@ pub struct NatsBus {
 }
 
 impl NatsBus {
-    /// Connects. A server that is not there yet, refuses the login or is too old is tried again in the background for
-    /// as long as it takes, with the bus `Disconnected` or `Refused` meanwhile: a node votes, and serves operators,
-    /// without NATS. An error means that the options are wrong.
+    /// Connects to NATS. If a server is unreachable, rejects the login or is too old, the bus retries in the background
+    /// indefinitely, and reports `Disconnected` or `Refused` meanwhile. A node can vote and serve operators without
+    /// NATS. An error means that the options are invalid.
     pub fn connect(options: &NatsOptions) -> BoxFuture<'_, Result<NatsBus, BusError>> {
         NatsBus::connect_to(options, Writers::Terminals).boxed()
     }
@@ -182,7 +182,7 @@ impl Bus for NatsBus {
 
 struct NatsSubscription {
     subscriber: Subscriber,
-    /// Set when the group was left: until when delivered messages are waited for.
+    /// Set after leaving the group: the deadline for receiving messages that were already delivered.
     leaves: Option<Pin<Box<Sleep>>>,
 }
 
@@ -353,7 +353,7 @@ fn forbidden_subscription(error: &ServerError) -> Option<String> {
 }
 
 async fn after_connect(client: &Client) -> BusHealth {
-    // The event precedes the server's information; a flush passes only after both.
+    // The event arrives before the server's `INFO`; a flush completes only after both.
     if client.flush().await.is_err() {
         return BusHealth::Disconnected;
     }
@@ -379,7 +379,7 @@ fn check_version(info: &ServerInfo) -> Result<(), BusError> {
     })
 }
 
-/// `2.12.7`, `v2.12.7` or `2.12.7-RC.1`; a preview counts as what it previews.
+/// Parses `2.12.7`, `v2.12.7` or `2.12.7-RC.1`. A prerelease counts as its final version.
 fn parse_version(text: &str) -> Option<(u64, u64, u64)> {
     let numbers = text.trim_start_matches('v').split(['-', '+']).next()?;
     let mut parts = numbers.split('.').map(|part| part.parse::<u64>().ok());

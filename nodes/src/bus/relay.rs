@@ -1,12 +1,12 @@
-//! A relay between the client library and the NATS servers. It listens on this host's loopback, forwards each
-//! connection to a server, and cleans what the server delivers ([`super::sanitize`]).
+//! A relay between the client library and the NATS servers. It listens on this host's loopback interface, forwards each
+//! connection to a server, and sanitizes what the server delivers ([`super::sanitize`]).
 //!
 //! ```text
 //!   client library ◀── 127.0.0.1 ──▶ relay ◀── TCP or TLS ──▶ nats-server
-//!                        ◀── deliveries, sanitised ──┘
+//!                        ◀── deliveries, sanitized ──┘
 //! ```
 //!
-//! The relay adds no login: another program on this host gets no more from the server through it than without it.
+//! The relay adds no credentials, so another program on this host gains no access by using it.
 
 use super::ServerProbe;
 use super::sanitize::{Sanitizer, Writers};
@@ -44,7 +44,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// After a read, the relay waits at least this long for more, so that under load one wake-up brings many messages. The first
 /// message after a silence does not wait.
 const GATHERS_FOR: Duration = Duration::from_millis(1);
-/// The most servers that are remembered because another server named them.
+/// The maximum number of discovered servers that are remembered.
 const DISCOVERED_MAX: usize = 64;
 /// The client library needs one connection, and a second one while it notices that the first is dead. Any program on
 /// this host can connect, and each connection costs two file descriptors, which the log needs too.
@@ -61,13 +61,13 @@ pub struct Relay {
 struct Servers {
     /// In the order in which they are tried.
     configured: Mutex<Vec<ServerAddr>>,
-    /// Servers that a server of the cluster named. It names every address of its host, also unreachable ones, so
-    /// these are tried only if no configured server answers, and all at once.
+    /// Servers that another server advertised. It advertises every address of its host, including unreachable ones, so
+    /// these are tried only if no configured server responds, and all at once.
     discovered: Mutex<Vec<ServerAddr>>,
     places: ServerChoice,
     trust: Trust,
     writers: Writers,
-    /// The time between two reads, from [`GATHERS_FOR`] on.
+    /// The time between two reads, at least [`GATHERS_FOR`].
     gathers_for: Mutex<Duration>,
 }
 
@@ -81,7 +81,7 @@ impl Relay {
         Relay::listen_between(servers, Vec::new(), trust, Writers::Terminals).await
     }
 
-    /// Relays to one of `servers`, or to one of `far` (other regions') while none of `servers` serves this node.
+    /// Relays to one of `servers`, or to one of `far` (in other regions) while none of `servers` is usable.
     pub async fn listen_between(
         servers: Vec<ServerAddr>,
         far: Vec<ServerAddr>,
@@ -109,7 +109,7 @@ impl Relay {
         *self.servers.gathers_for.lock() = delay.max(GATHERS_FOR);
     }
 
-    /// Connects anew to each server of this region.
+    /// Opens a new connection to each server in this region.
     pub async fn probe(&self) -> Vec<ServerProbe> {
         let probe = async |server: ServerAddr| {
             let outcome = async {
@@ -274,7 +274,7 @@ async fn carry(
     tokio::select! {
         ended = &mut deliveries => ended,
         sent = sending => {
-            // A connection that is closed with bytes unread loses what was written last.
+            // Closing a connection with unread data would lose the last write.
             let _ = timeout(LAST_WRITE_WITHIN, deliveries).await;
             sent
         }
@@ -385,7 +385,7 @@ impl Servers {
         }
     }
 
-    /// This one failed, or its connection ended: the next one is asked first.
+    /// Rotates the server list after `server` failed or its connection ended, so that the next one is tried first.
     fn turn(&self, server: &ServerAddr) {
         let mut configured = self.configured.lock();
         if configured.first() == Some(server) {
@@ -423,7 +423,7 @@ mod tests {
         drop(server);
     }
 
-    /// As a server of a cluster greets: with every address of its host.
+    /// A fake server whose greeting advertises every address of its host, as a clustered server does.
     async fn greets(named: &[SocketAddr]) -> (TcpListener, SocketAddr, String) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();

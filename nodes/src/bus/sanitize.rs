@@ -1,17 +1,17 @@
-//! Cleans what a NATS server delivers, as the bytes arrive.
+//! Sanitizes the byte stream from a NATS server as it arrives.
 //!
-//! The server forwards whatever a terminal wrote: subjects and headers that are no text, malformed headers, payloads
-//! as large as the server allows. The client library takes such bytes for a broken connection and closes it, so that
-//! one terminal could cut a node off from all others. Therefore:
+//! The server forwards whatever a terminal wrote: subjects and headers that are not valid text, malformed headers, and
+//! payloads as large as the server allows. The client library treats such bytes as a broken connection and closes it,
+//! so one terminal could cut a node off from all others. Therefore:
 //!
 //! ```text
-//!   subject, reply   bytes that no subject of ours has become `?`       ─▶ refused as malformed, charged to its source
-//!   headers          nothing but a well-formed `traceparent` is kept    ─▶ the message is judged as if it had no other
-//!   payload          cut to one byte more than any message may have     ─▶ refused as oversized
+//!   subject, reply   bytes that no valid subject contains become `?`  ─▶ rejected as malformed, counted for its source
+//!   headers          only a well-formed `traceparent` is kept         ─▶ processed as if it had no other headers
+//!   payload          truncated to one byte over the size limit        ─▶ rejected as oversized
 //! ```
 //!
-//! Invariants: each delivery comes out once and in order, with the payload that was sent up to that length; memory is
-//! bounded by the longest line, whatever comes; where bytes are cut does not matter.
+//! Invariants: each delivery is output once and in order, with its original payload up to that length; memory is
+//! bounded by the longest line, for any input; the output does not depend on how the input is split into reads.
 
 use super::unsubscribe::{LEFT, PendingUnsubscribes};
 use bytes::{Buf, BytesMut};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 const LINE_BYTES_MAX: usize = 256 * 1024;
 /// Longer header blocks are skipped.
 const HEADERS_BYTES_MAX: usize = 4 * 1024;
-/// One more than allowed, so that ingress sees that it was too much.
+/// One byte over the limit, so that ingress can tell that the message was oversized.
 const PAYLOAD_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1;
 /// `00-<32 hex>-<16 hex>-<2 hex>`.
 const TRACEPARENT_BYTES: usize = 55;
@@ -52,7 +52,7 @@ impl Writers {
         }
     }
 
-    /// The header that is kept, as a whole block.
+    /// Returns the header to keep, as a complete header block.
     fn header(self, headers: &[u8]) -> Option<Vec<u8>> {
         let (name, value) = match self {
             Writers::Terminals => (TRACEPARENT, traceparent(headers)?.to_vec()),
@@ -62,17 +62,17 @@ impl Writers {
     }
 }
 
-/// One connection's deliveries.
+/// The parser state of one connection.
 #[derive(Debug, Default)]
 pub struct Sanitizer {
     writers: Writers,
     next: Expectation,
-    /// Servers that the server named.
+    /// Servers that the server advertised.
     discovered: Vec<String>,
     unsubscribes: Arc<PendingUnsubscribes>,
 }
 
-/// What the next bytes are.
+/// What the parser expects next.
 #[derive(Debug, Default)]
 enum Expectation {
     #[default]
@@ -85,7 +85,7 @@ enum Expectation {
     Skip(usize, Delivery),
 }
 
-/// The line of a `MSG` or `HMSG`, its texts cleaned.
+/// The sanitized control line of a `MSG` or `HMSG`.
 #[derive(Debug, Default)]
 struct Delivery {
     /// Subject, subscription, and the reply subject if there is one.
@@ -95,19 +95,19 @@ struct Delivery {
 }
 
 impl Sanitizer {
-    /// Ends the subscriptions that `unsubscribes` waits for.
+    /// Creates a sanitizer that also completes the unsubscribes that are pending in `unsubscribes`.
     #[must_use]
     pub fn with(writers: Writers, unsubscribes: Arc<PendingUnsubscribes>) -> Self {
         Sanitizer { writers, unsubscribes, ..Sanitizer::default() }
     }
 
-    /// Moves what is complete from `from` to `to`. An error is a server that speaks no NATS.
+    /// Moves complete data from `from` to `to`. An error means that the server violated the NATS protocol.
     pub fn sanitize(&mut self, from: &mut BytesMut, to: &mut BytesMut) -> io::Result<()> {
         while self.step(from, to)? {}
         Ok(())
     }
 
-    /// Servers that the server named since the last call.
+    /// Returns the servers that were advertised since the last call.
     pub fn take_discovered(&mut self) -> Vec<String> {
         std::mem::take(&mut self.discovered)
     }
@@ -206,7 +206,7 @@ impl Sanitizer {
 }
 
 impl Delivery {
-    /// Subject, subscription, perhaps a reply subject, and `numbers` lengths: of the headers, and of all.
+    /// Parses the subject, the subscription id, an optional reply subject, and `numbers` lengths (header and total).
     fn parse(arguments: &[u8], numbers: usize) -> io::Result<Self> {
         let mut parts: Vec<&[u8]> = arguments.split(|&byte| byte == b' ').filter(|p| !p.is_empty()).collect();
         let mut last = || -> io::Result<usize> {
@@ -248,7 +248,7 @@ const fn cleaned(byte: u8) -> u8 {
     if byte.is_ascii_graphic() { byte } else { b'?' }
 }
 
-/// The key under which a server sealed what it asks.
+/// Extracts the public key with which a server encrypted its request.
 fn server_key(headers: &[u8]) -> Option<Vec<u8>> {
     let value = value_of(SERVER_KEY, headers)?;
     (value.len() == SERVER_KEY_BYTES && value.iter().all(u8::is_ascii_alphanumeric)).then_some(value)
@@ -263,7 +263,7 @@ fn value_of(wanted: &[u8], headers: &[u8]) -> Option<Vec<u8>> {
     headers.split(|&byte| byte == b'\n').find_map(named)
 }
 
-/// The value of the trace header, if there is one of the standard's shape.
+/// Extracts the trace header's value, if it is well-formed.
 fn traceparent(headers: &[u8]) -> Option<[u8; TRACEPARENT_BYTES]> {
     let value = value_of(TRACEPARENT, headers)?;
     let shaped = value.iter().all(|&byte| byte.is_ascii_hexdigit() || byte == b'-');

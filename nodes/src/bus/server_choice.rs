@@ -1,7 +1,7 @@
-//! Chooses among this region's NATS servers and those of other regions, and remembers which ones refused this node.
+//! Chooses between this region's NATS servers and those of other regions, and remembers which ones rejected this node.
 //!
-//! A node that uses another region's server sends everything over the long distance and fails with that region. So it
-//! does this only while none of its own region's servers serves it.
+//! Using another region's server adds latency to every message, and makes the node fail with that region. A node
+//! therefore does so only while none of its own region's servers is usable.
 
 use async_nats::ServerAddr;
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ const REFUSED_FOR: Duration = Duration::from_secs(60);
 pub struct UsedServer {
     /// `host:port`.
     pub address: String,
-    /// Of another region.
+    /// Whether the server is in another region.
     pub is_far: bool,
 }
 

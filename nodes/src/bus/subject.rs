@@ -1,13 +1,13 @@
-//! Subjects, parsed once into types.
+//! Parses NATS subjects into types.
 //!
 //! ```text
-//!   muster.v1.<region>.up.<source>.<sender>.<kind>     sender: a device; for `tamper` a lot; for `update` either, and at the
-//!                                                      gate for `tamper` too
-//!   _INBOX_<sender>.<anything>                          where its answers go, and nowhere else
+//!   muster.v1.<region>.up.<source>.<sender>.<kind>     sender: a device; for `tamper` a lot; for `update` either, and
+//!                                                      behind the auth callout also either for `tamper`
+//!   _INBOX_<sender>.<anything>                         the only place where its replies go
 //! ```
 //!
-//! Invariants: tokens are in the one spelling that ids print, so that subject and inbox compare as text; a
-//! [`ReplyInbox`] exists only below the inbox of the sender that its message's subject names (protocol.md rule 13).
+//! Invariants: ids must be in their canonical spelling, so that subject and inbox can be compared as text; a
+//! [`ReplyInbox`] exists only under the inbox of the sender that its message's subject names (protocol.md rule 13).
 
 use super::Subject;
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceId, SourceName};
@@ -78,7 +78,7 @@ pub struct UpSubject<'a> {
     pub kind: UpKind,
 }
 
-/// Why a text is no subject of a terminal's message.
+/// Why a text is not a valid subject for a terminal's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubjectError {
     #[error("expected a subject of the form `muster.v1.<region>.up.<source>.<device>.<kind>`")]
@@ -113,7 +113,7 @@ impl<'a> UpSubject<'a> {
         Ok(UpSubject { region, source, sender_token, sender, kind })
     }
 
-    /// Where the region stands in the subject's text, and where the source does.
+    /// The byte ranges of the region and the source in the subject.
     #[must_use]
     pub fn ranges(&self) -> (Range<usize>, Range<usize>) {
         let region = PREFIX.len()..PREFIX.len() + self.region.len();
@@ -121,14 +121,14 @@ impl<'a> UpSubject<'a> {
         (region, at..at + self.source.len())
     }
 
-    /// Where the sender stands, if the source is the auth callout.
+    /// The byte range of the sender, if the source is the auth callout.
     #[must_use]
     pub fn terminal(&self) -> Option<Range<usize>> {
         let at = self.ranges().1.end + 1;
         (self.source == GATE).then(|| at..at + self.sender_token.len())
     }
 
-    /// The source as an id of the log.
+    /// The source's id, as used in the log.
     #[must_use]
     pub fn source_id(&self) -> SourceId {
         #[allow(clippy::expect_used, reason = "checked by `parse`, which is the only constructor")]
@@ -147,7 +147,7 @@ impl<'a> UpSubject<'a> {
     }
 }
 
-/// The source that a subject names even if nothing else of it is right, so that refusals find who to charge.
+/// Extracts the source even from an otherwise invalid subject, so that a rejection can be attributed to it.
 #[must_use]
 pub fn source_of(subject: &str) -> Option<SourceId> {
     let mut tokens = subject.split('.');
@@ -155,7 +155,7 @@ pub fn source_of(subject: &str) -> Option<SourceId> {
     source_id(region, tokens.nth(1)?)
 }
 
-/// The terminal that a subject names behind the auth callout, even if nothing else of it is right.
+/// Extracts the terminal behind the auth callout, even from an otherwise invalid subject.
 #[must_use]
 pub fn terminal_of(subject: &str) -> Option<SourceId> {
     let mut tokens = subject.split('.');
@@ -180,10 +180,10 @@ impl ReplyInbox {
     }
 }
 
-/// Bytes that may follow the inbox's prefix; honest clients use fewer.
+/// Bytes that may follow the inbox's prefix; legitimate clients use fewer.
 const INBOX_REST_BYTES_MAX: usize = 64;
-/// Nodes have no right to publish on longer subjects (`muster source`), so that a terminal cannot make them publish
-/// messages to other nodes.
+/// Nodes have no permission to publish on longer subjects (`muster source`), so that a terminal cannot make them
+/// publish messages to other nodes.
 const INBOX_REST_TOKENS_MAX: usize = 3;
 
 const fn is_inbox_byte(byte: u8) -> bool {
@@ -213,7 +213,7 @@ fn parse_any(token: &str) -> Option<Sender> {
     parse_printed(DeviceId::PREFIX, token).map(Sender::Device).or_else(lot)
 }
 
-/// Ids read more spellings than they print (upper case, `o` for `0`); a subject has one.
+/// Accepts only an id's canonical spelling. The id parser also accepts others (uppercase, `o` for `0`).
 fn parse_printed<I: FromStr>(prefix: &str, token: &str) -> Option<I> {
     let printed = |byte: u8| byte.is_ascii_digit() || (byte.is_ascii_lowercase() && !b"ilou".contains(&byte));
     token.strip_prefix(prefix)?.bytes().all(printed).then(|| token.parse().ok())?

@@ -1,7 +1,7 @@
-//! Which certificates of NATS servers are trusted.
+//! Decides which NATS server certificates are trusted.
 //!
-//! Invariant: with a configured authority, nothing is sent unencrypted. A server's greeting is not encrypted, so an
-//! attacker in between could remove the server's demand for TLS and read the login.
+//! Invariant: with a configured CA, nothing is sent unencrypted. A server's greeting is not encrypted, so a man in the
+//! middle could otherwise strip the server's TLS requirement and read the login.
 
 use crate::config::NatsConfig;
 use crate::reloadable::Reloadable;
@@ -11,11 +11,11 @@ use std::sync::Arc;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// The authorities that a node trusts for NATS servers.
+/// The CAs that a node trusts for NATS servers.
 pub enum Trust {
-    /// Those of this host; loaded only for a server that wants TLS.
+    /// The system's CAs, loaded only if a server requires TLS.
     System,
-    /// The configured authority and no other; encryption is demanded.
+    /// Only the configured CA. TLS is required.
     Authority(Reloadable<Arc<ClientConfig>>),
 }
 

@@ -54,7 +54,7 @@ impl PendingUnsubscribes {
     }
 }
 
-/// What the client sends on one connection.
+/// Parses the stream that the client sends on one connection.
 #[derive(Debug, Default)]
 pub(super) struct ClientStream {
     /// Bytes of the present payload, its line end included, that are still to come.
@@ -100,7 +100,7 @@ impl ClientStream {
     }
 }
 
-/// The subscription that a line ends now.
+/// Returns the subscription id, if the line requests an immediate unsubscribe.
 fn left(line: &[u8]) -> Option<String> {
     let (subscription, after) = std::str::from_utf8(line.strip_prefix(b"UNSUB ")?).ok()?.split_once(' ')?;
     after.parse().is_ok_and(|after: u64| after >= NOW / 2).then(|| subscription.to_owned())

@@ -10,7 +10,7 @@ pub struct TokenDigest(pub [u8; 32]);
 
 /// Digests in configuration files start with this.
 const PREFIX: &str = "sha256:";
-/// What people and programs write before a digest.
+/// Prefixes that commonly label a digest.
 const DIGEST_WORDS: [&str; 7] = ["sha", "sha1", "sha256", "sha384", "sha512", "digest", "hash"];
 
 impl TokenDigest {
@@ -20,8 +20,9 @@ impl TokenDigest {
         TokenDigest(sha2::Sha256::digest(token.as_bytes()).into())
     }
 
-    /// Whether a text is meant as a digest, valid or not: it begins with a name for one. A token of several words may do
-    /// so too; it is a digest only if it has such a name and many hexadecimal digits.
+    /// Whether a text is intended as a digest, valid or not: it begins with one of `DIGEST_WORDS`. A multi-word token
+    /// may also do so, so such a text counts as a digest only if it contains one of those words and a long hexadecimal
+    /// string.
     #[must_use]
     pub fn is_meant(text: &str) -> bool {
         let is_sign = |letter: char| !letter.is_ascii_alphanumeric();
@@ -74,13 +75,13 @@ impl std::fmt::Debug for TokenDigest {
 /// A caller with a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiToken {
-    /// The caller's name, as the log shows it.
+    /// The caller's name in the audit log.
     pub name: String,
     pub role: CallerRole,
     pub digest: TokenDigest,
 }
 
-/// A caller with a certificate of the clients' authority.
+/// A caller with a certificate issued by the client CA.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApiClient {

@@ -1,4 +1,4 @@
-//! Checks of the configuration's values, and of relations between its fields.
+//! Validates the configuration's values, and the constraints between its fields.
 
 use super::file::{ApiFile, NodeFile, RetentionFile};
 use super::{
@@ -14,9 +14,9 @@ use std::path::{Component, Path, PathBuf};
 const NAME_LENGTH_MAX: usize = 100;
 /// A bearer token shorter than this could be guessed, in characters.
 const TOKEN_LENGTH_MIN: usize = 32;
-/// Members of one cluster; raft with more voters only gets slower.
+/// The maximum cluster size. More voters only make Raft slower.
 pub const MEMBERS_MAX: usize = 9;
-/// The longest host name has 253.
+/// A host name has at most 253 bytes.
 const ADDRESS_BYTES_MAX: usize = 300;
 
 pub(super) struct Checker<'a> {
@@ -24,7 +24,7 @@ pub(super) struct Checker<'a> {
     pub(super) text: &'a str,
 }
 
-/// Refuses a name of a token or a certificate that the log cannot keep.
+/// Rejects a token or certificate name that the log cannot store.
 pub fn check_caller_name(name: &str) -> Result<(), String> {
     match name.trim().is_empty() || name.len() > NAME_LENGTH_MAX {
         true => Err(format!("expected 1 to {NAME_LENGTH_MAX} bytes, got `{name}`")),
@@ -80,12 +80,12 @@ impl Checker<'_> {
         self.path.parent().unwrap_or(Path::new("")).join(path)
     }
 
-    /// The content of a file that holds one secret.
+    /// Reads a file that contains one secret.
     pub(super) fn secret(&self, field: &str, path: &Path) -> Result<Secret, ConfigError> {
         Secret::read(self.resolve(path)).map_err(|why| self.refuse(field, why))
     }
 
-    /// The path of a file with authorities in it.
+    /// Checks the path of a file of CA certificates.
     pub(super) fn authorities(
         &self,
         field: &str,
@@ -168,7 +168,7 @@ impl Checker<'_> {
         })
     }
 
-    /// The file holds the token's digest, or the token itself, of which only the digest is kept.
+    /// The file contains the token's digest or the token itself. Only the digest is kept.
     fn admin_token(&self, path: &Path) -> Result<TokenDigest, ConfigError> {
         let token = self.secret("api.token_file", path)?;
         // A malformed digest must never count as a token, since whoever reads the configuration could present it.
@@ -185,7 +185,7 @@ impl Checker<'_> {
         Ok(TokenDigest::of(token.expose()))
     }
 
-    /// A name that the log may keep.
+    /// Validates a caller's name.
     fn who(&self, field: &str, name: String) -> Result<String, ConfigError> {
         check_caller_name(&name).map(|()| name).map_err(|why| self.refuse(field, why))
     }
@@ -215,7 +215,7 @@ impl Checker<'_> {
     fn limits(&self, limits: Limits) -> Result<Limits, ConfigError> {
         let (shortest, longest) = (u64::from(*HEARTBEAT_MS.start()), u64::from(*HEARTBEAT_MS.end()));
         self.within("limits.heartbeat_ms", u64::from(limits.heartbeat_ms), shortest, longest)?;
-        // More would never be used, since one batch takes no more.
+        // A larger queue would never be used, since this is the maximum batch size.
         self.within("limits.queue_messages", limits.queue_messages as u64, 1, BATCH_HEARTBEATS_MAX as u64)?;
         self.within("limits.parked_per_source", limits.parked_per_source as u64, 0, 1 << 16)?;
         self.within("limits.sessions_kept", limits.sessions_kept as u64, 1_024, 1 << 24)?;
@@ -283,7 +283,7 @@ impl Checker<'_> {
     }
 }
 
-/// The path without `.` and `..`, made absolute; links are followed where the path exists already.
+/// Makes the path absolute and removes `.` and `..`. Symbolic links are resolved where the path already exists.
 fn normal(path: &Path) -> PathBuf {
     if let Ok(found) = path.canonicalize() {
         return found;

@@ -1,4 +1,4 @@
-//! Why a configuration was refused: file, line, field, and what was expected.
+//! Configuration errors, with the file, line, field and expected value.
 
 use fileio::toml_text::{TomlError, line_of};
 use std::path::{Path, PathBuf};

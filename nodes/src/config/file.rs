@@ -1,5 +1,5 @@
-//! The configuration file as it is written, as far as the checked configuration differs from it. Unknown fields are
-//! refused.
+//! The raw serde types of the configuration file, where they differ from the validated configuration. Unknown fields
+//! are rejected.
 
 use super::{AccessRole, ApiClient, Job, Limits, MemberConfig, PeersConfig, TelemetryConfig};
 use events::identity::key::PublicKey;

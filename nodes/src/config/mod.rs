@@ -1,12 +1,13 @@
-//! The node's configuration: one TOML file, parsed once into types that cannot be wrong.
+//! The node's configuration: one TOML file, parsed once into validated types.
 //!
 //! ```text
-//! file.rs   the words of the file, as serde reads them      check.rs, nats.rs, timers.rs, webhooks.rs   what must hold between them
-//! error.rs  refusals that name file, line, field and what was expected
+//! file.rs                                      the raw serde types
+//! check.rs, nats.rs, timers.rs, webhooks.rs    validation
+//! error.rs                                     errors with the file, line, field and expected value
 //! ```
 //!
-//! Relative paths are relative to the folder of the file. A file with an unknown field, a value out of range or a
-//! keyring inside the data directory is refused as a whole.
+//! Relative paths are resolved against the file's directory. The whole file is rejected if it has an unknown field, a
+//! value out of range or a keyring inside the data directory.
 
 pub mod access;
 mod check;
@@ -39,7 +40,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-/// The interval that devices may be granted, in milliseconds.
+/// The allowed range of the heartbeat interval, in milliseconds.
 pub const HEARTBEAT_MS: RangeInclusive<u32> = 100..=86_400_000;
 
 /// The configuration of one node.
@@ -52,16 +53,17 @@ pub struct NodeConfig {
     pub data_directory: PathBuf,
     pub keyring: PathBuf,
     pub peers: PeersConfig,
-    /// Factory keys whose lots and stations are accepted. If there are none, the operator who imports vouches for the
-    /// key.
+    /// Factory keys whose lots and stations are accepted. If empty, the node trusts the key that the importing operator
+    /// supplies.
     pub factory_keys: Vec<PublicKey>,
-    /// Update keys that the terminals pin. If there are none, the operator who starts a rollout vouches for the key.
+    /// Update keys that the terminals pin. If empty, the node trusts the key supplied by the operator who starts a
+    /// rollout.
     pub update_keys: Vec<PublicKey>,
     /// All voters, this node among them, by ascending id.
     pub members: Vec<MemberConfig>,
     pub nats: NatsConfig,
     pub api: ApiConfig,
-    /// Receivers of changes.
+    /// Webhook receivers.
     pub webhooks: Vec<WebhookConfig>,
     pub raft: RaftTimers,
     pub limits: Limits,
@@ -75,7 +77,7 @@ pub struct NodeConfig {
 #[serde(deny_unknown_fields)]
 pub struct PeersConfig {
     pub listen: SocketAddr,
-    /// The cluster's own authority; no other is trusted.
+    /// The cluster's own CA; no other is trusted.
     pub authority: PathBuf,
     pub certificate: PathBuf,
     pub key: PathBuf,
@@ -88,26 +90,27 @@ pub struct MemberConfig {
     pub id: NodeId,
     pub name: String,
     pub region: RegionName,
-    /// `host:port` under which its peers reach it.
+    /// The `host:port` at which its peers reach it.
     pub address: String,
 }
 
 #[derive(Clone)]
 pub struct NatsConfig {
-    /// This region's servers. A URL may hold a user and a password.
+    /// This region's servers. A URL may include a user and a password.
     pub urls: Vec<String>,
-    /// Servers of other regions, the nearest first: used only while none of `urls` serves this node.
+    /// Servers in other regions, nearest first. They are used only while none of `urls` is usable.
     pub far_urls: Vec<String>,
     pub login: NatsLogin,
-    /// The authority of the servers' certificates; with it, TLS is always used. Without it, the system's authorities
-    /// are used where a server or a URL wants TLS.
+    /// The CA of the servers' certificates. If set, TLS is always used. Otherwise the system's CAs are used when a
+    /// server or a URL requires TLS.
     pub ca_file: Option<PathBuf>,
-    /// Whether this node answers the servers' auth callout. Without another login it then logs in by the keyring.
+    /// Whether this node answers the NATS auth callout. If no other login is configured, it then logs in with a key
+    /// from the keyring.
     pub gate: bool,
 }
 
 impl NatsConfig {
-    /// The servers' URLs for people, without user and password.
+    /// The servers' URLs for display, without credentials.
     #[must_use]
     pub fn servers(&self) -> String {
         let server = |url: &String| match (url.split_once("://"), url.rsplit_once('@')) {
@@ -139,7 +142,7 @@ pub enum NatsLogin {
     },
 }
 
-/// The operators' HTTPS.
+/// The configuration of the HTTPS API.
 #[derive(Debug, Clone)]
 pub struct ApiConfig {
     pub listen: SocketAddr,
@@ -147,32 +150,33 @@ pub struct ApiConfig {
     pub key: PathBuf,
     /// Callers with a bearer token; only digests are kept.
     pub tokens: Vec<ApiToken>,
-    /// The authority of clients' certificates; without it, certificates are not accepted.
+    /// The CA for client certificates. If unset, certificates are not accepted.
     pub client_authority: Option<PathBuf>,
     /// Callers with a certificate whose name does not contain the role.
     pub clients: Vec<ApiClient>,
     pub limits: ApiLimits,
 }
 
-/// Limits of the operators' API, so that it never slows down what devices send.
+/// API limits, which keep it from slowing down device traffic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiLimits {
-    /// Connections at one time, half of them from one address; a further one replaces the one that was used longest
-    /// ago.
+    /// The maximum number of connections, at most half of them from one address. A further connection evicts the least
+    /// recently used one.
     pub connections: usize,
-    /// Requests under way at one time; more are refused as `BUSY`, and above a quarter of one caller as `SHARE_TAKEN`.
+    /// The maximum number of concurrent requests. More are rejected as `BUSY`, or as `SHARE_TAKEN` if one caller
+    /// exceeds a quarter of the limit.
     pub requests: usize,
-    /// Watchers of live changes at one time; the same holds for them.
+    /// The maximum number of event streams, enforced in the same way.
     pub watchers: usize,
-    /// With more devices than this, the log is not folded a second time for requests that need the whole history.
+    /// With more devices than this, the node does not replay the log for requests that need the whole history.
     pub whole_story_devices: usize,
-    /// A request is answered or refused within this time, in milliseconds; ten times as long for a manifest.
+    /// The request timeout, in milliseconds. A manifest import gets ten times as long.
     pub request_ms_max: u64,
-    /// A node whose applied index is further behind is not ready, in entries.
+    /// A node that lags by more than this many entries is not ready.
     pub ready_lag_entries: u64,
-    /// Terminals and codes that one caller may hit within an hour without a second approver.
+    /// How many terminals and codes one caller may affect per hour without a second approver.
     pub second_person_above: u32,
-    /// Whether that holds for tokens with a role and for certificates too. For people it always does.
+    /// Whether that limit also applies to tokens and certificates. It always applies to users.
     pub second_person_for_tokens: bool,
 }
 
@@ -191,10 +195,10 @@ impl Default for ApiLimits {
     }
 }
 
-/// Timers of raft, in milliseconds. Members follow a leader until `election_ms_max` after its last message; soon
-/// after that one of them asks for votes. A candidate that was not elected asks again after a random time from
-/// `election_ms_min` to `election_ms_max`. The defaults follow from the longest round trip between voters: on a LAN a
-/// dead leader is replaced within a second.
+/// Raft timeouts, in milliseconds. Members follow a leader until `election_ms_max` after its last message; soon after
+/// that, one of them starts an election. A candidate that loses retries after a random time between `election_ms_min`
+/// and `election_ms_max`. The defaults are derived from the longest round trip between voters. On a LAN, a dead leader
+/// is replaced within a second.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftTimers {
     /// The planned round trip between the voters that are furthest apart; 0 is a LAN.
@@ -202,13 +206,13 @@ pub struct RaftTimers {
     pub heartbeat_ms: u64,
     pub election_ms_min: u64,
     pub election_ms_max: u64,
-    /// A proposal not answered within this time is unknown.
+    /// The proposal timeout, after which the outcome is unknown.
     pub proposal_ms_max: u64,
-    /// A snapshot is made after so many entries.
+    /// The number of entries between snapshots.
     pub snapshot_entries: u64,
     /// After a snapshot, this many entries are kept for peers that lag.
     pub keep_entries: u64,
-    /// Where the leader should be, the best region first; without any, it may be anywhere.
+    /// Preferred regions for the leader, in order of preference. If empty, any region will do.
     pub leader_regions: Vec<RegionName>,
 }
 
@@ -216,7 +220,7 @@ pub struct RaftTimers {
 /// copy of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionConfig {
-    /// Each node writes to a folder of its own in it.
+    /// Each node writes to its own subdirectory.
     pub archive_directory: PathBuf,
     /// A segment whose last entry is older than this is removed once it is archived, in milliseconds.
     pub age_millis_max: Option<u64>,
@@ -229,7 +233,7 @@ pub struct RetentionConfig {
 }
 
 impl RetentionConfig {
-    /// The folder of one node's segments and their manifest.
+    /// The directory of one node's archived segments and their manifest.
     #[must_use]
     pub fn archive_of(&self, node: NodeId) -> PathBuf {
         self.archive_directory.join(format!("node-{node}"))
@@ -240,29 +244,29 @@ impl RetentionConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// The heartbeat interval that devices are granted, in milliseconds. It is read once, when the cluster is
-    /// created.
+    /// The heartbeat interval assigned to devices, in milliseconds. It is read once, when the cluster is created.
     #[serde(deserialize_with = "span::millis")]
     pub heartbeat_ms: u32,
     /// Messages that may wait for admission; further ones are refused as `UNAVAILABLE`.
     pub queue_messages: usize,
-    /// Messages of one source that wait for this node to catch up (protocol.md rule 9).
+    /// How many messages per source may wait for this node to catch up (protocol.md rule 9).
     pub parked_per_source: usize,
     /// Sessions whose keys are cached; up to twice as many are in memory.
     pub sessions_kept: usize,
-    /// P-384 operations at one time (protocol.md rule 15).
+    /// The maximum number of concurrent P-384 operations (protocol.md rule 15).
     pub activations_parallel: usize,
     /// With less free disk space than this, in bytes, the node accepts no messages.
     pub disk_reserve_bytes: u64,
-    /// How often a leader signs the head of the log, in milliseconds; 0 is never.
+    /// How often the leader signs a checkpoint, in milliseconds; 0 disables checkpoints.
     #[serde(deserialize_with = "span::millis")]
     pub checkpoint_ms: u64,
-    /// Refusals name the check that failed. It helps to develop an agent, and must not be used where attacks are
-    /// possible.
+    /// Makes rejections name the check that failed. This helps when developing an agent, and must not be used where
+    /// attacks are possible.
     pub danger_explain_refusals: bool,
-    /// A cluster that never adopted policies begins with the shipped ones.
+    /// Whether a cluster that has never adopted policies starts with the shipped defaults.
     pub adopt_shipped: bool,
-    /// What the NATS servers of this region take together. None is the usual figure for each of `nats.urls`.
+    /// The combined login throughput of this region's NATS servers. Defaults to the typical rate for each server in
+    /// `nats.urls`.
     pub logins_per_second: Option<u32>,
 }
 
@@ -286,15 +290,15 @@ impl Default for Limits {
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TelemetryConfig {
-    /// Where traces go by OTLP over gRPC; none means nowhere.
+    /// The OTLP/gRPC endpoint for traces. If unset, traces are not exported.
     pub otlp_endpoint: Option<String>,
-    /// The authority of an `https://` endpoint's certificate; without it, the system's authorities are used.
+    /// The CA of an `https://` endpoint's certificate. Defaults to the system's CAs.
     pub ca_file: Option<PathBuf>,
     /// The share of traces that is exported, 0 to 1. It applies to traces that begin here and to those that a sender
     /// marked as sampled; others are never exported.
     pub trace_ratio: f64,
     pub format: LogFormat,
-    /// Directives as in `RUST_LOG`, which is used instead if it is set.
+    /// Log filter directives as in `RUST_LOG`, which takes precedence if it is set.
     pub filter: String,
 }
 
@@ -327,10 +331,10 @@ impl NodeConfig {
         check::Checker { path, text }.check(file)
     }
 
-    /// The member that this node is.
+    /// This node's entry in `members`.
     #[must_use]
     pub fn own_member(&self) -> &MemberConfig {
-        // `check` refused a file whose members lack this node.
+        // `check` rejects a file whose members do not include this node.
         self.members.iter().find(|m| m.id == self.node).unwrap_or(&self.members[0])
     }
 }

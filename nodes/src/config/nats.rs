@@ -38,7 +38,7 @@ impl Checker<'_> {
     }
 }
 
-/// The server that a URL names. Errors do not repeat the URL, which may hold a password.
+/// Parses a server URL. Errors do not include the URL, which may contain a password.
 pub fn nats_server(url: &str) -> Result<ServerAddr, String> {
     let refused = |why: &str| format!("expected nats://host:port or tls://host:port: {why}");
     let server: ServerAddr = url.parse().map_err(|error: std::io::Error| refused(&error.to_string()))?;

@@ -1,10 +1,11 @@
-//! Rights, and the fixed sets of them: the role of a token or a certificate, and the jobs of a person.
+//! Permissions ([`Right`]), and the fixed sets of them: roles of tokens and certificates ([`AccessRole`]), and roles of
+//! users ([`Job`]).
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// An enum with the list of its values, and with the word for each in files, requests and messages.
+/// Defines an enum with a list of its values, and each value's name in files, requests and messages.
 macro_rules! named {
     ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $value:ident => $word:literal),+ $(,)? }) => {
         $(#[$about])*
@@ -36,15 +37,15 @@ macro_rules! named {
 }
 
 named! {
-    /// What a request needs.
+    /// A permission that a request requires.
     Right {
-        /// Ask for the own name and rights.
+        /// Read the caller's own name and permissions.
         Identify => "identify",
-        /// See the cluster's members and their health, and nothing of devices or customers.
+        /// See the cluster's members and their health, but no device or customer data.
         Look => "look",
-        /// Devices, licenses, flags, operations, and who did what.
+        /// Read devices, licenses, flags, operations and the audit log.
         Read => "read",
-        /// Look up one device or case: why something was taken, and what gives it back.
+        /// Look up one device or case: why its service was reduced, and how to restore it.
         Support => "support",
         /// Challenge or reinstate one device, mark it as stolen, end a ban, decide cases.
         Assist => "assist",
@@ -58,17 +59,18 @@ named! {
         Name => "name",
         /// Confirm and clear flags; adopt scenarios and allowances.
         Detect => "detect",
-        /// Restrict, revoke and ban; steer automation and rollouts.
+        /// Restrict, revoke and ban; control automation and rollouts.
         Operate => "operate",
         /// Change more than a few devices with one request, or in one hour.
         Many => "many",
         /// Register lots, stations and units.
         Provision => "provision",
-        /// Change members, move the leadership, make snapshots, revoke logins.
+        /// Change members, transfer leadership, create snapshots, revoke logins.
         Administer => "administer",
-        /// Fetch the authorizers' keys, follow who may play, and report usage.
+        /// Fetch the authorizers' keys, follow the device authorization feed, and report usage.
         Authorize => "authorize",
-        /// Read licenses, codes and orders, and set their references, without the other rights to read and to name.
+        /// Read licenses, codes and orders, and set their references, without the broader `Read` and `Name`
+        /// permissions.
         Sales => "sales",
     }
 }
@@ -78,7 +80,7 @@ named! {
     AccessRole {
         /// Reads everything.
         Viewer => "viewer",
-        /// Reads everything; orders operations, clears flags, moves licenses.
+        /// Reads everything; issues commands, clears flags, transfers licenses.
         Operator => "operator",
         /// Reads everything; changes whatever can be changed.
         Admin => "admin",
@@ -88,7 +90,7 @@ named! {
         Seller => "seller",
         /// Looks up the cases that customers read out, and nothing else.
         Support => "support",
-        /// `muster console --serve`: it may name the person for whom it asks, and nothing else.
+        /// `muster console --serve`: it may act on behalf of a user, and nothing else.
         Console => "console",
         /// `muster authorizer`, and nothing else.
         Authorizer => "authorizer",
@@ -98,7 +100,7 @@ named! {
 }
 
 named! {
-    /// What a person works as. Every job reads everything.
+    /// A user's role. Every role can read everything.
     Job {
         Reader => "reader",
         Support => "support",
@@ -118,7 +120,8 @@ impl AccessRole {
         let rights: &[Right] = match self {
             AccessRole::Viewer => &[Look, Read, Support],
             AccessRole::Operator => &[Look, Read, Support, Assist, License, Name, Detect, Operate, Many],
-            // Only authorizers get the key that signs access tokens. `Sales` is a part of rights that an admin has.
+            // Only authorizers get the key that signs access tokens. `Sales` is a subset of permissions that an admin
+            // already has.
             AccessRole::Admin => return !matches!(right, Right::Authorize | Sales),
             AccessRole::Factory => &[Look, Void, Sell, Name, Many, Provision],
             AccessRole::Seller => &[Void, Sell, Many],
@@ -147,11 +150,11 @@ impl Job {
     }
 }
 
-/// Where the rights of a caller come from.
+/// The origin of a caller's permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallerRole {
     Role(AccessRole),
-    /// A person has the rights of all these jobs.
+    /// A user, who has the permissions of all these roles.
     Person(BTreeSet<Job>),
 }
 
@@ -186,7 +189,8 @@ impl fmt::Display for CallerRole {
 mod tests {
     use super::*;
 
-    /// Each released right, as the rights that its routes have today, and the roles that had it besides `admin`.
+    /// Lists each released permission with the permissions that its routes require today, and the roles that had it
+    /// besides `admin`.
     #[test]
     fn a_released_role_has_exactly_the_rights_that_it_had() {
         use AccessRole::{Admin, Factory, Operator, Seller, Support, Viewer};

@@ -17,7 +17,7 @@ impl Secret {
         Secret { text: Zeroizing::new(text), file: None }
     }
 
-    /// The content of a file that holds one secret.
+    /// Reads a file that contains one secret.
     pub(super) fn read(file: PathBuf) -> Result<Self, String> {
         let text = read_text(&file).map_err(|e| format!("{} cannot be read: {e}", file.display()))?;
         match trim(&text) {
@@ -26,7 +26,7 @@ impl Secret {
         }
     }
 
-    /// The secret that its file holds now. It is this one if it came from no file, or if the file cannot be read.
+    /// Rereads the secret from its file. Returns the current value if it has no file, or if the file cannot be read.
     #[must_use]
     pub fn read_again(&self) -> Secret {
         let Some(file) = &self.file else { return self.clone() };

@@ -1,6 +1,6 @@
-//! Signatures of deliveries, by the Standard Webhooks convention: HMAC-SHA256 over `id.timestamp.body` under a secret
-//! that both sides hold, written `whsec_` and base64. While a secret is being replaced there are two, and a delivery
-//! carries a signature of each, of which one is enough.
+//! Signs webhook deliveries according to Standard Webhooks: HMAC-SHA256 over `id.timestamp.body` with a shared secret,
+//! written as `whsec_` followed by base64. During a rotation there are two secrets. A delivery then carries a signature
+//! for each, and the receiver needs to verify only one.
 
 use data_encoding::BASE64;
 use hmac::{Hmac, KeyInit, Mac};
@@ -18,7 +18,7 @@ const SECRETS_MAX: usize = 3;
 #[derive(Clone)]
 pub struct SigningSecret(Vec<Zeroizing<Vec<u8>>>);
 
-/// Why a text is no secret; it does not repeat the text.
+/// The error for an invalid secret. It does not include the text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "expected `{PREFIX}` and {SECRET_BYTES_MIN} to {SECRET_BYTES_MAX} bytes in base64 (`muster webhook \
@@ -33,7 +33,7 @@ impl SigningSecret {
         fits.then_some(SigningSecret(secrets)).ok_or(UnfitSecret)
     }
 
-    /// The text of a secret of these bytes.
+    /// Formats these bytes as a secret.
     #[must_use]
     pub fn text(bytes: &[u8; 32]) -> Zeroizing<String> {
         Zeroizing::new(format!("{PREFIX}{}", BASE64.encode(bytes)))

@@ -1,12 +1,13 @@
-//! Raft's timers, and the distance that they must fit.
+//! Derives and validates Raft's timeouts for the round-trip time between voters.
 //!
 //! ```text
-//!   round trip ──▶ heartbeat: its answer counts within three quarters of it
-//!              ──▶ silence before an election: election_ms_max, a heartbeat, and two round trips for each member whose turn
-//!                  comes before. A member that fails stands again after a random time from election_ms_min to election_ms_max
+//!   round trip ──▶ heartbeat interval: a reply must arrive within three quarters of it
+//!              ──▶ silence before an election: election_ms_max, one heartbeat, and two round trips for each member with
+//!                  an earlier turn. A candidate that loses retries after a random election_ms_min to election_ms_max
 //! ```
 //!
-//! Configured timers are used as they are. The others follow from `raft.round_trip_ms` and from the configured ones.
+//! Configured timeouts are used unchanged. The others are derived from `raft.round_trip_ms` and from the configured
+//! ones.
 
 use super::RaftTimers;
 use super::check::{Checker, is_region_list};
@@ -17,17 +18,17 @@ use std::time::Duration;
 /// For a LAN, where a dead leader is replaced within a second.
 const HEARTBEAT_MS: u64 = 60;
 const ELECTION_MS_MIN: u64 = 200;
-/// Candidates that stand at the same moment split the votes. If turns did not prevent it, a random delay within at
-/// least this time separates them.
+/// Simultaneous candidates split the vote. If taking turns did not prevent that, a random delay with at least this
+/// range separates them.
 const ELECTION_MS_APART: u64 = 200;
-/// The time for a turn on a LAN: to receive a request for a vote, to write the vote, and to learn who won.
+/// The length of one member's turn on a LAN: to receive a vote request, persist the vote, and learn who won.
 const TURN_MS_MIN: u64 = 100;
-/// Round trips of silence before anybody stands for election.
+/// Round trips of silence before any member starts an election.
 const SILENT_ROUND_TRIPS: u64 = 10;
 /// The longest round trip between two places on earth, by satellite.
 const ROUND_TRIP_MS_MAX: u64 = 2_000;
 
-/// Timers that a distance needs, in milliseconds.
+/// The timeouts that a round-trip time requires, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
     pub heartbeat_ms: u64,
@@ -36,8 +37,8 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// For voters whose longest round trip is this; 0 is for a LAN. They must be the same for all members: a member
-    /// that still follows a leader votes for no other, so the longest timer would decide.
+    /// Returns the timeouts for this longest round trip between voters; 0 means a LAN. All members must use the same
+    /// ones. A member that still follows a leader votes for no other, so the longest timeout would dominate.
     #[must_use]
     pub fn for_round_trip(round_trip_ms: u64) -> Pace {
         let heartbeat_ms = (round_trip_ms * 5).div_ceil(30).saturating_mul(10).max(HEARTBEAT_MS);
@@ -55,15 +56,15 @@ impl RaftTimers {
         Checker { path: "".as_ref(), text: "" }.raft(file).unwrap()
     }
 
-    /// How long after a leader's last message a member stands for election, if `turn` members come before it.
+    /// How long after the leader's last message a member starts an election, if `turn` members come before it.
     #[must_use]
     pub fn stands_after(&self, turn: u64) -> Duration {
-        // Others received the last message a moment later, and must have given up the leader too.
+        // Other members received the last message slightly later, and must have timed out too.
         let all_gave_up = self.election_ms_max + self.heartbeat_ms + TURN_MS_MIN;
         Duration::from_millis(all_gave_up + turn * (2 * self.round_trip_ms).max(TURN_MS_MIN))
     }
 
-    /// The field that does not fit this round trip, and why; none if all do.
+    /// Returns the field that is unsuitable for this round trip, if any, and why.
     #[must_use]
     pub fn misfit(&self, round_trip_ms: u64) -> Option<(&'static str, String)> {
         let silence = self.election_ms_min + self.election_ms_max;

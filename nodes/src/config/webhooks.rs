@@ -1,4 +1,4 @@
-//! The section `[[webhooks]]`: receivers of changes.
+//! The `[[webhooks]]` section, which configures webhook receivers.
 
 use super::check::Checker;
 use super::error::ConfigError;
@@ -22,11 +22,11 @@ pub struct WebhookConfig {
     pub secret: SigningSecret,
     /// Names of events, or `noun.*`; none means all but `code.*`.
     pub events: Vec<String>,
-    /// Certificates that the receiver is checked against; none means those of the system.
+    /// CA certificates for verifying the receiver. Defaults to the system's CAs.
     pub ca_file: Option<PathBuf>,
     /// The HTTP proxy. Never printed: a login may be part of it.
     pub proxy: Option<Secret>,
-    /// An attempt ends within this time, in milliseconds.
+    /// The timeout of one attempt, in milliseconds.
     pub timeout_ms: u64,
 }
 

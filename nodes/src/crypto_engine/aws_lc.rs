@@ -1,5 +1,5 @@
-//! P-384 by aws-lc. Its callers check the encoding before, since aws-lc would accept compressed points and high S
-//! values.
+//! P-384 implemented with aws-lc. Callers validate the encoding first, since aws-lc would accept compressed points and
+//! high S values.
 
 use aws_lc_rs::agreement::{self, ECDH_P384, PrivateKey};
 use aws_lc_rs::rand::SystemRandom;
@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Keys that are kept prepared. A keyring has a handful, and preparing a key costs as much as using it.
+/// The size of the prepared key cache. A keyring has a handful of keys, and preparing one costs as much as using it.
 const PREPARED_MAX: usize = 16;
 
 /// aws-lc's arithmetic. Signatures are randomized, not deterministic.
@@ -64,7 +64,8 @@ impl P384Engine for AwsLcEngine {
         match self.try_sign(key, message) {
             Ok(signature) => signature,
             Err(BadSignature) => {
-                // Neither a valid key nor the system's entropy can fail here; if they do, the other engine signs.
+                // Signing with a valid key and the system's entropy should not fail. If it does, fall back to the other
+                // engine.
                 tracing::error!("aws-lc failed to sign; falling back to the pure Rust implementation");
                 key.sign(message)
             }

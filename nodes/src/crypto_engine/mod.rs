@@ -1,6 +1,5 @@
-//! The P-384 arithmetic of nodes. Terminals run the pure Rust of `events`; a node links aws-lc, which does the same
-//! in a fraction of the time (figures: docs/benchmark.md). `tests/node/p384_engines.rs` checks that both give the same
-//! answers.
+//! The P-384 implementation for nodes. Terminals use the pure Rust one in `events`; a node links aws-lc, which takes a
+//! fraction of the time (see docs/benchmark.md). `tests/node/p384_engines.rs` checks that both give the same results.
 
 mod aws_lc;
 
@@ -9,7 +8,7 @@ pub use events::keyring::engine::{P384Engine, PureEngine};
 
 use std::sync::Arc;
 
-/// The engine that nodes use, warm.
+/// Returns the engine that nodes use, already warmed up.
 #[must_use]
 pub fn node_engine() -> Arc<dyn P384Engine> {
     let engine = AwsLcEngine::default();

@@ -1,12 +1,12 @@
-//! What leaves a node: verdicts, answers and refusals, sealed here and published in bursts.
+//! Sends replies to terminals. Verdicts, other responses and rejections are encoded here, and published in bursts.
 //!
 //! ```text
-//!   outcomes ──▶ verdict / grant ──seal──▶ outbox ──bursts──▶ bus
-//!   refusals (unsealed, one text per reason) ──▶ │
+//!   outcomes ──▶ verdict / grant ──encrypt──▶ outbox ──bursts──▶ bus
+//!   rejections (plain, one text per reason) ──▶ │
 //! ```
 //!
-//! Invariants: whatever the cluster seals carries a fresh random 96-bit nonce (protocol.md rule 11); everything goes
-//! to a [`crate::bus::subject::ReplyInbox`] and so nowhere else (rule 13).
+//! Invariants: every encrypted reply has a fresh random 96-bit nonce (protocol.md rule 11); replies go only to a
+//! [`crate::bus::subject::ReplyInbox`] (rule 13).
 
 pub mod nonces;
 pub mod outbox;

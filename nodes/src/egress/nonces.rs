@@ -7,7 +7,7 @@ const NONCE_BYTES: usize = 12;
 /// How many are fetched at once: few at first, then twice as many each time.
 const FETCHED: std::ops::RangeInclusive<usize> = 8..=256;
 
-/// Gives each nonce once.
+/// A buffer of random nonces, each of which is returned only once.
 pub struct Nonces {
     entropy: Arc<dyn Entropy>,
     bytes: [u8; *FETCHED.end() * NONCE_BYTES],
@@ -21,7 +21,7 @@ impl Nonces {
         Nonces { entropy, bytes: [0; *FETCHED.end() * NONCE_BYTES], fetched: 0, left: 0 }
     }
 
-    /// Draws one.
+    /// Returns the next nonce.
     pub fn draw(&mut self) -> [u8; NONCE_BYTES] {
         if self.left == 0 {
             self.fetched = (2 * self.fetched).clamp(*FETCHED.start(), *FETCHED.end());

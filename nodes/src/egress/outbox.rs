@@ -55,7 +55,7 @@ impl Outbox {
 async fn write(bus: Arc<dyn Bus>, mut bursts: mpsc::Receiver<Vec<Outgoing>>) {
     while let Some(mut burst) = bursts.recv().await {
         let size = burst.len();
-        // Terminals without an answer ask again, and the projector keeps their answers.
+        // A terminal that gets no reply retries, and the projector retains the outcome for it.
         match timeout(PUBLISH_WITHIN, bus.publish(&mut burst)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, answers = size, "cannot send replies"),

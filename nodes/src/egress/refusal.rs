@@ -1,4 +1,4 @@
-//! Unsealed refusals. There is one fixed text per reason, so that a refusal reveals nothing else.
+//! Unencrypted rejections. There is one fixed text per reason, so that a rejection reveals nothing else.
 
 use bytes::Bytes;
 use events::envelope::Refusal;
@@ -16,7 +16,7 @@ pub fn refusal(reason: RejectionReason) -> Bytes {
     known.map(|(_, bytes)| bytes.clone()).unwrap_or_default()
 }
 
-/// How long an honest sender should wait before it asks again. It adds its own jitter.
+/// How long a legitimate sender should wait before it retries. The sender adds its own jitter.
 const fn retry_after_millis(reason: RejectionReason) -> u32 {
     match reason {
         // The cause is usually an election, which takes about this long.
@@ -27,7 +27,7 @@ const fn retry_after_millis(reason: RejectionReason) -> u32 {
         | RejectionReason::EpochStale
         | RejectionReason::ReplySubject => 0,
         RejectionReason::RateExceeded | RejectionReason::NotAuthentic => 2_000,
-        // The same again will be refused again.
+        // A retry of the same message would be rejected again.
         RejectionReason::Malformed
         | RejectionReason::Oversized
         | RejectionReason::CodeRefused

@@ -1,4 +1,4 @@
-//! Seals the verdicts of a burst one after the other into a shared buffer, so that many verdicts cost one allocation.
+//! Encrypts the verdicts of a burst into a shared buffer, so that many verdicts cost one allocation.
 
 use super::nonces::Nonces;
 use crate::entropy::Entropy;

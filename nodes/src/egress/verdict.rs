@@ -7,14 +7,14 @@ use events::vocabulary::shared::{Factors, Legitimacy};
 use projector::DirectiveView;
 use projector::outcome::{HeartbeatOutcome, HeartbeatStatus as Judged};
 
-/// The verdict of an outcome at (`index`, `stamp`) of the log; none for what is not answered by a verdict: a replay
-/// (charged to its source) and a row that must be proposed again.
+/// Builds the verdict for an outcome at (`index`, `stamp`) in the log. Returns `None` for outcomes that get no verdict:
+/// a replay (counted against its source), and a row that must be proposed again.
 #[must_use]
 pub fn verdict(index: LogIndex, stamp: Timestamp, outcome: &HeartbeatOutcome) -> Option<VerdictBody> {
     let status = match outcome.status {
         Judged::Committed => HeartbeatStatus::Committed,
         Judged::Retried => HeartbeatStatus::Retried,
-        // Two terminals hold this epoch's key. The honest one gets a new key by a resume.
+        // Two terminals have this epoch's key. The legitimate one gets a new key by resuming.
         Judged::EpochStale | Judged::CloneEvidence => HeartbeatStatus::EpochStale,
         Judged::Replayed | Judged::Again => return None,
     };
@@ -34,7 +34,7 @@ pub fn verdict(index: LogIndex, stamp: Timestamp, outcome: &HeartbeatOutcome) ->
 /// A revoked terminal keeps sending heartbeats, and learns within this time that it was reinstated.
 const REVOKED_MILLIS_MAX: u32 = 60_000;
 
-/// How long a device of this legitimacy waits between heartbeats, where all others wait for `granted`.
+/// The heartbeat interval for a device with this legitimacy, given the normal interval `granted`.
 #[must_use]
 pub fn interval_millis(legitimacy: Legitimacy, granted: u32) -> u32 {
     match legitimacy {

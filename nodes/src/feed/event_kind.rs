@@ -1,4 +1,4 @@
-//! Changes of the state under the names that receivers of webhooks ask for: noun and participle.
+//! Webhook event types for state changes, named `noun.participle`.
 
 use events::vocabulary::shared::Legitimacy;
 use projector::Change;
@@ -140,7 +140,8 @@ impl EventKind {
         }
     }
 
-    /// Whether a webhook without a filter gets it. Receivers that were written for a release do not know the others.
+    /// Whether a webhook without a filter receives this type. Receivers written for an earlier release do not know the
+    /// others.
     #[must_use]
     pub const fn is_default(self) -> bool {
         !matches!(self, EventKind::CodeVoided | EventKind::CodeRestored)

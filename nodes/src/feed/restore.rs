@@ -1,13 +1,13 @@
-//! Ids of events around a restore from a backup. The restored log uses indices again, so an index alone does not say
-//! which history a watcher saw.
+//! Keeps event ids unambiguous across a restore from a backup. The restored log reuses indices, so an index alone does
+//! not say which history a watcher saw.
 //!
 //! ```text
 //!   id = log index                       usually
-//!   id = mark × 10¹² + log index         for 30 days after a restore; the mark, 1 to 8999, comes from its time
+//!   id = mark × 10¹² + log index         for 30 days after a restore; the mark, 1 to 8999, is derived from its time
 //! ```
 //!
-//! So an id stays a whole number that JavaScript holds exactly. The generation is no mark, since two restores from one
-//! backup get the same.
+//! An id thus remains an integer that JavaScript represents exactly. The generation cannot serve as the mark, since two
+//! restores from one backup get the same generation.
 
 use events::ids::LogIndex;
 use events::time::Timestamp;
@@ -15,7 +15,7 @@ use projector::Projector;
 
 const INDICES: u64 = 1_000_000_000_000;
 const MARKS: u64 = 8_999;
-/// Whoever comes later with an id from before a restore is not recognised.
+/// After this time, ids from before a restore are no longer recognized as such.
 const RECENT_MILLIS: u64 = 30 * 86_400_000;
 
 /// The last restore of the cluster, as of one entry.
@@ -43,7 +43,7 @@ impl LastRestore {
         LastRestore { at, is_recent: at.is_some_and(|at| now.millis_since(at) < RECENT_MILLIS) }
     }
 
-    /// Its time, as long as clients may come with what they got before it.
+    /// The time of the restore, while clients may still present ids from before it.
     #[must_use]
     pub fn recent(self) -> Option<Timestamp> {
         self.at.filter(|_| self.is_recent)
@@ -64,7 +64,7 @@ impl LastRestore {
         id >= INDICES && id / INDICES != self.mark()
     }
 
-    /// Whether an id may be of the history before this restore.
+    /// Whether an id may belong to the history before this restore.
     #[must_use]
     pub fn doubts(self, id: u64) -> bool {
         self.disowns(id) || self.is_recent && (1..INDICES).contains(&id)

@@ -1,4 +1,4 @@
-//! The answer to one request of a server, from its sealed bytes to the sealed grant.
+//! Handles one auth callout request: decrypts it, authenticates the client, and returns an encrypted grant.
 
 use super::callout::{CalloutError, Grant, NONCE_BYTES, ServerBox};
 use super::counters::GateCounters;
@@ -18,22 +18,22 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The header with the server's key, to which the answer is sealed.
+/// The header with the server's public key, to which the response is encrypted.
 const SERVER_KEY: &str = "Nats-Server-Xkey";
 /// The allowed difference between a server's clock and a node's.
 const CLOCK_SLACK_SECONDS: i64 = 10;
 
-/// Grants last a day, so that they outlive an outage of the quorum. A random quarter more or less keeps them from
-/// ending all at once.
+/// Grants last a day, so that they outlive a loss of quorum. A jitter of 25% either way keeps them from expiring all at
+/// once.
 const GRANT_SECONDS: u64 = 86_400;
 
-/// Nothing tells when a server's configuration was corrected.
+/// The health issue clears after this time, because nothing signals that a server's configuration was fixed.
 const FAILS_FOR: Duration = Duration::from_secs(10);
 
-/// Servers whose ciphers are kept. Those of restarted servers are left over, so the oldest is dropped.
+/// The number of servers whose ciphers are cached. Restarted servers leave stale entries, so the oldest is evicted.
 const SERVERS_MAX: usize = 64;
 
-/// Admits clients. It computes for a fraction of a millisecond and does not wait, so any thread may use it.
+/// Admits clients. A call takes a fraction of a millisecond and never blocks, so any thread may make it.
 pub struct Admission {
     pub keys: GateKeys,
     pub passwords: SourcePasswords,
@@ -49,7 +49,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// The answer and its subject. An empty answer refuses the client at once. None if the request cannot be answered.
+    /// Returns the reply subject and the response, or `None` if the request cannot be answered. An empty response
+    /// rejects the client immediately.
     pub fn answer(&self, request: &Message) -> Option<(Subject, Bytes)> {
         let reply = request.reply.clone()?;
         match self.judge(request) {
@@ -64,7 +65,7 @@ impl Admission {
         }
     }
 
-    /// A grant; none refuses the client.
+    /// Returns a grant, or `None` to reject the client.
     fn judge(&self, message: &Message) -> Result<Option<Bytes>, CalloutError> {
         let server_key = message.headers.as_ref().and_then(|headers| headers.get(SERVER_KEY));
         let server = self.server(server_key.ok_or(CalloutError::Unsealed)?.as_str())?;

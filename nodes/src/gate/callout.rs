@@ -1,5 +1,5 @@
-//! The server's request and the answer to it: signed JWTs of NATS (ADR-26), each sealed between the server's key and the
-//! gate's.
+//! The wire format of the NATS auth callout (ADR-26). Requests and responses are signed JWTs, encrypted between the
+//! server's key and the callout's key.
 //!
 //! ```text
 //! sealed   "xkv1" ‖ nonce 24 ‖ XSalsa20-Poly1305 under X25519 (NaCl box)
@@ -22,7 +22,7 @@ const HEADER: &[u8] = br#"{"typ":"JWT","alg":"ed25519-nkey"}"#;
 /// The account that terminals, nodes and static users share.
 pub const ACCOUNT: &str = "MUSTER";
 
-/// Who wants to connect, as the server reports it.
+/// The server's request to authorize a client.
 #[derive(Debug, Deserialize)]
 pub struct Request {
     /// Unix seconds by the server's clock.
@@ -54,7 +54,7 @@ struct Client {
     nonce: String,
 }
 
-/// What the client said of itself in `CONNECT`; nothing of it is proven.
+/// What the client claimed in `CONNECT`. None of it is verified.
 #[derive(Default, Deserialize)]
 pub struct Login {
     #[serde(default)]
@@ -75,7 +75,7 @@ impl std::fmt::Debug for Login {
     }
 }
 
-/// Why a request is not answered. All causes lie in the configuration, not in a client.
+/// Why a request is not answered. All causes are configuration errors, not client errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CalloutError {
     #[error(
@@ -90,7 +90,7 @@ pub enum CalloutError {
     Malformed,
 }
 
-/// The cipher for messages to one server. It is kept, since its key agreement is costly.
+/// The cipher for messages to one server. It is cached, since the key agreement is expensive.
 pub struct ServerBox {
     cipher: SalsaBox,
     /// `X…`
@@ -124,7 +124,7 @@ impl ServerBox {
         Ok(request)
     }
 
-    /// The answer that admits a client. `random` must be fresh.
+    /// Builds the response that admits a client. `random` must be fresh.
     #[must_use]
     pub fn grant(
         &self,

@@ -9,7 +9,7 @@ pub struct GateCounters {
     pub(super) admitted: Counter,
     /// Not answered: the server had stopped waiting.
     pub(super) late: Counter,
-    /// Connections of banned sources that were cut.
+    /// Connections of banned sources that were closed.
     pub(super) cut: Counter,
     outside: [Counter; LoginRefusal::ALL.len()],
 }
@@ -19,7 +19,7 @@ impl GateCounters {
         self.outside[outside as usize].inc();
     }
 
-    /// By the names that `status` and metrics give to them.
+    /// Returns the counters by their names in `status` and metrics.
     #[must_use]
     pub fn by_name(&self) -> BTreeMap<String, u64> {
         let plain = [("gate_admitted", &self.admitted), ("gate_late", &self.late), ("gate_cut", &self.cut)];

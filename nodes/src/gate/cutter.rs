@@ -1,14 +1,14 @@
-//! Closes the connections of banned sources.
+//! Closes the NATS connections of banned sources.
 //!
 //! ```text
-//!   ban is applied here ─▶ this node refuses ─▶ every server: who is connected under this name? ─▶ kick each of them
-//!                                                     └── once more a second later
+//!   ban applied here ─▶ reject new logins ─▶ ask every server for connections with this name ─▶ kick each one
+//!                                                     └── repeat a second later
 //! ```
 //!
-//! A closed connection is made again within milliseconds. So every node closes them itself once it applied the ban: a
-//! node that had not applied it yet may have admitted the source again. The second request finds connections that a
-//! server was just admitting. A source with a static user on the servers can reconnect; nodes then refuse its
-//! messages (`ingress/ban_list`).
+//! A kicked client reconnects within milliseconds, and a node that has not applied the ban yet may admit it again.
+//! Every node therefore kicks the connections itself once it has applied the ban. The second request finds connections
+//! that a server was in the middle of admitting. A source with a static user on the servers can reconnect; nodes then
+//! reject its messages (`ingress/ban_list`).
 
 use super::counters::GateCounters;
 use crate::entropy::Entropy;
@@ -22,14 +22,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Every server answers with the connections of the asking account.
+/// Every server responds with the connections of the requesting account.
 pub const WHO_IS_CONNECTED: &str = "$SYS.REQ.ACCOUNT.PING.CONNZ";
-/// As the servers' configuration imports `$SYS.REQ.SERVER.<id>.KICK`.
+/// The subject under which the servers' configuration imports `$SYS.REQ.SERVER.<id>.KICK`.
 const KICK: &str = "kick";
 const LOOKS_AGAIN: Duration = Duration::from_secs(1);
-/// Part of the reply subject for questions about static users of a region's servers.
+/// Part of the reply subject for queries about static users on a region's servers.
 const USERS_OF: &str = "users-of-";
-/// Connections that one answer names.
+/// The maximum number of connections per response.
 const CONNECTIONS_MAX: usize = 1_024;
 
 pub struct Cutter {
@@ -72,7 +72,7 @@ struct Connection {
 }
 
 impl Cutter {
-    /// Ends with the connection's client.
+    /// Runs until the NATS client is closed.
     pub async fn run(self) {
         let inbox = format!("_INBOX_{GATE}.{:016x}", self.entropy.number());
         let Ok(mut answers) = self.client.subscribe(format!("{inbox}.*")).await else { return };

@@ -14,7 +14,7 @@ pub struct Visitor {
     /// The name under which the server lists the connection: a device, a lot, or `<region>.<source>`.
     pub name: String,
     pub may: Permissions,
-    /// Proven by its nkey.
+    /// The device, if it authenticated with its nkey.
     pub device: Option<DeviceId>,
 }
 
@@ -23,9 +23,9 @@ pub struct Visitor {
 pub enum LoginRefusal {
     /// The login is of no known kind.
     Nobody,
-    /// The signature is not of this nonce, or the password is not one of this name.
+    /// The signature does not match this nonce, or the password does not match this name.
     Unproven,
-    /// The log knows no such device or lot, or the device under another key.
+    /// The device or lot is not in the log, or the device has a different key.
     Unknown,
     Banned,
 }
@@ -45,9 +45,9 @@ impl LoginRefusal {
     }
 }
 
-/// Judges a login. `regions` are those of the cluster.
+/// Authenticates a login. `regions` are the cluster's regions.
 ///
-/// The signature is checked first, under the key that the login names, so that neither time nor answer reveals
+/// The signature is checked first, with the key that the login names, so that neither timing nor the response reveals
 /// whether a device is known.
 pub fn judge(
     passwords: &SourcePasswords,
@@ -56,7 +56,7 @@ pub fn judge(
     projector: &SharedProjector,
 ) -> Result<Visitor, LoginRefusal> {
     let login = request.login();
-    // Some client libraries cannot send a user beside a key. They send it as the connection's name.
+    // Some client libraries cannot send a user name together with a key. They send it as the connection's name.
     let named = if login.user.is_empty() { &login.name } else { &login.user };
     if !login.nkey.is_empty() {
         let device = named.parse().map_err(|_| LoginRefusal::Nobody)?;
@@ -105,7 +105,7 @@ fn terminal(
     })
 }
 
-/// A terminal whose record does not open has no key.
+/// Admits a terminal that has no key because it cannot decrypt its identity record.
 fn keyless(lot: LotId, regions: &[RegionName], projector: &SharedProjector) -> Result<Visitor, LoginRefusal> {
     projector.read(|fold| {
         if fold.lot(&lot).is_none() {

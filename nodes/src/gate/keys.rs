@@ -1,5 +1,5 @@
-//! Keys of the auth callout. They are derived from the keyring, so that every node has them without any distribution, also in
-//! older clusters.
+//! The keys of the NATS auth callout. They are derived from the keyring, so every node has them without key
+//! distribution, even in older clusters.
 
 use crypto_box::SecretKey;
 use events::identity::nkey::{NatsKey, NkeyKind, public_text, seed_text};
@@ -8,13 +8,13 @@ use zeroize::Zeroizing;
 
 /// What a node needs to answer the callout.
 pub struct GateKeys {
-    /// Signs grants. The servers' configuration holds its public part.
+    /// Signs grants. The servers' configuration contains its public key.
     pub(super) issuer: NatsKey,
-    /// Opens the server's requests.
+    /// Decrypts the server's requests.
     pub(super) sealing: SecretKey,
 }
 
-/// Their public parts, for the servers' configuration.
+/// The public keys, for the servers' configuration.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GatePublic {
@@ -22,7 +22,7 @@ pub struct GatePublic {
     pub issuer: String,
     /// `X…`
     pub xkey: String,
-    /// `U…`: the one login of all nodes.
+    /// `U…`: the user that all nodes share.
     pub nodes: String,
 }
 
@@ -53,7 +53,7 @@ impl GatePublic {
     }
 }
 
-/// The seed by which every node logs in, in the spelling of nkeys.
+/// The nkey seed with which every node logs in.
 #[must_use]
 pub fn nodes_seed(keyring: &Keyring) -> Zeroizing<String> {
     seed_text(NkeyKind::User, &keyring.gate_secret(GateSecret::Nodes))

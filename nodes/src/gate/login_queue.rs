@@ -1,7 +1,7 @@
-//! Logins that wait for an answer. The newest is answered first.
+//! A bounded LIFO queue of pending logins.
 //!
-//! After an outage all terminals of a region log in at once, more than can be admitted while a server waits for the
-//! answer. In the order of arrival, each answer would come just after the server gave up.
+//! After an outage, all terminals of a region log in at once, more than can be admitted within a server's timeout. In
+//! FIFO order, every response would arrive just after the server gave up.
 
 use super::counters::GateCounters;
 use crate::clock::Clock;
@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// The servers wait two seconds (`timeout` in their configuration), of which the way to the node and back takes a part.
+/// The servers wait two seconds (`timeout` in their configuration), part of which is spent on the round trip.
 const WAITS_MILLIS_MAX: u64 = 1_000;
 /// More than a node answers in that time.
 const WAITING_MAX: usize = 8_192;
@@ -34,7 +34,7 @@ impl<T> LoginQueue<T> {
         LoginQueue { line, changed: Notify::new(), clock, counters }
     }
 
-    /// If there is no place left, the oldest login is dropped. Its terminal tries again.
+    /// If the queue is full, the oldest login is dropped. Its terminal retries.
     pub fn push(&self, login: T) {
         let mut line = self.line.lock();
         if line.logins.len() == WAITING_MAX {
@@ -45,7 +45,7 @@ impl<T> LoginQueue<T> {
         self.changed.notify_one();
     }
 
-    /// Those that wait now are still taken.
+    /// Closes the queue. Logins that are already queued can still be taken.
     pub fn close(&self) {
         self.line.lock().closed = true;
         self.changed.notify_one();

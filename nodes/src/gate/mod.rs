@@ -1,27 +1,27 @@
-//! The auth callout: who may connect to NATS, and as what. A node answers the servers' auth callout (ADR-26) from the state
-//! of the log, so that a terminal can log in with the key that the factory burned.
+//! The NATS auth callout (ADR-26), which decides who may connect to NATS and with which permissions. A node answers it
+//! from the projector's state, so that a terminal can log in with the key that the factory provisioned.
 //!
 //! ```text
-//!   terminal ──nkey, signature of the server's nonce──▶ nats-server ──sealed request──▶ one node of all
-//!                                                           ▲                             │ open ▸ judge ▸ grant
-//!                                                           └──────── sealed grant ───────┘
-//!   ban in the log ─▶ every node: refuses from now on ─▶ asks the servers for the connections ─▶ has them cut
+//!   terminal ──nkey, signature of the server's nonce──▶ nats-server ──encrypted request──▶ any one node
+//!                                                           ▲                                │ decrypt ▸ verify ▸ grant
+//!                                                           └──────── encrypted grant ───────┘
+//!   ban in the log ─▶ every node: rejects new logins ─▶ asks the servers for the connections ─▶ kicks them
 //! ```
 //!
-//! | file | its one thing |
+//! | File | Purpose |
 //! |---|---|
-//! | `keys` | everything secret of the auth callout, derived from the keyring |
-//! | `callout` | the server's request and the answer to it, as bytes |
-//! | `judge`, `permissions` | who is admitted, and what he may publish and subscribe to |
-//! | `source_password` | passwords that nodes check without a list |
+//! | `keys` | the auth callout's keys, derived from the keyring |
+//! | `callout` | the wire format of requests and responses |
+//! | `judge`, `permissions` | who is admitted, and what the client may publish and subscribe to |
+//! | `source_password` | passwords that nodes verify without storing them |
 //! | `login_queue` | the order in which logins are answered |
-//! | `admission` | the answer to one login |
-//! | `service` | answers while this node can commit |
-//! | `cutter` | cuts connections of banned sources |
-//! | `networks` | from where terminals connect |
+//! | `admission` | handles one login |
+//! | `service` | serves requests while this node can commit |
+//! | `cutter` | closes the connections of banned sources |
+//! | `networks` | tracks the networks from which terminals connect |
 //!
 //! Invariants: every grant lists what the client may publish and subscribe to, since an empty list would allow
-//! everything; a refusal gives no reason.
+//! everything; a rejection gives no reason.
 
 mod admission;
 mod callout;
@@ -67,7 +67,7 @@ use tokio::task::AbortHandle;
 
 const _: () = assert!(REGION_NAME_BYTES_MAX <= 64, "each authorization lists every region of the cluster");
 
-/// What the auth callout needs.
+/// The auth callout's dependencies.
 pub struct GateDeps {
     pub config: Arc<NodeConfig>,
     pub keyring: Arc<Keyring>,
@@ -80,15 +80,15 @@ pub struct GateDeps {
     pub networks: Networks,
 }
 
-/// A running gate. Dropping it ends it.
+/// A running auth callout service, which stops on drop.
 pub struct Gate {
     counters: Arc<GateCounters>,
     task: AbortHandle,
 }
 
 impl Gate {
-    /// Starts to answer, if the configuration says so. It has a connection of its own, so that a storm of logins delays no
-    /// heartbeat.
+    /// Starts the service, if it is enabled. It has its own NATS connection, so that a login storm does not delay
+    /// heartbeats.
     #[must_use]
     pub fn start(deps: GateDeps) -> Option<Gate> {
         deps.config.nats.gate.then(|| {
@@ -162,7 +162,8 @@ async fn report_link(link: &NatsBus, troubles: &TroubleBoard) {
     }
 }
 
-/// How a node logs in: as its configuration says, and where that says nothing and the auth callout is on, by the keyring.
+/// Returns the node's NATS login: the configured one or, if there is none and the auth callout is enabled, a key from
+/// the keyring.
 #[must_use]
 pub fn with_login(config: &NatsConfig, keyring: &Keyring) -> NatsConfig {
     let has_login = config.urls.iter().any(|url| url.contains('@'));

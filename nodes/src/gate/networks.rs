@@ -1,12 +1,12 @@
-//! From which network each terminal connects, as a keyed digest of the address prefix. The log shows whether two
-//! terminals share a network, but not which network it is.
+//! Tracks the network from which each terminal connects, as a keyed digest of the address prefix. The log shows whether
+//! two terminals share a network, but not which network it is.
 //!
 //! ```text
-//!   login ─▶ answering node ─▶ every node: (device, network) ─▶ whoever proposes its next resume or activation adds it
+//!   login ─▶ admitting node ─▶ every node: (device, network) ─▶ logged with the device's next resume or activation
 //! ```
 //!
-//! A message holds up to 64 of them, under a MAC of the keyring, since a forged one would place a terminal elsewhere.
-//! A message that is lost or repeated does no harm.
+//! A message carries up to 64 such pairs. It is authenticated with a MAC key from the keyring, since a forged one would
+//! place a terminal on another network. Lost or duplicated messages are harmless.
 
 use super::NETWORKS;
 use crate::leader::levels::MemberLevels;
@@ -83,12 +83,12 @@ impl NetworkKey {
     }
 }
 
-/// What this node knows: eight bytes for each device, however often it connects.
+/// The networks known to this node: eight bytes per device, however often it connects.
 #[derive(Clone)]
 pub struct Networks {
     known: Arc<Mutex<Vec<Network>>>,
     projector: SharedProjector,
-    /// None: all members are of this version.
+    /// `None` if all members run this version.
     levels: Option<Arc<MemberLevels>>,
 }
 
@@ -104,7 +104,7 @@ impl Networks {
         Networks { known: Arc::default(), projector, levels: None }
     }
 
-    /// Records from where these devices connect now.
+    /// Records the networks from which these devices now connect.
     pub fn note(&self, entries: &[(DeviceId, Network)]) {
         let slot = |(device, network): &(DeviceId, Network)| {
             self.projector.read(|fold| fold.slot_of(device)).map(|slot| (slot as usize, *network))
@@ -119,17 +119,18 @@ impl Networks {
         }
     }
 
-    /// From where the device connected last; none while some member does not know the event that records it.
+    /// The network from which the device last connected. Returns `None` while any member does not support the event
+    /// that records it.
     #[must_use]
     pub fn of(&self, slot: Slot) -> Option<Network> {
         let network = self.known.lock().get(slot as usize).copied()?;
-        // Members of level 9 do not know `ConnectionSeen`.
+        // Members at feature level 9 do not support `ConnectionSeen`.
         let all_know = |levels: &Arc<MemberLevels>| self.projector.read(|fold| levels.all_know(fold, 10));
         (network != Network::default() && self.levels.as_ref().is_none_or(all_know)).then_some(network)
     }
 }
 
-/// Terminals that were admitted lately, until the other nodes know it.
+/// Recently admitted terminals that have not been announced to the other nodes yet.
 #[derive(Default)]
 pub(super) struct RecentLogins {
     waiting: Mutex<Vec<(DeviceId, Network)>>,
@@ -154,7 +155,7 @@ impl RecentLogins {
     }
 }
 
-/// Sends to all nodes who was admitted here, and receives it from all, itself included.
+/// Announces this node's logins to all nodes, and receives the announcements of all nodes, including its own.
 pub(super) async fn exchange(
     client: Client,
     key: &NetworkKey,
@@ -166,8 +167,8 @@ pub(super) async fn exchange(
     loop {
         tokio::select! {
             () = recent_logins.news.notified() => {
-                // During many logins one message holds many devices. The first after a silence does not wait, since
-                // the terminal resumes within milliseconds.
+                // Under load, one message carries many devices. The first login after an idle period is sent
+                // immediately, since the terminal resumes within milliseconds.
                 sleep_until(last_sent + GATHERS_FOR).await;
                 last_sent = Instant::now();
                 while let Some(message) = recent_logins.take(key) {

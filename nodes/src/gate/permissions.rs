@@ -1,4 +1,4 @@
-//! What a connection may publish and subscribe to. The lists name what is allowed, never what is forbidden.
+//! What a connection may publish and subscribe to. There are only allow lists, never deny lists.
 
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceName};
 

@@ -1,13 +1,13 @@
-//! Answers the servers' requests while this node can commit.
+//! Serves auth callout requests while this node can commit.
 //!
 //! ```text
-//!   subscription ─▶ waiting: the newest first ─▶ a few at once: threads for cryptography ─▶ answers ─▶ server
-//!                                                       ▲                                             │
-//!                                                       └── the next ones when it took these answers ─┘
+//!   subscription ─▶ queue, newest first ─▶ small groups, on crypto threads ─▶ responses ─▶ server
+//!                                                  ▲                                         │
+//!                                                  └── next group, once these are consumed ──┘
 //! ```
 //!
-//! A server that is busy with a storm of logins reads answers slowly. If nodes did not wait for it, answers would pile
-//! up in front of it and reach it after it gave up.
+//! A server in a login storm reads responses slowly. Without this backpressure, responses would pile up and reach the
+//! server after it had timed out.
 
 use super::admission::Admission;
 use super::login_queue::LoginQueue;
@@ -26,23 +26,23 @@ use tokio::time::timeout;
 pub const CALLOUT: &str = "$SYS.REQ.USER.AUTH";
 const QUEUE_GROUP: &str = "muster-gate";
 
-/// Groups of logins that are under way at one time: one here, one at the server.
+/// Groups of logins in flight at once: one on this node, one at the server.
 const GROUPS: usize = 2;
-/// Logins of one group. The server needs a few milliseconds for so many.
+/// Logins per group. The server needs a few milliseconds for this many.
 const GROUP_MAX: usize = 32;
-/// If a server is silent for so long, the connection broke.
+/// If a server is silent for this long, the connection is broken.
 const TAKES_WITHIN: Duration = Duration::from_secs(2);
 
 pub struct GateService {
     pub client: Client,
     pub admission: Arc<Admission>,
-    /// Whether this node can commit. A node that cannot commit leaves the group, since it may not know the latest
+    /// Whether this node can commit. A node that cannot commit leaves the queue group, since it may not know the latest
     /// bans.
     pub serving: watch::Receiver<bool>,
 }
 
 impl GateService {
-    /// Answers as long as this node serves; ends with the connection's client.
+    /// Answers requests while this node can commit, until the NATS client is closed.
     pub async fn run(mut self) {
         while self.serving.wait_for(|serves| *serves).await.is_ok() {
             let Ok(subscriber) = self.client.queue_subscribe(CALLOUT, QUEUE_GROUP.to_owned()).await else {
@@ -59,8 +59,8 @@ impl GateService {
     }
 
     async fn answer_groups(&self, waiting: &LoginQueue<Message>) {
-        // The server handles what it gets on one connection in order. So this node's message to itself comes back when
-        // the answers before it were taken.
+        // The server processes a connection's messages in order, so a message that this node sends to itself returns
+        // only after the earlier responses were consumed.
         let own = format!("_INBOX_{GATE}.{:016x}.taken", self.admission.entropy.number());
         let Ok(mut taken) = self.client.subscribe(own.clone()).await else { return };
         while let Some(group) = waiting.newest(GROUP_MAX).await {
@@ -71,7 +71,7 @@ impl GateService {
             for (subject, answer) in answering.await.unwrap_or_default() {
                 let _lost = self.client.publish(subject, answer).await;
             }
-            // One that came too late belongs to an earlier group.
+            // Discard late echoes from an earlier group.
             while taken.next().now_or_never().flatten().is_some() {}
             let _lost = self.client.publish(own.clone(), Bytes::new()).await;
             let _silent = timeout(TAKES_WITHIN, taken.next()).await;
@@ -79,7 +79,7 @@ impl GateService {
     }
 }
 
-/// Takes requests until this node left the group and got all that was delivered before.
+/// Receives requests until this node has left the queue group and drained what was already delivered.
 async fn receive(
     mut subscriber: Subscriber,
     waiting: &LoginQueue<Message>,

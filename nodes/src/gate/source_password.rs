@@ -1,5 +1,6 @@
-//! Passwords of sources. Each contains what it allows, under a MAC that every node can check. So a new shop or
-//! gateway needs no change of the servers' configuration, whose reload would close every terminal's connection.
+//! Self-contained passwords for NATS users (sources). Each encodes its permissions, with a MAC that every node can
+//! verify. Adding a shop or gateway therefore needs no change to the servers' configuration, whose reload would close
+//! every terminal's connection.
 //!
 //! ```text
 //! password   <region>.<speaks for>.<first 16 bytes of HMAC-SHA384(region, source, speaks for), hexadecimal>
@@ -17,14 +18,14 @@ use std::str::FromStr;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// For whom a source sends messages, which decides whose answers it receives.
+/// On whose behalf a source sends messages, which determines whose replies it receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SpeaksFor {
     /// One terminal.
     Device(DeviceId),
     /// A terminal of this lot without a key.
     Lot(LotId),
-    /// Many, as a gateway does: it hears `*.<token>.>`.
+    /// Many terminals, as for a gateway. It may subscribe to `*.<token>.>`.
     Token(String),
 }
 
@@ -50,7 +51,7 @@ impl fmt::Display for SpeaksFor {
     }
 }
 
-/// The text is not a token of an inbox.
+/// The text is not a valid inbox token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected 3 to 32 letters, digits, `-` or `_`")]
 pub struct NoToken;
@@ -73,7 +74,7 @@ impl FromStr for SpeaksFor {
     }
 }
 
-/// Makes and checks passwords of sources.
+/// Creates and verifies the passwords of sources.
 pub struct SourcePasswords(Zeroizing<[u8; 32]>);
 
 impl SourcePasswords {
@@ -93,7 +94,7 @@ impl SourcePasswords {
         Zeroizing::new(format!("{region}.{speaks_for}.{tag}"))
     }
 
-    /// Checks a name and its password; returns who it is and what it may do.
+    /// Verifies a name and its password, and returns the source and its permissions.
     #[must_use]
     pub fn check(&self, source: &str, password: &str) -> Option<(SourceId, Permissions)> {
         let (says, tag) = password.rsplit_once('.')?;

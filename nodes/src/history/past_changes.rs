@@ -1,5 +1,5 @@
-//! What changed in a part of the log that the feed does not keep any more: found by folding the log again, from the
-//! newest snapshot or replay snapshot before that part.
+//! Recovers changes that the feed no longer retains, by replaying that range of the log from the newest snapshot or
+//! replay snapshot before it.
 
 use super::{HistoryError, HistoryReader, apply};
 use crate::feed::{FeedContent, FeedEntry};
@@ -11,7 +11,7 @@ use projector::Projector;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Finds past changes, for one asker at a time, since a second projector takes as much memory as the state.
+/// Finds past changes. It serves one caller at a time, since a second projector takes as much memory as the state.
 #[derive(Clone)]
 pub struct PastChanges {
     archive: Arc<NodeHistory>,
@@ -22,7 +22,7 @@ pub struct PastChanges {
 }
 
 impl PastChanges {
-    /// It folds nothing for a fleet of more than `devices_max` terminals.
+    /// The log is not replayed for a fleet of more than `devices_max` terminals.
     #[must_use]
     pub fn new(
         archive: Arc<NodeHistory>,
@@ -34,8 +34,8 @@ impl PastChanges {
         PastChanges { archive, snapshots, projector, devices_max, one_at_a_time }
     }
 
-    /// What the first `limit` entries above `after` and up to `through` changed that changed anything. It takes as
-    /// long as a replay of that part.
+    /// Returns the changes of up to `limit` entries after `after` and up to `through`, skipping entries that changed
+    /// nothing. This takes as long as a replay of that range.
     pub async fn between(
         &self,
         after: LogIndex,
@@ -59,7 +59,7 @@ impl PastChanges {
         tokio::task::spawn_blocking(work).await.unwrap_or(Err(HistoryError::NobodyAsks))
     }
 
-    /// Blocks.
+    /// Replays the range. Blocking.
     fn read(
         &self,
         log: &HistoryReader,

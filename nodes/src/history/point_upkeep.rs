@@ -1,5 +1,5 @@
-//! Keeps the replay snapshots of a log complete: removes those that cannot be used, and folds the log where some are
-//! missing. A node does this in the background, and `muster log index` for a folder.
+//! Maintains a log's replay snapshots (*points* in this code): removes unusable ones, and replays the log to create
+//! missing ones. A node does this in the background, and `muster log index` does it for a directory.
 
 use super::{HistoryError, HistoryReader, apply};
 use crate::storage::error::StorageError;
@@ -16,16 +16,16 @@ use events::time::Timestamp;
 use projector::{ApplyError, Effect, Projector};
 use std::time::Instant;
 
-/// The work on the points of a log that ends at `through`. Everything here blocks.
+/// Maintains the replay snapshots of a log that ends at `through`. All methods block.
 pub struct PointUpkeep<'a> {
     pub log: &'a HistoryReader,
     pub points: &'a StartingPoints,
     pub through: LogIndex,
-    /// Is told each entry that is read, and returns whether to go on.
+    /// Called for each entry that is read; returns whether to continue.
     pub goes_on: &'a mut dyn FnMut(LogIndex) -> bool,
 }
 
-/// A projector that compares its entries with the signed checkpoints among them, and writes points.
+/// A projector that verifies its entries against the signed checkpoints among them, and writes replay snapshots.
 struct PointFold<'a> {
     log: &'a HistoryReader,
     points: &'a StartingPoints,
@@ -37,8 +37,8 @@ struct PointFold<'a> {
 }
 
 impl<'a> PointUpkeep<'a> {
-    /// Removes the points that are damaged, of another level or of another history, and returns why. A point whose
-    /// entry is not here stays: it could not be made again.
+    /// Removes replay snapshots that are damaged, or from another feature level or history, and returns the reasons. A
+    /// snapshot whose entry is not available locally is kept, because it could not be rebuilt.
     pub fn remove_unusable(&mut self) -> Result<Vec<String>, HistoryError> {
         let mut removed = Vec::new();
         for point in self.points.list(self.through) {
@@ -58,7 +58,7 @@ impl<'a> PointUpkeep<'a> {
             });
             self.log.rest(began);
             match checked {
-                // The cause may pass: the disk is away, or the keyring is not the newest.
+                // The cause may be transient: the disk is unavailable, or the keyring is out of date.
                 Ok(()) | Err(PointError::Unreadable(StorageError::Io { .. })) => {}
                 Err(PointError::Unreadable(StorageError::Key { .. })) if entry.is_none() => {}
                 Err(why) => {
@@ -70,8 +70,9 @@ impl<'a> PointUpkeep<'a> {
         Ok(removed)
     }
 
-    /// Makes the missing points, the newest first. Recent ones count as missing only `with_recent`, since a node copies
-    /// them from its snapshots. If a part of the log is not here, the others are done before the error is returned.
+    /// Creates missing replay snapshots, newest first. Recent ones count as missing only if `with_recent` is set, since
+    /// a node copies them from its Raft snapshots. If part of the log is unavailable, the other parts are processed
+    /// before the error is returned.
     pub fn fill(&mut self, with_recent: bool) -> Result<(), HistoryError> {
         let points = self.points.list(self.through);
         let is_end_open = Spacing::of(&points, self.through)
@@ -79,7 +80,7 @@ impl<'a> PointUpkeep<'a> {
             .is_none_or(|(spacing, newest)| with_recent && spacing.is_due_at_end(newest));
         let mut result =
             if is_end_open { self.fill_after(points.last(), self.through, None) } else { Ok(()) };
-        // The end is known better now. If thinning fails, the caller's own thinning says why.
+        // More is known about the end of the log now. If thinning fails, the caller's own thinning reports the error.
         let _ = self.points.thin(self.through);
         let points = self.points.list(self.through);
         let Some(spacing) = Spacing::of(&points, self.through) else { return result };
@@ -94,13 +95,13 @@ impl<'a> PointUpkeep<'a> {
         result
     }
 
-    /// Makes a point that is never thinned, at the last batch whose index and log time are early enough.
+    /// Creates a replay snapshot that is never thinned, at the last batch that satisfies `is_early`.
     pub fn pin(&mut self, is_early: impl Fn(LogIndex, Timestamp) -> bool) -> Result<(), HistoryError> {
         let mut fold = self.fold_from(self.log.start(&is_early, 0)?);
         if let Some(last) = fold.tree.size().checked_sub(1) {
             fold.leaf = Some(leaf_of(&self.log.first_of(last..=last, None)?.0)?);
         }
-        // Entries without a batch are folded only together with the next batch.
+        // Entries without a batch are applied only together with the next batch.
         let mut waiting = Vec::new();
         self.read(fold.tree.size(), self.through, |entry| {
             waiting.push(entry.clone());
@@ -113,7 +114,7 @@ impl<'a> PointUpkeep<'a> {
         Ok(fold.save(fold.state.to_snapshot().into(), true)?)
     }
 
-    /// Folds from `previous` up to `through`, and writes the points that are due.
+    /// Replays from `previous` up to `through`, and writes the replay snapshots that are due.
     fn fill_after(
         &mut self,
         previous: Option<&PointFile>,
@@ -175,7 +176,7 @@ impl PointFold<'_> {
             if let Effect::Compare(signed) = effect
                 && self.tree.root_at(signed.size).is_some_and(|own| own != signed.root)
             {
-                // They would outlive the repair of the log.
+                // These snapshots would otherwise outlive the repair of the log.
                 for point in
                     self.points.list(entry.at.index).iter().filter(|it| self.written.contains(&it.name))
                 {
@@ -191,13 +192,13 @@ impl PointFold<'_> {
         Position::of(self.state.applied(), self.state.heartbeats())
     }
 
-    /// Writes a point with this state, if the last entry is a batch.
+    /// Writes a replay snapshot with this state, if the last entry is a batch.
     fn save(&mut self, state: Bytes, is_pinned: bool) -> Result<(), StorageError> {
         let Some(leaf) = self.leaf else { return Ok(()) };
         let (index, stamp) = (self.state.applied(), self.state.stamp());
         let name = PointName { index, stamp, position: self.position(), is_pinned };
         let piece = |offset: u64, length| Ok(state.slice(offset as usize..offset as usize + length));
-        // Another reader, since this one would lose its place.
+        // Use another reader, since this one would lose its position.
         let place =
             self.log.archive.again().placed_range(index, None, 0)?.first().and_then(|(_, place)| *place);
         let binding = Binding { leaf, tree: self.tree.frontier(), place };

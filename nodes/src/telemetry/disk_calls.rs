@@ -1,4 +1,4 @@
-//! The calls to the disk that have not returned yet. A disk that hangs reports no error, so only this shows it.
+//! Tracks in-flight disk calls. A hanging disk reports no error, so this is the only way to detect it.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ impl DiskCalls {
         result
     }
 
-    /// Describes the oldest call for such a path, if it has run for this time.
+    /// Describes the oldest call whose path matches `is_meant`, if it has run for at least `time`.
     pub fn stuck(&self, time: Duration, is_meant: impl Fn(&Path) -> bool) -> Option<String> {
         let (began, path) = self.running.lock().values().find(|(_, path)| is_meant(path))?.clone();
         let waited = Some(began.elapsed()).filter(|waited| *waited >= time)?;

@@ -1,14 +1,14 @@
-//! How many heartbeats the log took lately, by its own time.
+//! Measures recent heartbeat throughput, in log time.
 
 use events::time::Timestamp;
 use std::collections::VecDeque;
 
-/// The rate is of this time, or of one heartbeat interval if that is longer.
+/// The measurement window, or one heartbeat interval if that is longer.
 const WINDOW_MILLIS_MIN: u64 = 60_000;
-/// Readings within that time.
+/// Samples per window.
 const READINGS: u64 = 60;
 
-/// Readings of the projector's count of heartbeats, the oldest first.
+/// Samples of the projector's heartbeat count, oldest first.
 #[derive(Debug, Default)]
 pub struct HeartbeatRate {
     readings: VecDeque<(Timestamp, u64)>,
@@ -19,7 +19,7 @@ impl HeartbeatRate {
     /// Notes the count after an entry.
     pub fn note(&mut self, now: Timestamp, count: u64, interval_millis: u32) {
         let window = WINDOW_MILLIS_MIN.max(interval_millis.into());
-        // The time before the first heartbeat does not count, nor one in which the cluster stood still.
+        // Exclude the time before the first heartbeat, and any period in which the cluster was stalled.
         if count == 0 || now.millis_since(self.last.0) > window {
             self.readings.clear();
         }
@@ -32,7 +32,7 @@ impl HeartbeatRate {
         }
     }
 
-    /// Heartbeats, and the milliseconds in which they came.
+    /// Returns the number of recent heartbeats, and the length of their window in milliseconds.
     #[must_use]
     pub fn recent(&self) -> (u64, u64) {
         let ((since, before), (now, count)) =

@@ -1,4 +1,4 @@
-//! Measurements for the metrics, recorded where they are taken.
+//! The metrics that a node's components record as they run.
 
 use super::disk_calls::DiskCalls;
 use super::heartbeat_rate::HeartbeatRate;
@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-/// Measures of one node.
+/// The metrics of one node.
 #[derive(Debug)]
 pub struct Measures {
-    /// The health issues that parts of the node detected.
+    /// The health issues that the node's components detected.
     pub troubles: TroubleBoard,
     pub disk_calls: DiskCalls,
     pub certificates: SeenCertificates,
@@ -38,9 +38,9 @@ pub struct Measures {
     /// Heartbeats of those entries that came as rows.
     pub heartbeats: Counter,
     pub heartbeat_rate: Mutex<HeartbeatRate>,
-    /// Operations that the projector saw ordered or settled.
+    /// Commands that the projector saw issued or completed.
     pub operations: Family<OperationLabels, Counter>,
-    /// From the arrival of a heartbeat at this node to its sealed verdict, in seconds.
+    /// The time from a heartbeat's arrival at this node to its encrypted verdict, in seconds.
     pub verdict_seconds: Histogram,
     /// Those that took longer than a second.
     pub slow_verdicts: Counter,
@@ -54,7 +54,7 @@ pub struct Measures {
     pub damaged_segments: Gauge,
     /// How often the archive could not be written.
     pub archive_failures: Counter,
-    /// What retention found when it looked last; none without retention.
+    /// The result of the last archive check; `None` without retention.
     pub archive: Mutex<Option<ArchiveReport>>,
     /// None if no backup of this node was recorded.
     pub backup_age_seconds: Mutex<Option<u64>>,
@@ -66,20 +66,20 @@ pub struct Measures {
     pub histories_disbelieved: Counter,
 }
 
-/// What people must know about a node's archive.
+/// The state of a node's archive, as reported to operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveReport {
     /// Why something cannot be archived, or which copy is damaged.
     pub failure: Option<String>,
-    /// Where it has segments of two histories.
+    /// Where the archive contains segments from two histories.
     pub mixed: Option<String>,
-    /// The folders of the histories that restores ended.
+    /// The directories that contain the histories from before each restore.
     pub earlier_histories: Vec<String>,
     /// Sealed segments whose entries raft still needs.
     pub waiting_segments: u64,
 }
 
-/// Labels: the kind of an operation, and `ordered` or how it was settled.
+/// Labels: the kind of command, and either `ordered` or how it completed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct OperationLabels {
     kind: String,
@@ -141,7 +141,7 @@ impl Default for Measures {
     }
 }
 
-/// A disk that measures what is done on it.
+/// A disk wrapper that records I/O metrics.
 pub struct MeasuredDisk {
     pub disk: Arc<dyn Disk>,
     pub measures: Arc<Measures>,

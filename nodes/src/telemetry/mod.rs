@@ -1,7 +1,7 @@
-//! Logs and traces. Fields of spans and events are ids, counts and reasons, never secrets.
+//! Sets up logging and tracing. Fields of spans and events are ids, counts and reasons, never secrets.
 //!
-//! Logs go to standard error, for people or as JSON. Traces go by OTLP to an endpoint, if one is configured; the
-//! context comes from and goes to others as a W3C `traceparent` ([`trace`]).
+//! Logs go to standard error, as text or JSON. Traces are exported over OTLP if an endpoint is configured, and their
+//! context is propagated as a W3C `traceparent` ([`trace`]).
 
 pub mod disk_calls;
 pub mod heartbeat_rate;
@@ -79,8 +79,9 @@ impl Drop for Telemetry {
 
 type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
-/// openraft writes a line for each attempt to reach a member or to win an election: thirty a second in a region that is
-/// cut off. The NATS client does the same for its servers. The node's health issues say it once, with the cause.
+/// Silences repetitive library logs. openraft logs each attempt to reach a member or win an election, thirty per second
+/// in a partitioned region. The NATS client does the same for its servers. The node's health issues report it once,
+/// with the cause.
 fn without_repetitions(directives: &str) -> String {
     let quiet = [("openraft", "error"), ("async_nats", "off")]
         .into_iter()
@@ -89,7 +90,7 @@ fn without_repetitions(directives: &str) -> String {
 }
 
 fn lines(format: LogFormat, filter: EnvFilter) -> BoxedLayer {
-    // Colours are used on a terminal only, not in files.
+    // Use colors only on a terminal, not in files.
     let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // A line that cannot be written is lost. Reporting that on stderr would panic and end the node with a wrong exit
     // code.
@@ -101,7 +102,7 @@ fn lines(format: LogFormat, filter: EnvFilter) -> BoxedLayer {
     }
 }
 
-/// Only spans of this program, since those of the exporter's own requests would cause further exports.
+/// Exports only this program's spans, since those of the exporter's own requests would cause further exports.
 fn spans(provider: &SdkTracerProvider) -> BoxedLayer {
     let own = filter_fn(|metadata| {
         !["h2", "hyper", "tonic", "tower", "openraft"]

@@ -57,7 +57,7 @@ impl TraceService for Collector {
     }
 }
 
-/// Writes an authority to `file`; returns a certificate that it signed for `localhost`.
+/// Writes a CA certificate to `file`, and returns a certificate that it signed for `localhost`.
 fn authority(file: &Path) -> Identity {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
@@ -69,7 +69,7 @@ fn authority(file: &Path) -> Identity {
     Identity::from_pem(leaf.signed_by(&key, &issuer).unwrap().pem(), key.serialize_pem())
 }
 
-/// Sends one span to the endpoint and ends; whether the collector took it.
+/// Exports one span and shuts down. Returns whether the collector received it.
 async fn export(endpoint: &str, ca_file: &Path, span: &'static str) -> bool {
     let config = TelemetryConfig { ca_file: Some(ca_file.to_owned()), ..config("info") };
     let provider = exporter(endpoint, &config, "muster-node", "node-1").unwrap();

@@ -1,5 +1,5 @@
-//! Batches with a trace that are being committed. The projector applies entries in another task and finds the parent of
-//! its span here. Without traces it costs one atomic read per entry.
+//! Tracks traced batches while they are being committed. The projector applies entries in another task, and looks up
+//! the parent of its span here. Without traces, this costs one atomic read per entry.
 
 use events::batch::{BatchId, access, split_stamp};
 use parking_lot::Mutex;
@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tracing::Span;
 
-/// Batches that are followed at the same time; further ones have no span for their apply.
+/// The maximum number of tracked batches. Further ones get no `apply` span.
 const FOLLOWED_MAX: usize = 64;
 
-/// Clones share what is followed.
+/// A handle; clones share the tracked batches.
 #[derive(Clone, Default)]
 pub struct TracedBatches(Arc<Inner>);
 
@@ -20,7 +20,7 @@ struct Inner {
     followed: Mutex<Vec<(BatchId, Span)>>,
 }
 
-/// Follows a batch until it is dropped.
+/// Tracks a batch until dropped.
 #[must_use = "dropping it stops tracing the batch"]
 pub struct TraceGuard {
     traced: TracedBatches,
@@ -28,7 +28,7 @@ pub struct TraceGuard {
 }
 
 impl TracedBatches {
-    /// The apply of this batch becomes a child of `commit`.
+    /// Makes this batch's `apply` span a child of `commit`.
     pub fn follow(&self, id: BatchId, commit: Span) -> TraceGuard {
         let mut followed = self.0.followed.lock();
         if followed.len() < FOLLOWED_MAX {
@@ -38,7 +38,7 @@ impl TracedBatches {
         TraceGuard { traced: self.clone(), id }
     }
 
-    /// The span of one entry's apply; none if nobody follows it.
+    /// Returns the span for applying one entry, or a disabled span if its batch is not tracked.
     #[must_use]
     pub fn apply(&self, index: u64, payload: &[u8]) -> Span {
         if self.0.count.load(Ordering::Acquire) == 0 {

@@ -1,4 +1,4 @@
-//! Where the parts of a node note the health issues that they detect themselves.
+//! A registry in which a node's components record the health issues that they detect.
 
 use super::{Finding, Trouble};
 use parking_lot::Mutex;
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The health issues that are raised now, by code, each with the time when it clears by itself.
+/// The active health issues by code, each with an optional expiry time.
 #[derive(Debug, Default)]
 pub struct TroubleBoard(Mutex<BTreeMap<&'static str, (Finding, Option<Instant>)>>);
 
@@ -20,7 +20,7 @@ impl TroubleBoard {
         };
     }
 
-    /// Raises a health issue whose end nothing announces. It clears unless it is raised again within `time`.
+    /// Raises a health issue that has no explicit end. It clears unless it is raised again within `time`.
     pub fn raise_for(&self, finding: Finding, time: Duration) {
         self.0.lock().insert(finding.trouble.code, (finding, Some(Instant::now() + time)));
     }

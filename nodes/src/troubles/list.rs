@@ -1,10 +1,10 @@
-//! The entries, causes before their effects. The comment of each says how it is detected.
+//! The catalog of health issues, with causes before their effects. Each entry's comment says how it is detected.
 
 use super::Seen::{ByAllNodes, ByNode, FromOutside};
 use super::Severity::{Failure, Outage, Warning};
 use super::{Alert, NotReadyCode, Trouble};
 
-/// The fields that an entry leaves out.
+/// Defaults for the fields that an entry omits.
 const USUAL: Trouble = Trouble {
     code: "",
     severity: Warning,
@@ -37,32 +37,32 @@ macro_rules! troubles {
 }
 
 troubles! {
-    /// A node refuses the token or the certificate of the context.
+    /// A node rejects the token or certificate of the CLI context.
     ACCESS_REFUSED {
         severity: Outage, seen: FromOutside,
         cause: "a node rejects this context's token or certificate",
         next_step: "use a token listed in the node's `api.tokens`, or a valid certificate from `muster cluster enrol`",
     }
-    /// The TLS handshake with a node fails at its certificate.
+    /// The TLS handshake with a node fails on its certificate.
     API_UNTRUSTED {
         severity: Outage, seen: FromOutside,
         cause: "a node's certificate is not trusted by this context",
         next_step: "check that the context's `ca` is this cluster's CA, and that the certificate is valid for the host in `apis`",
     }
-    /// The answer is no TLS, or not that of the operators' API.
+    /// The response is not TLS, or not from Muster's API.
     NOT_A_NODE {
         severity: Outage, seen: FromOutside,
         cause: "an address in this context belongs to something other than a node's API",
         next_step: "set the context's `apis` to the `api.listen` address, not the NATS or peer address",
     }
-    /// No answer comes from an address of the context.
+    /// An address in the CLI context does not respond.
     NODE_AWAY {
         severity: Outage, seen: FromOutside,
         alert: warning("MusterNodeAway", "2m"), expression: Some(r#"up{job="muster"} == 0"#),
         cause: "a node is not responding",
         next_step: "check its address, its machine and its log; start it with `muster node --config …`",
     }
-    /// Half of the voters or fewer answer, and those report nothing against their leader.
+    /// Half of the voters or fewer respond, and those report no problem with their leader.
     TOO_FEW_ANSWER {
         severity: Outage, seen: FromOutside,
         alert: critical("MusterOutOfReach", "30s"), expression: Some("absent(muster_raft_leads)"),
@@ -89,19 +89,19 @@ troubles! {
         next_step: "check the node's log, then restart it",
     }
 
-    /// A call to the disk in the folder of the log has not returned for 5 s.
+    /// A disk call in the log directory has not returned for 5 s.
     DISK_HANGS {
         severity: Outage, unready: Some(NotReadyCode::NoQuorum), alert: critical("MusterDiskHangs", "30s"),
         cause: "a write to the log's disk is hanging",
         next_step: "check this node's disk or volume (`dmesg`); the node continues when the write completes",
     }
-    /// Less is free than `limits.disk_reserve_bytes`.
+    /// Free space is below `limits.disk_reserve_bytes`.
     NO_ROOM {
         severity: Failure, unready: Some(NotReadyCode::NoRoom), alert: critical("MusterNoRoom", "1m"),
         cause: "the disk is nearly full, so the node accepts no writes",
         next_step: "free up disk space, or configure `[retention]` to remove old segments; the node resumes automatically",
     }
-    /// The free space falls, and reaches the reserve within two days. No working archive makes room.
+    /// Free space is falling and will reach the reserve within two days, and no working archive frees space.
     DISK_FULL_SOON {
         alert: critical("MusterDiskFullSoon", "5m"),
         cause: "the disk will be full within two days, and the other nodes' disks probably will too",
@@ -113,7 +113,7 @@ troubles! {
         cause: "the disk will be full within two weeks",
         next_step: "enlarge the disk, or configure a working archive and `make_room` in `[retention]`",
     }
-    /// The free space in `retention.archive_directory` falls, and ends within two weeks.
+    /// Free space in `retention.archive_directory` is falling and will run out within two weeks.
     ARCHIVE_FILLING {
         alert: warning("MusterArchiveFilling", "1h"),
         cause: "the archive disk will be full within two weeks",
@@ -125,25 +125,26 @@ troubles! {
         cause: "the data disk is low on space",
         next_step: "enlarge the disk, or configure `[retention]` to remove old segments",
     }
-    /// A call to the disk outside of the folder of the log has not returned for a minute.
+    /// A disk call outside the log directory has not returned for a minute.
     FOLDER_HANGS {
         alert: warning("MusterFolderHangs", "5m"),
         cause: "the archive or snapshot directory is not responding",
         next_step: "check that directory's mount; the log keeps growing until it responds",
     }
-    /// Another member saw a later term or more entries on this node's disk than it holds.
+    /// Another member saw a later term or more entries on this node's disk than it has now.
     OLDER_DISK {
         severity: Failure, unready: Some(NotReadyCode::Lagging), alert: critical("MusterOlderDisk", "1m"),
         cause: "the node restarted with an older copy of its disk, so it does not count toward a quorum",
         next_step: "start all other voters; the node then catches up automatically",
     }
-    /// A node with an older disk went on after a restart of all, and a voter has not followed since.
+    /// The cluster continued from a node with an older disk after all nodes restarted, and a voter has not rejoined
+    /// since.
     WENT_ON_WITHOUT_VOTER {
         severity: Failure, alert: critical("MusterWentOnWithoutVoter", "1m"),
         cause: "the cluster continued from an older disk, and an absent voter may have entries that the cluster lacks",
         next_step: "run `muster cluster restored`, then start that voter or remove it",
     }
-    /// The leader's log contradicts an entry that the node knows committed.
+    /// The leader's log contradicts an entry that the node knows to be committed.
     HISTORY_DIFFERS {
         severity: Failure, unready: Some(NotReadyCode::Lagging), alert: critical("MusterHistoryDiffers", "0s"),
         cause: "the other members continued without entries that this node has, so it is not participating",
@@ -155,7 +156,7 @@ troubles! {
         cause: "segment files were deleted from the node's log",
         next_step: "stop whatever deletes them, and keep the other nodes running; copy the files back from a backup",
     }
-    /// The daily check or a start found a damaged segment.
+    /// The daily scrub or a node's startup found a damaged segment.
     LOG_DAMAGED {
         alert: warning("MusterLogDamaged", "0s"),
         cause: "the node found damage in its log, and is repairing it from its peers",
@@ -173,7 +174,7 @@ troubles! {
         cause: "the archive contains segments from two histories",
         next_step: "move the segments of the earlier history to another directory",
     }
-    /// The last attempt of retention failed.
+    /// The last archiving attempt failed.
     ARCHIVE_FAILS {
         alert: warning("MusterArchiveFails", "15m"),
         expression: Some(r#"muster_trouble{code=~"ARCHIVE_FAILS|ARCHIVE_MIXED"} == 1"#),
@@ -199,7 +200,7 @@ troubles! {
         cause: "the node's clock differs from those of the other members, so it cannot be the leader",
         next_step: "fix time synchronization on its machine",
     }
-    /// A majority of the wall clocks moved more than 5 s further than the time that passed.
+    /// A majority of the wall clocks advanced more than 5 s beyond the elapsed time.
     CLOCKS_JUMPED {
         alert: critical("MusterClocksJumped", "30s"),
         cause: "the members' clocks jumped forward, and log time will follow within 15 minutes",
@@ -211,13 +212,13 @@ troubles! {
         cause: "log time is ahead of the clocks, and runs at three quarters of normal speed until they catch up",
         next_step: "if the clocks are behind, correct them; if they were ahead, wait, and renew licenses that expired too early",
     }
-    /// No member of a region answers, neither here nor to the leader.
+    /// No member of a region responds, either to this node or to the leader.
     REGION_DARK {
         severity: Failure, seen: FromOutside,
         cause: "no node in a region is responding",
         next_step: "check the network links of that region, then its machines",
     }
-    /// A member did not answer the question that the node asks each second.
+    /// A member did not respond to the poll that the node sends every second.
     PEER_LOST {
         alert: warning("MusterPeerLost", "5m"),
         cause: "the node cannot reach another member",
@@ -250,7 +251,7 @@ troubles! {
         cause: "the leader and a quorum are responding, but nothing is being committed",
         next_step: "check the members' disks and clocks; if they are healthy, restart the leader",
     }
-    /// More than `api.ready_lag_entries` behind, or 5 s behind the leader.
+    /// The node is more than `api.ready_lag_entries` entries or 5 s behind the leader.
     LAGGING {
         severity: Failure, unready: Some(NotReadyCode::Lagging), alert: warning("MusterNodeLags", "5m"),
         cause: "the node is behind the leader",
@@ -263,13 +264,13 @@ troubles! {
         next_step: "set `raft.round_trip_ms` on every node, and restart them one at a time",
     }
 
-    /// A new TLS handshake with each server of `nats.urls`, every 5 s: all fail, and a certificate has expired.
+    /// The TLS probe of each server in `nats.urls` (every 5 s) fails for all of them, and a certificate has expired.
     NATS_CERTIFICATE_EXPIRED {
         severity: Failure, unready: Some(NotReadyCode::NoBus), alert: critical("MusterNatsCertificateExpired", "1m"),
         cause: "the nats-server certificate has expired, so no terminal can connect",
         next_step: "install a new certificate for nats-server, and reload it",
     }
-    /// The node has no connection, and the same handshake fails at the certificate for another reason.
+    /// The node has no connection, and the same probe fails on the certificate for another reason.
     NATS_UNTRUSTED {
         severity: Failure, unready: Some(NotReadyCode::NoBus), alert: critical("MusterNatsUntrusted", "1m"),
         cause: "nats-server is running, but the node does not trust its certificate",
@@ -287,13 +288,13 @@ troubles! {
         cause: "NATS cannot be reached",
         next_step: "check that a NATS server in `nats.urls` is running",
     }
-    /// The server reported within 10 s that it dropped an answer for lack of a right.
+    /// Within the last 10 s, the server reported that it dropped a reply for lack of permission.
     NATS_DROPS_ANSWERS {
         severity: Failure, alert: critical("MusterNatsDropsAnswers", "1m"),
         cause: "nats-server does not allow the node to publish replies, so terminals get no verdicts",
         next_step: "give the nodes' user the publish permission that `muster source` generates, and reload the server",
     }
-    /// A server of `nats.urls` refused a new connection for that reason within the last minute.
+    /// Within the last minute, a server in `nats.urls` refused a new connection because it was at its connection limit.
     NATS_FULL {
         severity: Failure, alert: critical("MusterNatsFull", "1m"),
         cause: "a NATS server has reached `max_connections`, so no more terminals can connect",
@@ -305,13 +306,13 @@ troubles! {
         cause: "a NATS server is not accepting new connections",
         next_step: "check that the server is running, and check its certificate and its connection and open file limits",
     }
-    /// The auth callout has no connection of its own, or could not read a request of the server within 10 s.
+    /// The auth callout's own connection is down, or it failed to read a server's request within the last 10 s.
     GATE_FAILS {
         alert: critical("MusterGateFails", "1m"),
         cause: "NATS auth callout is failing, so the node cannot authenticate terminals",
         next_step: "configure nats-server with the output of `muster source gate` for this keyring, and restart it",
     }
-    /// The node could serve, and has no subscriptions.
+    /// The node could serve, but has no subscriptions.
     NOT_JOINED {
         severity: Failure, unready: Some(NotReadyCode::NotJoined),
         cause: "the node has not joined the NATS queue group",
@@ -331,7 +332,7 @@ troubles! {
         next_step: "wait for the terminals in `muster device list --silent`, up to 90 minutes for agents before 0.2.0; \
             customers in `muster device list --activation-lost` must enter their codes",
     }
-    /// One of the next three, and nine in ten of the silent terminals are on banned sources.
+    /// One of the next three issues applies, and nine in ten of the silent terminals are on banned sources.
     TERMINALS_BANNED {
         severity: Failure, seen: ByAllNodes, alert: critical("MusterTerminalsBanned", "2m"),
         cause: "most terminals are silent, because their source is banned",
@@ -343,26 +344,26 @@ troubles! {
         cause: "terminals are reaching the cluster, but all of them are rejected",
         next_step: "check `muster source bans`, and run `muster-agent doctor` on a terminal",
     }
-    /// Ten terminals or more are silent, and less than one in a hundred is heard.
+    /// Ten or more terminals are silent, and less than 1% are sending heartbeats.
     TERMINALS_SILENT {
         severity: Failure, seen: ByAllNodes, alert: critical("MusterTerminalsSilent", "2m"),
         cause: "all terminals are silent",
         next_step: "check the NATS address, certificate and credentials with `muster-agent doctor` on a terminal",
     }
-    /// Fewer than half of the terminals of an hour ago are heard, and ten or more are missing.
+    /// Fewer than half as many terminals are sending heartbeats as an hour ago, and ten or more are missing.
     HEARTBEATS_FELL {
         seen: ByAllNodes, alert: critical("MusterHeartbeatsFell", "10m"),
         expression: Some(r#"max(muster_trouble{code=~"HEARTBEATS_FELL|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1"#),
         cause: "the number of terminals sending heartbeats has dropped by more than half",
         next_step: "check NATS and the network in the regions that `muster top` shows as silent",
     }
-    /// As the next one, and no longer so without the terminals on banned sources.
+    /// The next issue applies, but would not without the terminals on banned sources.
     DEVICES_BANNED {
         seen: ByAllNodes, alert: warning("MusterDevicesBanned", "15m"),
         cause: "more devices than usual are silent, because their source is banned",
         next_step: "if the ban is a mistake, undo it: `muster large-change list` and `muster source bans` show who issued it",
     }
-    /// More than one in a hundred is silent, beyond twice the number of a day ago; or all of a region.
+    /// More than 1% of terminals are silent beyond twice the count of a day ago, or a whole region is silent.
     DEVICES_SILENT {
         seen: ByAllNodes, alert: warning("MusterDevicesSilent", "15m"),
         expression: Some(r#"max(muster_trouble{code=~"DEVICES_SILENT|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1"#),
@@ -376,19 +377,19 @@ troubles! {
         next_step: "check `muster_disk_fsync_seconds` and the load on the nodes",
     }
 
-    /// Two states have different digests at one index, or a checkpoint does not fit the log or the cluster's key.
+    /// Two states have different digests at one index, or a checkpoint does not match the log or the cluster's key.
     STATE_DIFFERS {
         severity: Failure, is_confidential: true, alert: critical("MusterStateDiffers", "0s"),
         cause: "the members' states or logs differ, so automation stopped",
         next_step: "run `muster log verify` on the data directories of all nodes",
     }
-    /// The breaker is open, for the fleet or for a lot or region.
+    /// The circuit breaker is open, for the fleet or for a lot or region.
     BREAKER_OPEN {
         severity: Failure, seen: ByAllNodes, is_confidential: true, alert: warning("MusterBreakerOpen", "0s"),
         cause: "the circuit breaker stopped automation",
         next_step: "review `muster case list` and `muster operation held`, then resume automation with `muster operation reset-breaker --reason …`",
     }
-    /// An adopted scenario or policy is of a kind that is known to hit legitimate customers.
+    /// An adopted scenario or policy is of a kind that is known to harm legitimate customers.
     HARMFUL_RULE {
         seen: ByAllNodes, is_confidential: true, alert: warning("MusterHarmfulRule", "30m"),
         cause: "an active rule harms legitimate customers",
@@ -427,7 +428,7 @@ troubles! {
         next_step: "upgrade this client; it omits items of kinds that it does not know",
     }
 
-    /// A certificate of the node, of a server of `nats.urls`, or of an authority in use ends within a week, or has ended.
+    /// A certificate of the node, of a server in `nats.urls`, or of a CA in use expires within a week, or has expired.
     CERTIFICATE_ENDS_SOON {
         alert: critical("MusterCertificateEndsSoon", "5m"),
         cause: "a node, nats-server or CA certificate expires within a week",
@@ -439,7 +440,7 @@ troubles! {
         cause: "a node, nats-server or CA certificate expires within a month",
         next_step: "renew it with `muster cluster certify`, or with its original issuer",
     }
-    /// A certificate with which somebody asked this node in the last week ends within a week.
+    /// A client certificate that was used with this node in the last week expires within a week.
     OPERATOR_CERTIFICATE_ENDS_SOON {
         alert: warning("MusterOperatorCertificateEndsSoon", "5m"),
         cause: "the certificate of an operator or API client expires within a week",

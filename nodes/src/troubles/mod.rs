@@ -1,13 +1,15 @@
-//! The one list of what can be wrong. Status, `top`, console, health checks, log, metrics and alert rules all read it.
+//! Defines all health issues ([`Trouble`]) in one catalog. Status, `top`, the console, health checks, logs, metrics and
+//! alert rules all use it.
 //!
 //! ```text
-//!   any part ── set ──▶ TroubleBoard ──┐                       ┌─▶ /v1/status ─▶ status, top, console
+//!   component ─ set ──▶ TroubleBoard ──┐                       ┌─▶ /v1/status ─▶ status, top, console
 //!                                      ├─▶ api::troubles ──────┼─▶ /health/…  ─▶ node health
 //!   status, measures ──────────────────┘                       ├─▶ /metrics   ─▶ alert rules
 //!                                                              └─▶ the log
 //! ```
 //!
-//! Each entry has a section in `docs/troubles.md`. The alert rules are generated from the list; `docs/changing.md` says how.
+//! Each entry has a section in `docs/troubles.md`. The alert rules are generated from the catalog; `docs/changing.md`
+//! says how.
 
 mod board;
 mod list;
@@ -18,20 +20,20 @@ pub use list::*;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// One kind of thing that can be wrong.
+/// A kind of health issue.
 #[derive(Debug)]
 pub struct Trouble {
     pub code: &'static str,
     pub severity: Severity,
-    /// A node that has it is not ready, for this reason. Then `severity` counts only while no node serves.
+    /// If set, the issue makes a node not ready for this reason, and `severity` applies only while no node is serving.
     pub unready: Option<NotReadyCode>,
     pub seen: Seen,
-    /// Health checks need no token, so they leave out what would help an attacker.
+    /// Health checks are unauthenticated, so they omit issues that would help an attacker.
     pub is_confidential: bool,
     pub alert: Option<Alert>,
     /// The alert's PromQL, if it is more than this health issue's own metric.
     pub expression: Option<&'static str>,
-    /// The cause in general. A [`Finding`] has it with names and numbers.
+    /// The generic cause. A [`Finding`] has the specific one, with names and numbers.
     pub cause: &'static str,
     pub next_step: &'static str,
 }
@@ -42,13 +44,13 @@ impl Trouble {
         Finding { trouble: self, what: what.into() }
     }
 
-    /// A finding without details.
+    /// An occurrence of this issue, without details.
     #[must_use]
     pub fn found(&'static self) -> Finding {
         self.because(self.cause)
     }
 
-    /// Its section in the guide.
+    /// Its section in the troubleshooting guide.
     #[must_use]
     pub fn guide(&self) -> String {
         format!("docs/troubles.md#{}", self.code.to_lowercase())
@@ -61,13 +63,14 @@ impl PartialEq for Trouble {
     }
 }
 
-/// The place of a code in the list, which has causes before their effects. Codes of a newer version come last.
+/// The position of a code in the catalog, which lists causes before their effects. Codes from a newer version come
+/// last.
 #[must_use]
 pub fn position(code: &str) -> usize {
     ALL.iter().position(|trouble| trouble.code == code).unwrap_or(ALL.len())
 }
 
-/// A health issue that exists now.
+/// An active occurrence of a health issue.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub trouble: &'static Trouble,
@@ -101,15 +104,15 @@ impl Severity {
 /// Who detects a health issue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// The node that has it.
+    /// The affected node.
     ByNode,
-    /// Every node, in the state of the log. The node with the newest state is believed.
+    /// Every node, from the replicated state. The node with the newest state takes precedence.
     ByAllNodes,
-    /// Whoever asks the nodes: a command, the console, Prometheus.
+    /// A client of the nodes: the CLI, the console or Prometheus.
     FromOutside,
 }
 
-/// A rule of Prometheus.
+/// A Prometheus alert rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Alert {
     pub name: &'static str,

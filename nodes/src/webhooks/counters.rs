@@ -23,9 +23,9 @@ pub struct WebhookReading {
     pub name: String,
     /// Events that the receiver accepted.
     pub delivered: u64,
-    /// Events that the receiver refused for good.
+    /// Events that the receiver rejected permanently.
     pub refused: u64,
-    /// Attempts that failed and were made again.
+    /// Attempts that failed and were retried.
     pub failed: u64,
     /// How often events were dropped before they were delivered.
     pub gaps: u64,

@@ -25,7 +25,7 @@ impl CursorExchange {
         }
     }
 
-    /// Sends this node's cursors to the peers, and takes over higher ones of theirs.
+    /// Sends this node's cursors to the peers, and adopts theirs where they are higher.
     pub(super) async fn exchange(&self) {
         let told = self.cursors.all();
         let peers = self.roster.peers();

@@ -17,7 +17,8 @@ use tokio::sync::watch;
 const KEEP_EVERY: Duration = Duration::from_secs(2);
 /// The most names that are accepted from peers; a cluster has a handful.
 const NAMES_MAX: usize = 256;
-/// The name of a webhook with this ending has no cursor, but the time of the last restore that the receiver was told of.
+/// An entry whose name has this suffix is not a cursor. It stores the time of the last restore reported to that
+/// receiver.
 const RESTORE: &str = " restore";
 
 pub struct Cursors {
@@ -31,7 +32,7 @@ pub struct Cursors {
 }
 
 impl Cursors {
-    /// Reads the cursors from before a restart. The log ends with `last`. A cursor beyond that is from a lost log,
+    /// Loads the cursors from before a restart. `last` is the end of the log. A cursor beyond it refers to a lost log,
     /// and the entries that replace it were never delivered.
     pub fn open(disk: Arc<dyn Disk>, file: PathBuf, last: LogIndex) -> Self {
         let kept = json_file::read::<BTreeMap<String, LogIndex>>(&*disk, &file);
@@ -55,8 +56,8 @@ impl Cursors {
         self.at.subscribe()
     }
 
-    /// Where deliveries of this webhook continue. A new webhook begins with changes since this node started, even if
-    /// it became leader later; one whose cursor is lost begins with all changes that are kept.
+    /// Returns the index at which this webhook's deliveries continue. A new webhook starts with the changes since this
+    /// node started, even if it became leader later. One whose cursor was lost starts with all retained changes.
     pub(super) fn begin(&self, webhook: &str, applied: LogIndex) -> LogIndex {
         let known = self.at.borrow().get(webhook).copied();
         let cursor = known.unwrap_or(if self.is_lost { 0 } else { self.began_at }).min(applied);
@@ -70,7 +71,8 @@ impl Cursors {
         self.at.send_if_modified(|at| at.insert(webhook.to_owned(), up_to) != Some(up_to));
     }
 
-    /// In milliseconds since 1970, 0 for no restore; none for a new webhook.
+    /// The last restore reported to this webhook, in milliseconds since 1970, or 0 for no restore. `None` for a new
+    /// webhook.
     pub(super) fn restore_told(&self, webhook: &str) -> Option<u64> {
         self.at.borrow().get(&format!("{webhook}{RESTORE}")).copied()
     }
@@ -79,7 +81,7 @@ impl Cursors {
         self.delivered(&format!("{webhook}{RESTORE}"), millis);
     }
 
-    /// Takes over a peer's cursors; the higher index counts.
+    /// Merges a peer's cursors; the higher index wins.
     pub fn learn(&self, theirs: &BTreeMap<String, LogIndex>) {
         self.at.send_if_modified(|at| {
             let mut moved = false;
@@ -95,7 +97,7 @@ impl Cursors {
         });
     }
 
-    /// Keeps the file up to date. Runs for ever.
+    /// Keeps the file up to date. Runs forever.
     pub async fn keep(self: Arc<Self>) {
         let mut moved = self.moved();
         while moved.changed().await.is_ok() {

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// After this time without a change the cursor is advanced nevertheless. Otherwise a new leader would report a gap
 /// although nothing changed.
 const QUIET: Duration = Duration::from_secs(10);
-/// Entries that changed something and are read from the log at once. They wait in memory while they are delivered.
+/// How many entries with changes are read from the log at once. They stay in memory until they are delivered.
 const READ_AT_ONCE: usize = 32_768;
 
 #[derive(Clone)]
@@ -28,14 +28,14 @@ pub(super) struct DeliveryWorker {
 }
 
 impl DeliveryWorker {
-    /// Delivers until the task is aborted, when this node does not lead any more.
+    /// Delivers until the task is aborted, which happens when this node loses leadership.
     pub(super) async fn run(self) {
         let applied = self.projector.read(|fold| fold.applied());
         let mut outbox = Outbox::new(self.to.clone(), self.to.cursors.begin(&self.hook.name, applied));
         while self.carry(&mut outbox).await {}
     }
 
-    /// Delivers the kept changes and then live ones, until it fell too far behind. False if the feed ended.
+    /// Delivers buffered changes and then live ones, until it falls too far behind. Returns false if the feed ended.
     async fn carry(&self, outbox: &mut Outbox) -> bool {
         let feed = self.projector.feed();
         let subscribed = feed.subscribe(Some(outbox.read()));
@@ -77,7 +77,7 @@ impl DeliveryWorker {
         }
     }
 
-    /// Tells the receiver once of each restore from a backup: what it heard after that backup is undone.
+    /// Notifies the receiver once of each restore from a backup, which undoes the events it received after that backup.
     async fn report_restore(&self, outbox: &mut Outbox) {
         let restored_at = self.projector.read(Projector::restored_at);
         let millis = restored_at.map_or(0, |at| at.as_millis());
@@ -90,8 +90,8 @@ impl DeliveryWorker {
         }
     }
 
-    /// Delivers from the log what the feed does not keep any more: what changed below `from`, or a part of it. If the log
-    /// cannot be read, the receiver is told of a gap instead.
+    /// Delivers changes that the feed no longer retains (those below `from`, or some of them) by replaying the log. If
+    /// the log cannot be read, the receiver gets a gap event instead.
     async fn deliver_from_log(&self, outbox: &mut Outbox, from: LogIndex) {
         let (after, through) = (outbox.read(), from - 1);
         match self.past_changes.between(after, through, READ_AT_ONCE).await {
@@ -119,7 +119,7 @@ impl DeliveryWorker {
         outbox.came_to(through);
     }
 
-    /// Delivers what one entry changed. Changes of leadership are not kept, so they cannot be delivered in order.
+    /// Delivers one entry's changes. Leader changes are not retained, so they cannot be delivered in order.
     async fn tell(&self, outbox: &mut Outbox, changed: &FeedEntry) {
         let FeedContent::Changes { stamp, changes } = &changed.content else { return };
         for (ordinal, change) in changes.iter().enumerate() {

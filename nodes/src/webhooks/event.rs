@@ -16,14 +16,14 @@ pub const TEST: &str = "webhook.test";
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct CloudEvent {
     specversion: &'static str,
-    /// `generation.index.ordinal` of the change: the same however often and by whomever it is sent.
+    /// `generation.index.ordinal` of the change. It is the same on every retry and from every node.
     pub id: String,
     source: String,
     #[serde(rename = "type")]
     pub kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     subject: Option<String>,
-    /// The stamp of the log.
+    /// Log time.
     time: String,
     #[serde(skip)]
     pub(super) at: Timestamp,
@@ -39,7 +39,7 @@ impl CloudEvent {
         stamp: Timestamp,
         change: &Change,
     ) -> Self {
-        // Ids, names and numbers have a JSON form.
+        // Serializing ids, names and numbers cannot fail.
         let mut data = serde_json::to_value(change).unwrap_or_default();
         data["index"] = json!(index);
         let id = format!("{generation}.{index}.{ordinal}");
@@ -82,7 +82,7 @@ impl CloudEvent {
     /// The bytes that are signed and sent.
     #[must_use]
     pub fn body(&self) -> Vec<u8> {
-        // Strings and numbers have a JSON form.
+        // Serializing strings and numbers cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 }

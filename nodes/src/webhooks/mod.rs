@@ -1,16 +1,17 @@
-//! Webhooks: send changes to other systems by HTTP, as signed CloudEvents, in the log's order, at least once.
+//! Webhooks: delivers changes to other systems over HTTP as signed CloudEvents, in log order, at least once.
 //!
 //! ```text
-//!   feed (kept, then live) ──▶ delivery_worker, one per webhook, on the leader ──▶ outbox ──POST──▶ receiver
-//!   past_changes (the log) ──▶    │
-//!                                 │ delivered up to this log index
+//!   feed (buffer, then live) ─▶ delivery_worker, one per webhook, on the leader ──▶ outbox ──POST──▶ receiver
+//!   past_changes (the log) ───▶   │
+//!                                 │ last delivered log index
 //!                                 ▼
-//!                              cursors ──▶ a file of this node, and the peers' copies: the next leader goes on there
+//!                              cursors ──▶ a local file and the peers' copies, where the next leader resumes
 //! ```
 //!
-//! Invariants: the projector publishes to the feed and never waits, so a slow receiver delays only its own worker; what the
-//! feed does not keep any more is read from the log, and if that cannot be, one event reports the gap; an event has the
-//! same id however often and by whichever node it is sent.
+//! Invariants:
+//! - The projector never blocks on the feed, so a slow receiver delays only its own worker.
+//! - Changes that the feed no longer retains are read from the log. If that fails, one event reports the gap.
+//! - An event has the same id on every retry and from every node.
 
 mod counters;
 mod cursor_exchange;
@@ -44,7 +45,7 @@ use outbox::Destination;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// What webhooks need.
+/// The dependencies of [`Webhooks`].
 pub struct WebhookDeps {
     pub cluster: ClusterId,
     pub hooks: Vec<WebhookConfig>,
@@ -93,12 +94,12 @@ impl Webhooks {
         Ok(Webhooks { leadership, projector, cursors, sharing, workers })
     }
 
-    /// Delivers while this node leads. Runs for ever.
+    /// Delivers while this node is the leader. Runs forever.
     pub async fn run(mut self) {
         while self.leadership.leads().await && self.lead(self.leadership.clone()).await {}
     }
 
-    /// Delivers until another node leads; false if raft ended.
+    /// Delivers until this node loses leadership. Returns false if Raft has stopped.
     async fn lead(&self, mut leadership: LeadershipWatch) -> bool {
         // The former leader may have delivered more than it reported to this node.
         self.sharing.exchange().await;
@@ -113,7 +114,7 @@ impl Webhooks {
         raft_runs
     }
 
-    /// Keeps the cursors on disk, whichever node leads. Runs for ever.
+    /// Persists the cursors, whichever node leads. Runs forever.
     pub fn keep_cursors(&self) -> impl Future<Output = ()> + Send + use<> {
         self.cursors.clone().keep()
     }

@@ -1,14 +1,14 @@
-//! Sends events to one receiver in order, and finds out what its 400 means.
+//! Sends events to one receiver in order, and works out what a 400 response means.
 //!
-//! A receiver may answer 400 to one type of event that it does not know, or to everything, because its secret is wrong.
-//! So an event with that answer waits until the receiver takes something else. Then it is sent once more, and only that
-//! second 400 refuses it.
+//! A receiver may return 400 for one event type that it does not know, or for everything because its secret is wrong.
+//! An event that gets a 400 therefore waits until the receiver accepts a probe. It is then sent once more, and only a
+//! second 400 rejects it permanently.
 //!
-//! | something else is | when it is tried |
+//! | Probe | When it is tried |
 //! |---|---|
 //! | a `webhook.test` | always |
-//! | the event that was taken last, again | if the receiver took this type before, or nothing else helped for minutes |
-//! | the first waiting event of each other type | if the receiver never took this type |
+//! | the last accepted event, again | if the receiver accepted this type before, or nothing else worked for minutes |
+//! | the first waiting event of each other type | if the receiver never accepted this type |
 
 use super::counters::WebhookCounters;
 use super::cursors::Cursors;
@@ -23,14 +23,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The first pause after a failed attempt; it doubles up to the last.
+/// The initial and maximum delays of the exponential backoff.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(300);
-/// A receiver that answered 410 is asked again after this time.
+/// A receiver that returned 410 is retried after this time.
 const GONE_FOR: Duration = Duration::from_secs(24 * 3600);
 /// Events that wait in memory; later ones wait in the feed or the log.
 const WAITING_MAX: usize = 65_536;
-/// Events of one type that are tried when nothing else helped: the receiver may refuse the first one only.
+/// How many events of one type are tried when nothing else worked, since the receiver may reject only the first.
 const OF_ONE_TYPE_MAX: usize = 8;
 
 /// A receiver, and what is needed to send to it.
@@ -49,7 +49,7 @@ struct Outgoing {
     kind: &'static str,
     body: Vec<u8>,
     happened: Timestamp,
-    /// Where the next leader begins while this event waits.
+    /// The cursor from which the next leader would resume while this event is pending.
     after: LogIndex,
 }
 
@@ -57,9 +57,10 @@ pub(super) struct Outbox {
     to: Destination,
     /// All events of the entries up to this one were given to [`Outbox::send`].
     read: LogIndex,
-    /// The oldest first. The receiver has taken no later event.
+    /// Pending events, oldest first. The receiver has accepted no later event.
     waiting: VecDeque<Arc<Outgoing>>,
-    /// For each type whether the receiver ever took one; false if it only refused them while it took others.
+    /// For each type, whether the receiver ever accepted one. False if it only rejected them while accepting other
+    /// types.
     takes: BTreeMap<&'static str, bool>,
     last_taken: Option<Arc<Outgoing>>,
     pause: Duration,
@@ -78,7 +79,7 @@ impl Outbox {
         self.read
     }
 
-    /// Notes that all events up to this entry were given.
+    /// Records that all events up to this entry were passed to [`Outbox::send`].
     pub(super) fn came_to(&mut self, index: LogIndex) {
         self.read = index;
         self.store_cursor();
@@ -98,7 +99,7 @@ impl Outbox {
         self.waiting.front().map(|_| self.due)
     }
 
-    /// Returns when the event is taken or refused, or waits after a 400.
+    /// Returns once the event is accepted, rejected, or queued after a 400.
     pub(super) async fn send(&mut self, event: &CloudEvent) {
         let is_other_type = self.waiting.iter().rev().all(|waiting| waiting.kind != event.kind);
         self.waiting.push_back(Arc::new(self.outgoing(event)));
@@ -148,7 +149,8 @@ impl Outbox {
                     if (at == 0 || repeats) && self.takes_another(repeats).await {
                         self.settle_first(at + 1).await;
                     } else if takes == Some(true) {
-                        // It probably refuses everything. If that ended now, a later event would overtake this one.
+                        // The receiver is probably rejecting everything. If it recovered now, a later event would
+                        // overtake this one.
                         break;
                     } else {
                         *doubted.entry(event.kind).or_default() += 1;
@@ -184,7 +186,7 @@ impl Outbox {
         }
     }
 
-    /// Whether the receiver takes a test event or, if `repeats`, the event that it took last.
+    /// Whether the receiver accepts a test event or, if `repeats`, the last event that it accepted.
     async fn takes_another(&self, repeats: bool) -> bool {
         let test = self.outgoing(&CloudEvent::test(self.to.cluster, self.to.clock.now()));
         if self.post(&test).await == Answer::Taken {
@@ -196,12 +198,12 @@ impl Outbox {
         }
     }
 
-    /// The receiver takes events now, so its answers to the first `number` waiting ones are final. Returns the types to
-    /// which it answered 400.
+    /// Resends the first `number` pending events. The receiver is accepting events now, so its responses are final.
+    /// Returns the types for which it returned 400.
     async fn settle_first(&mut self, number: usize) -> BTreeSet<&'static str> {
         let (mut refused, left) = (BTreeSet::new(), self.waiting.len() - number);
         while let Some(event) = self.waiting.front().filter(|_| self.waiting.len() > left).cloned() {
-            // After a failure the receiver may be another one, with another secret.
+            // After a failure, a different receiver instance with a different secret may respond.
             let Some(answer) = self.attempt(&event).await else { break };
             if answer == Answer::Doubted {
                 refused.insert(event.kind);
@@ -211,7 +213,7 @@ impl Outbox {
         refused
     }
 
-    /// Counts a waiting event as taken or refused.
+    /// Counts a pending event as accepted or rejected.
     fn settle(&mut self, at: usize, answer: &Answer) {
         let Some(event) = self.waiting.remove(at) else { return };
         self.pause = RETRY_FIRST;
@@ -235,7 +237,7 @@ impl Outbox {
         );
     }
 
-    /// The receiver's answer about this event; none, after a pause, if it gave none.
+    /// Makes one delivery attempt. If it gets no answer about this event, it backs off and returns `None`.
     async fn attempt(&mut self, event: &Outgoing) -> Option<Answer> {
         let (why, wait) = match self.post(event).await {
             Answer::Gone => {
@@ -259,7 +261,7 @@ impl Outbox {
         self.to.receiver.post(&event.id, self.to.clock.now().as_millis() / 1000, &event.body).await
     }
 
-    /// Between half of the pause and all of it, so that attempts do not coincide.
+    /// Returns between 50% and 100% of the backoff delay, so that attempts do not coincide.
     fn jittered(&self) -> Duration {
         let half = u64::try_from(self.pause.as_millis() / 2).unwrap_or(u64::MAX);
         Duration::from_millis(half + self.to.entropy.number() % (half + 1))

@@ -1,4 +1,4 @@
-//! One receiver: sends a POST, and judges its answer.
+//! The HTTP client for one webhook receiver: sends a POST, and classifies the response.
 
 use super::retry_after::retry_after;
 use crate::config::SigningSecret;
@@ -16,14 +16,14 @@ const CLOUD_EVENT: &str = "application/cloudevents+json";
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer {
     Taken,
-    /// The receiver will never take this event; it may take others.
+    /// The receiver will never accept this event, but may accept others.
     Refused(u16),
     /// 400: either it refuses this event, or it rejects the signature and will accept nothing until its secret is
     /// corrected.
     Doubted,
     /// 410: it wants no events now.
     Gone,
-    /// Try again, not before the time that it asked for.
+    /// Retry, no earlier than the time that the receiver requested.
     Failed {
         why: String,
         retry_after: Option<Duration>,
@@ -64,11 +64,11 @@ impl Receiver {
             .tls_backend_rustls()
             .user_agent(crate::dial::USER_AGENT)
             .timeout(Duration::from_millis(hook.timeout_ms))
-            // The addresses of a name share this time, so that a dead one does not use all of it.
+            // All addresses of a host share this timeout, so that a dead one does not use all of it.
             .connect_timeout(Duration::from_millis(hook.timeout_ms))
             // Redirects are not followed, so that events go only to the configured URL.
             .redirect(reqwest::redirect::Policy::none())
-            // The environment's proxy does not count.
+            // Ignore proxy environment variables.
             .no_proxy();
         if let Some(proxy) = &hook.proxy {
             http = http.proxy(reqwest::Proxy::all(proxy.expose()).map_err(|e| refused(root_cause(e)))?);

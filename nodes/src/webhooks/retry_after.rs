@@ -1,4 +1,4 @@
-//! How long a receiver wants to be left alone: the header `Retry-After` (RFC 9110, section 10.2.3).
+//! Parses the `Retry-After` header (RFC 9110, section 10.2.3).
 
 use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use std::time::{Duration, SystemTime};
@@ -26,7 +26,7 @@ mod tests {
         for (said, at, seconds) in [
             ("120", None, Some(120)),
             ("Tue, 15 Nov 1994 12:01:00 GMT", None, Some(60)),
-            // The same moment in the two old spellings.
+            // The same time in the two obsolete date formats.
             ("Tuesday, 15-Nov-94 12:01:00 GMT", None, Some(60)),
             ("Tue Nov 15 12:01:00 1994", None, Some(60)),
             ("Tue, 15 Nov 1994 08:12:32 GMT", Some("Tue, 15 Nov 1994 08:12:31 GMT"), Some(1)),

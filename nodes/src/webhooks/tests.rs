@@ -1,4 +1,4 @@
-//! Cursors, and gaps: events that are lost everywhere.
+//! Tests of cursors, and of gaps (events that no node has anymore).
 
 mod refusals;
 
@@ -37,7 +37,7 @@ async fn take_one(listener: &TcpListener) -> String {
     String::from_utf8(text).unwrap()
 }
 
-/// The past of a node that has no log.
+/// `PastChanges` for a node that has no log.
 fn no_past(dir: &std::path::Path, projector: &SharedProjector) -> PastChanges {
     let cluster = ClusterId::from_bytes([7; 16]);
     let keys = SegmentKeys::new(vec![KeyEncryptionKey::new(1, [1; 32])]).unwrap();

@@ -14,7 +14,7 @@ struct Scene {
     outbox: Outbox,
     to: Destination,
     answers: Arc<Mutex<Answers>>,
-    /// The log indices of the events that it took.
+    /// The log indices of the events that the receiver accepted.
     taken: Arc<Mutex<Vec<u64>>>,
     _dir: tempfile::TempDir,
 }
@@ -63,7 +63,7 @@ impl Scene {
         self.outbox.retry().await;
     }
 
-    /// What was taken, how many were refused, and where the next leader would begin.
+    /// Returns the accepted events, the number rejected, and where the next leader would resume.
     fn stands(&self) -> (Vec<u64>, u64, u64) {
         (self.taken.lock().clone(), self.to.counters.read(0, true).refused, self.to.cursors.all()["pager"])
     }
