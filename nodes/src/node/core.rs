@@ -320,7 +320,8 @@ impl Core {
     /// Transfers leadership to another voter if this node is the leader. Does nothing if this node is the only voter.
     pub async fn step_down(&self, within: Duration) {
         let own = *self.raft.node_id();
-        let is_only_voter = self.raft.metrics().borrow_watched().membership_config.voter_ids().all(|node| node == own);
+        let is_only_voter =
+            self.raft.metrics().borrow_watched().membership_config.voter_ids().all(|node| node == own);
         if is_only_voter {
             return;
         }
