@@ -1,4 +1,4 @@
-//! Activation with a code, and re-key without one (protocol.md rules 6 and 16).
+//! Applies activations with a code, and re-keys without one (protocol.md rules 6 and 16).
 
 use super::changes::Change;
 use super::holder::HolderPlace;
@@ -204,7 +204,7 @@ impl Step<'_> {
         self.keep_grant(slot, link, history_event, Outcome::Activated)
     }
 
-    /// Turns an unused code into the device's license; none if nothing had to be redeemed.
+    /// Turns an unused code into the device's license. Returns `None` if there was nothing to redeem.
     fn redeem(&mut self, slot: Slot, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
         let at = self.state.code_at(digest)?;
         let code = self.state.stored.codes.get(at).filter(|code| code.status == CodeStatus::Unused)?;

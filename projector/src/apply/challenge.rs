@@ -32,7 +32,7 @@ impl WorkingState {
         self.records.get(slot).is_some_and(answers) || tried()
     }
 
-    /// The factors of the challenge that is ordered because of a finding.
+    /// The factors of the challenge that a flag triggers.
     pub(crate) fn factors_asked(&self, slot: Slot, cause: &Cause) -> Factors {
         let Cause::Flag(flag) = cause else { return Factors::NONE };
         let Some(device) = self.device_at(slot) else {

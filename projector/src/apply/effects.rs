@@ -44,7 +44,7 @@ pub enum Effect {
     Want(WantOperation),
     /// The leader proposes this as `SourceBanned`. `Projector::wanted_bans` returns those that were lost.
     WantBan(WantBan),
-    /// A committed order: push it to the device. If it is lost, the next verdict contains it.
+    /// A committed command to push to the device. If the push is lost, the next verdict contains it.
     Dispatch { device: DeviceId, directive: DirectiveView },
     /// Notify operators.
     Notice(Notice),
@@ -85,6 +85,6 @@ pub enum Notice {
     UpdateAborted { rollout: RolloutId, failed: u32, results: u32 },
     /// A software update rollout has stalled, and needs an operator's decision.
     UpdateStalled { rollout: RolloutId, told: u32, failed: u32 },
-    /// A person ordered `notify` for this device.
+    /// An operator issued `notify` for this device.
     Notified { device: DeviceId, ordered: LogIndex },
 }

@@ -172,7 +172,7 @@ impl Step<'_> {
         if flag.confirmed.take().is_some() { Outcome::Accepted } else { Outcome::Duplicate }
     }
 
-    /// True if nobody had confirmed it before.
+    /// Returns true if this is the first confirmation.
     pub(crate) fn confirm_flag(&mut self, at: u32, by: &str, reason: &str) -> bool {
         let (index, stamp) = (self.index, self.now);
         let Some(flag) = self.state.flags.get_mut(at).filter(|flag| flag.confirmed.is_none()) else {

@@ -57,7 +57,7 @@ impl WorkingState {
         }
     }
 
-    /// Exchanges the terminal at this place with the one in the device's row. A second call restores the order.
+    /// Swaps the terminal at this index with the one in the device's row. A second call swaps them back.
     pub(crate) fn exchange(&mut self, slot: Slot, at: usize) {
         let Some((row, record)) = self.stored.device_mut(slot) else { return };
         let before = row.legitimacy;
@@ -181,7 +181,7 @@ impl Step<'_> {
         }
     }
 
-    /// From now on this terminal is in the device's row.
+    /// Permanently moves this terminal into the device's row.
     pub(crate) fn give_place_to(&mut self, slot: Slot, at: usize) {
         self.device_changed(slot);
         self.state.exchange(slot, at);
@@ -190,7 +190,7 @@ impl Step<'_> {
         }
     }
 
-    /// The finding is closed. Terminals that lost are forgotten; all others share one session again.
+    /// Ends the contest when its flag is closed. Terminals that lost are removed; all others share one session again.
     pub(crate) fn end_contest(&mut self, slot: Slot) {
         if let Some(trial) = &mut self.state.trial {
             trial.settled.remove(&slot);

@@ -259,7 +259,7 @@ impl WorkingState {
         }
     }
 
-    /// A new rollout goes through its phases by itself, so it hits all terminals that it is for.
+    /// A new rollout advances through its phases automatically, so it affects all terminals that it targets.
     fn add_rollout(&self, signed: &[u8], is_due: impl Fn(&DeviceId) -> bool, targets: &mut Targets<'_>) {
         let Ok(signed) = SignedOffer::parse(signed) else { return };
         let offer = signed.unverified();

@@ -45,7 +45,7 @@ pub enum Judgement {
 }
 
 impl WorkingState {
-    /// Judges a heartbeat whose tag has verified.
+    /// Classifies a heartbeat whose tag has been verified.
     pub(crate) fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         if heard.seen > self.applied {
             return Judgement::BehindSeen;
@@ -164,8 +164,8 @@ impl WorkingState {
         code.is_some_and(|digest| self.code(digest).is_some_and(|code| code.status == CodeStatus::Unused))
     }
 
-    /// Whether a re-key was demanded from outside: by a directive that is open or was obeyed just now, or by a
-    /// restore, which lost epochs.
+    /// Whether a re-key was requested externally: by a directive that is open or was just executed, or by a restore,
+    /// which lost epochs.
     pub(crate) fn rekey_is_demanded(&self, slot: Slot) -> bool {
         let Some(record) = self.records.get(slot) else { return false };
         let restored =

@@ -21,7 +21,7 @@ use events::vocabulary::{
     LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTransferred,
 };
 
-/// Applied, or else the outcome: refused or a duplicate.
+/// `Ok` if the change was applied; otherwise the outcome, which is a rejection or a duplicate.
 type MoveResult = Result<(), Outcome>;
 
 impl WorkingState {

@@ -128,14 +128,14 @@ pub struct ProofNote {
     pub sizes: GroupSizes,
 }
 
-/// An order for a device.
+/// A command for a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderNote {
     pub device: DeviceFacts,
     pub kind: OperationKind,
     /// Zero is without end.
     pub expires: Timestamp,
-    /// The finding that led to it; none if a person ordered it.
+    /// The flag that caused it, or `None` if an operator issued it.
     pub because: Option<FlagKind>,
     /// One terminal proved that it owns the identity, and is not restricted.
     pub spares_one: bool,
@@ -212,7 +212,7 @@ impl Step<'_> {
         }
     }
 
-    /// Notes that a person closed a finding. Closings by automation are not noted.
+    /// Notes that an operator closed a flag. Flags closed by automation are not noted.
     pub(crate) fn note_cleared(&mut self, kind: FlagKind, subject: &FlagSubject, by: &str) {
         if by != POLICY {
             self.note(|| Note::Cleared { kind, subject: subject.clone() });
@@ -285,7 +285,7 @@ impl WorkingState {
         }
     }
 
-    /// Whether the device's owner proved itself, so that steps of automation hit the other terminals.
+    /// Whether the device's owner proved ownership, so that automated steps affect only the other terminals.
     pub(crate) fn is_spared(&self, slot: Slot) -> bool {
         self.is_settled(slot) || self.trial.as_ref().is_some_and(|trial| trial.settled.contains(&slot))
     }

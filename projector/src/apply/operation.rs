@@ -22,8 +22,8 @@ use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{OperationOrdered, OperationSettled};
 
-/// For this time after a directive to re-key was obeyed, a further re-key still counts as demanded, in milliseconds,
-/// since power may fail before the new secret is on flash.
+/// For this long after a device executed a re-key directive, in milliseconds, a further re-key still counts as
+/// requested. Power may fail before the new secret is on flash.
 const REKEY_GRACE_MILLIS: u64 = 600_000;
 
 impl Step<'_> {
@@ -114,7 +114,7 @@ impl Step<'_> {
                 self.license_is(slot, LicenseState::Active) || by_person && held_by.is_some()
             }
             OperationKind::Rekey | OperationKind::Notify => legitimacy != Legitimacy::Retired,
-            // Before the first adoption of policies it was declined.
+            // This was declined before policies were first adopted.
             OperationKind::Throttle if self.state.has_policies() => {
                 !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
             }
@@ -132,8 +132,8 @@ impl Step<'_> {
         allowed.then_some(()).ok_or(Decline::NotApplicable)
     }
 
-    /// Whether a restriction ends by itself, so that a person's order can take its place. Before the first adoption of
-    /// policies such an order was declined.
+    /// Whether a restriction ends automatically, so that an operator's command can replace it. Before policies were
+    /// first adopted, such a command was declined.
     fn will_be_unbound(&self, slot: Slot) -> bool {
         let bound_by = self.state.records.get(slot).and_then(|record| record.incidents.bound_by);
         let order = bound_by.and_then(|at| self.state.operations.get(at));
@@ -240,7 +240,7 @@ impl Step<'_> {
         self.react_anew(&subject);
     }
 
-    /// A person reinstated the device: all findings are closed, and automation ignores the device for a while.
+    /// Handles an operator's reinstatement: closes all of the device's flags, and starts a cool-down.
     fn reinstate(&mut self, slot: Slot, cause: &Cause) {
         let is_withheld = |step: &Self| step.state.license_at(slot).is_some_and(License::is_withheld);
         // The token of a license that was moved, paused or cancelled must still be deleted.
@@ -285,7 +285,7 @@ impl Step<'_> {
         self.state.timers.set(hands_off_until, Timer::HandsOffEnds, slot);
     }
 
-    /// Cancels directives of these kinds, since a newer order says the opposite.
+    /// Cancels directives of these kinds, because a newer command contradicts them.
     pub(crate) fn withdraw(&mut self, slot: Slot, kinds: impl Fn(OperationKind) -> bool) {
         let Some(record) = self.state.records.get(slot) else { return };
         let void: Vec<_> =
@@ -295,7 +295,7 @@ impl Step<'_> {
         }
     }
 
-    /// Sends the device a directive, if the operation has one; otherwise the order is settled at once.
+    /// Sends the device a directive, if the operation has one. Otherwise the command completes immediately.
     pub(crate) fn direct(&mut self, slot: Slot, at: u32, directive: DirectiveView) -> Outcome {
         if directive.kind == OperationKind::Notify {
             self.settle_operation(slot, at, Settlement::Obeyed);

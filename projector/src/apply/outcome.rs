@@ -44,7 +44,7 @@ pub enum Outcome {
     Duplicate,
     /// The epoch proposed is not the next one any more: propose again with this one.
     Raced { expected: Epoch },
-    /// A device's message is refused; the node that took it counts it in its summary, the projector does not.
+    /// A device's message is rejected. The receiving node counts it in its summary; the projector does not.
     Refused(RejectionReason),
     /// An event of the factory or of an operator is refused; nothing was changed.
     Declined(Decline),
@@ -227,14 +227,14 @@ pub struct LicenseGrant {
     pub lease_expires: Timestamp,
 }
 
-/// How the projector judged a heartbeat.
+/// How the projector classified a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HeartbeatStatus {
     /// New, and now in the log.
     Committed,
     /// The same bytes were committed before and not known to be answered: answer again.
     Retried,
-    /// The same bytes were committed and answered before: a replay, to be charged to the source.
+    /// The same bytes were already committed and answered: a replay, which is attributed to the NATS user.
     Replayed,
     /// No longer routine: propose it again as a `HeartbeatObserved`.
     Again,
@@ -250,7 +250,7 @@ pub struct HeartbeatOutcome {
     pub status: HeartbeatStatus,
     pub legitimacy: Legitimacy,
     pub interval_millis: u32,
-    /// The lowest directive that is not settled.
+    /// The lowest directive that is not complete.
     pub directive: Option<DirectiveView>,
     /// A new lease is due and was given.
     pub license: Option<Box<LicenseGrant>>,

@@ -140,7 +140,7 @@ impl Projector {
         wanted(&self.state)
     }
 
-    /// The scenarios in force; none before the first adoption.
+    /// The scenarios in force, or `None` until scenarios are first adopted.
     #[must_use]
     pub fn scenarios(&self) -> Option<&ScenarioSet> {
         self.state.index.scenarios.as_deref()

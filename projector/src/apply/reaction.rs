@@ -110,8 +110,8 @@ impl Step<'_> {
         }
     }
 
-    /// Suspends a license by automation until the order ends. A person's suspension has no end, and takes the place of
-    /// automation's.
+    /// Suspends a license for automation until the command ends. An operator's suspension has no end time, and replaces
+    /// an automated one.
     pub(crate) fn hold_license(&mut self, slot: Slot, order: u32, cause: &Cause) {
         self.let_license_go(slot);
         if let (Cause::Flag(_), Some(record)) = (cause, self.state.records.get_mut(slot)) {
@@ -143,7 +143,7 @@ impl Step<'_> {
         }
     }
 
-    /// Slows a device down, or only the other terminals with its identity if its owner proved itself.
+    /// Throttles a device, or only the other terminals with its identity if its owner proved ownership.
     pub(crate) fn throttle(&mut self, slot: Slot, order: u32, cause: &Cause) {
         let asked = match cause {
             Cause::Flag(flag) => self.state.interval_asked(slot, flag),

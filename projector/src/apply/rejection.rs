@@ -68,7 +68,7 @@ impl Step<'_> {
             RejectionReason::Downgrade => SignalKind::DowngradeRefused,
             RejectionReason::RateExceeded => SignalKind::RateExceeded,
             RejectionReason::CodeRefused => SignalKind::CodeRefused,
-            // Caused by lag, restarts or busy nodes, so nobody is charged.
+            // Caused by lag, restarts or busy nodes, so these are not attributed to anybody.
             RejectionReason::TicketRefused
             | RejectionReason::Unavailable
             | RejectionReason::EpochStale

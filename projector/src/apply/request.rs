@@ -68,7 +68,7 @@ impl Step<'_> {
         answer
     }
 
-    /// Remembers the key if everything was applied. A refused request is judged again when it is repeated.
+    /// Stores the key if everything was applied. A rejected request is evaluated again when it is retried.
     pub(crate) fn close_request(&mut self, outcomes: &[Outcome]) {
         let keyed = std::mem::take(&mut self.keyed);
         let refused = |outcome: &Outcome| {

@@ -30,8 +30,7 @@ impl Step<'_> {
         heartbeats: &ArchivedHeartbeatColumns,
         outcomes: &mut HeartbeatOutcomes,
     ) {
-        // Rows cannot begin a rollout. If rows end one, the next batch notices it, and until then rows are judged
-        // fully.
+        // Rows cannot start a rollout. If rows end one, the next batch notices; until then, rows get full validation.
         let told_of_updates = !self.state.index.active_rollouts.is_empty();
         for part in heartbeats.parts(PREFETCH_ROWS) {
             self.prefetch(part.slots());
@@ -76,7 +75,7 @@ impl Step<'_> {
         true
     }
 
-    /// Judges one row again, since the state may have changed since a node admitted it.
+    /// Validates one row again, because the state may have changed since a node admitted it.
     fn routine(&mut self, heard: &HeartbeatRow) -> HeartbeatOutcome {
         let Some(row) = self.state.rows.get_mut(heard.slot) else { return self.unknown_slot() };
         if !is_routine(row, heard) {

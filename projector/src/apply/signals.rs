@@ -14,7 +14,7 @@ use events::vocabulary::shared::FlagKind;
 const MAY_FOLLOW_MAX: u32 = 8;
 
 impl Step<'_> {
-    /// Records a signal. Scenarios judge it when the whole entry is applied.
+    /// Records a signal. Scenarios evaluate it after the whole entry is applied.
     pub(crate) fn signal(&mut self, signal: Signal) {
         if signal.count == 0 || !self.state.listens_to(signal.kind) || self.now < self.state.quiet_until {
             return;

@@ -31,7 +31,7 @@ pub(crate) struct Step<'a> {
     pub effects: Vec<Effect>,
     pub changes: Vec<Change>,
     pub changed_devices: DeviceChanges,
-    /// Facts for detectors, judged at the end.
+    /// Signals for detectors, evaluated at the end of the entry.
     pub signals: Vec<Signal>,
     /// Operator decisions, for projectors that keep signals.
     pub noted: Vec<Note>,
@@ -213,7 +213,7 @@ impl<'a> Step<'a> {
         self.seen.take().filter(|seen| seen.device == *device && seen.boot == *boot)
     }
 
-    /// The answer to a heartbeat of a known device: how it was judged, and what the device must know.
+    /// The reply to a known device's heartbeat: its status, and what the device must know.
     pub(crate) fn answer(&self, slot: Slot, status: HeartbeatStatus) -> HeartbeatOutcome {
         let mut outcome = HeartbeatOutcome { status, ..HeartbeatOutcome::usual(self.state.heartbeat_millis) };
         let Some(row) = self.state.rows.get(slot) else { return outcome };

@@ -150,7 +150,7 @@ impl Step<'_> {
         }
     }
 
-    /// Directives that are void now are settled, and a restriction that ends is lifted.
+    /// Completes expired directives, and lifts a restriction that has ended.
     fn expire_orders(&mut self, slot: Slot) {
         let Some(record) = self.state.records.get(slot) else { return };
         let is_over = |expires: Timestamp| expires > Timestamp::ZERO && expires <= self.now;

@@ -54,7 +54,7 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// A challenge was just ordered. For a usage flag, nothing that the terminal proved earlier counts.
+    /// Handles a newly issued challenge. For a usage flag, the terminal's earlier proofs do not count.
     pub(crate) fn ask_anew_for_usage(&mut self, slot: Slot, order: u32, factors: Factors) {
         if self.state.usage_flag_of(order).is_some()
             && let Some(record) = self.state.records.get_mut(slot)

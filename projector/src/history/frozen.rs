@@ -35,7 +35,7 @@ pub struct WrappedCounts {
     pub device: BTreeMap<u32, u64>,
     /// Resumption secrets of all epochs that are kept.
     pub session: BTreeMap<u32, u64>,
-    /// Terminals whose present or next session needs this key.
+    /// Terminals whose current or next session needs this key.
     pub speaking: BTreeMap<u32, u64>,
 }
 

@@ -64,7 +64,7 @@ impl Bans {
         self.bans.get(refused_name(source))
     }
 
-    /// The ban of this source, if a person ordered it.
+    /// The ban of this NATS user, if an operator issued it.
     pub(crate) fn of_person(&self, source: &SourceId) -> Option<&Ban> {
         self.get(source).filter(|ban| matches!(ban.cause, Cause::Operator { .. }))
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Case {
     /// Index of the finding.
     pub flag: u32,
-    /// None before the first adoption of policies.
+    /// `None` before policies are first adopted.
     pub policy: Option<String>,
     /// The last automated step, or `None` while the case only awaits approval.
     pub step: Option<OperationKind>,

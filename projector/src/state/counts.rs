@@ -61,7 +61,7 @@ pub(crate) struct Counted {
     pub active: u32,
     pub count: u32,
     pub distinct: Option<Value>,
-    /// Who else the signal names.
+    /// The other subject that the signal names.
     pub with: Option<Value>,
     pub index: LogIndex,
     /// The entry of the signal that had to come before it.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Empty before the first adoption; until then the projector behaves as in older levels.
+/// Empty until scenarios are first adopted; until then the projector behaves as at older feature levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Detection {
     pub adopted: Option<Adoption>,

@@ -46,7 +46,7 @@ pub(crate) struct Record {
     /// Index of the license that the device owns.
     pub license: Option<u32>,
     pub held: HeldLease,
-    /// Not settled, ascending by id.
+    /// Incomplete directives, in ascending order of ID.
     pub directives: RareList<OpenDirective>,
     pub incidents: LazyBox<Incidents>,
     pub story: Story,

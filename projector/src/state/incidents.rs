@@ -1,4 +1,5 @@
-//! Data that few devices have: re-keys without a code, suspicion, orders, updates. For others it costs one pointer.
+//! Data that few devices have: re-keys without a code, suspicion, commands, updates. It costs other devices only one
+//! pointer.
 
 use super::hardware_key::KeyRecord;
 use super::holder::Contest;

@@ -128,7 +128,7 @@ pub(crate) struct State {
     pub licenses: Pages<License>,
     pub sources: Pages<Source>,
     pub flags: Pages<Flag>,
-    /// In the order in which they were ordered.
+    /// In the order in which they were issued.
     pub operations: Pages<Order>,
     pub buckets: Buckets,
     pub timers: Timers,

@@ -22,7 +22,7 @@ pub(crate) struct Row {
     pub next_epoch: Epoch,
     /// In which generation the epoch was confirmed: no evidence counts across generations.
     pub generation: Generation,
-    /// Index of the source that spoke last in this epoch; [`NO_SOURCE`] before the first.
+    /// Index of the NATS user of the last message in this epoch, or [`NO_SOURCE`] before the first.
     pub source: u32,
     pub firmware: u32,
     pub boot_count: u32,
@@ -49,7 +49,7 @@ pub(crate) const NO_SOURCE: u32 = u32::MAX;
 pub(crate) mod marks {
     /// A fork is remembered: every heartbeat must show its `seen`, so none is routine.
     pub(crate) const FORKED: u8 = 1;
-    /// A directive is not settled: every verdict names it.
+    /// A directive is incomplete, so every verdict carries it.
     pub(crate) const DIRECTED: u8 = 2;
     /// There is an active license, so leases fall due.
     pub(crate) const LICENSED: u8 = 4;

@@ -278,7 +278,7 @@ impl Session {
         self.forget_superseded(&gone);
     }
 
-    /// Drops the oldest epoch that was never confirmed and that nobody resumed from: an epoch in use needs its place.
+    /// Drops the oldest epoch that was never confirmed and never resumed, to make room for an epoch in use.
     pub(crate) fn drop_unused(&mut self) {
         let is_used = |epoch: Epoch| self.pending.iter().any(|link| link.parent == epoch);
         let unused = self.superseded.iter().find(|old| !old.confirmed && !is_used(old.link.epoch));

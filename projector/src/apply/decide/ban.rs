@@ -38,7 +38,7 @@ pub(crate) enum BanGuard {
 }
 
 impl WorkingState {
-    /// Whether a device in good standing was heard within a day.
+    /// Whether a device in good standing was active within the last day.
     pub(crate) fn uses_its_source(&self, row: &Row) -> bool {
         matches!(row.legitimacy, Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect)
             && self.stamp.millis_since(row.last_heard) < IN_USE_MILLIS

@@ -73,7 +73,7 @@ impl Step<'_> {
         }
     }
 
-    /// As [`Self::close_answered`], for the finding that caused an order.
+    /// Like [`Self::close_answered`], for the flag that caused a command.
     pub(crate) fn close_answered_by(&mut self, order: u32) {
         let order = self.state.operations.get(order).map(|order| (order.cause.clone(), order.directive.kind));
         if let Some((Cause::Flag(flag), kind)) = order {

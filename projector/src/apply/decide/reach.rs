@@ -50,7 +50,7 @@ impl WorkingState {
         slots
     }
 
-    /// Whether a step against a device hits only the other terminals with its identity.
+    /// Whether a step against a device affects only the other terminals with its identity.
     pub(crate) fn spares(&self, subject: &FlagSubject, kind: OperationKind) -> bool {
         let Some(slot) = self.slot_of_subject(subject).filter(|_| kind != OperationKind::Challenge) else {
             return false;

@@ -41,7 +41,7 @@ impl WorkingState {
         })
     }
 
-    /// As [`WorkingState::undecided_until`], for any position of a device.
+    /// Like [`WorkingState::undecided_until`], for any escalation of a device.
     pub(crate) fn undecided(&self, subject: &FlagSubject) -> Option<Timestamp> {
         self.climbs_of(subject).find_map(|(key, climb)| self.undecided_until(key, climb))
     }

@@ -128,7 +128,7 @@ impl Step<'_> {
         }
     }
 
-    /// Takes devices out of the counts of a rollout, unless they installed it, and judges its phase again.
+    /// Removes devices from a rollout's counts, unless they installed it, and re-evaluates its phase.
     fn leave_out(&mut self, at: u32, slots: impl IntoIterator<Item = Slot>) {
         let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
         for slot in slots {

@@ -83,8 +83,8 @@ impl WorkingState {
         (interval > 0).then_some(interval)
     }
 
-    /// Whether there is an exception for this subject or, for a device, for its lot or source. Then automation does
-    /// nothing, but findings are still flagged.
+    /// Whether there is an exception for this subject or, for a device, for its lot or NATS user. If so, flags are
+    /// still raised, but automation does nothing.
     pub(crate) fn is_let_alone(&self, subject: &FlagSubject) -> bool {
         let allowed = &self.detection.allowed;
         if allowed.is_empty() {

@@ -24,7 +24,7 @@ pub(crate) fn runs(step: &mut Step<'_>, slot: Slot, before: u32, firmware: u32) 
         if step.state.index.scenarios.is_some() {
             step.raise(FlagKind::Rollback, subject, &evidence, 1);
         } else {
-            // Before the first adoption it raises no flag, but a back-test needs to know it.
+            // Before rules are first adopted this raises no flag, but a back-test needs to know about it.
             step.note_proof(FlagKind::Rollback, &subject, &evidence, 1);
         }
     }

@@ -33,7 +33,7 @@ impl Step<'_> {
                     }
                 }
             }
-            // Only now, so that the order within an entry does not matter.
+            // Done last, so that the order of signals within an entry does not matter.
             for scenario in set.iter().filter(|one| one.after.is_some() || one.without.is_some()) {
                 signals.iter().for_each(|signal| self.note_other_signal(scenario, signal));
             }
@@ -147,7 +147,7 @@ impl Step<'_> {
         }
     }
 
-    /// A person closed a flag, so its signals do not count again.
+    /// Empties the buckets after an operator closed a flag, so that its signals do not count again.
     pub(crate) fn empty_scenarios(&mut self, kind: FlagKind, subject: &FlagSubject) {
         let Some(set) = self.state.index.scenarios.clone() else { return };
         for scenario in set.iter().filter(|scenario| scenario.raises == kind) {

@@ -85,7 +85,7 @@ impl Step<'_> {
         self.signal(Signal { directed, minutes, ..signal });
     }
 
-    /// A device was heard, which ends its silence. `before` is when it was heard last.
+    /// Ends a device's silence when a message arrives. `before` is the time of its previous message.
     pub(crate) fn end_silence(&mut self, slot: Slot, before: Timestamp) {
         let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.has(marks::SILENT)) else { return };
         row.set(marks::SILENT, false);
