@@ -1,12 +1,13 @@
 //! Group commit: the next batch fills while proposals are in flight, and while routine heartbeats can wait.
 //!
 //! ```text
-//!   admission ──fill──▶ queue ──take──▶ lane 1 ─▶ propose ──outcomes──▶ settle (verdicts, answers)
+//!   admission ──fill──▶ queue ──take──▶ lane 1 ─▶ propose ──outcomes──▶ settle (verdicts, replies)
 //!                         ▲       └───▶ lane 2 ─▶ propose                  │
 //!                         └── fills ◀──────────────┘ in flight             └── meanwhile the lane proposes the next
 //! ```
 //!
-//! When a batch goes, and in which lane, [`super::dispatcher`] decides.
+//! A lane is a slot for one proposal in flight. [`super::dispatcher`] decides when a batch is proposed, and in which
+//! lane.
 
 use super::dispatcher::{Dispatcher, ENOUGH_ROWS, LANES};
 use super::queue::{Contents, Queue, QueueLimits};
@@ -50,13 +51,13 @@ pub trait Settle: Send + Sync + 'static {
     }
 }
 
-/// What became of a batch.
+/// The result of proposing a batch.
 #[derive(Debug)]
 pub struct BatchResult<R, E> {
     pub result: Result<Outcomes, ProposeError>,
     /// In the order of the batch's rows.
     pub rows: Vec<R>,
-    /// The same heartbeats again, by row.
+    /// Duplicate heartbeats, by row.
     pub joined: Vec<(u32, R)>,
     /// In the order of the batch's events.
     pub events: Vec<E>,
@@ -81,8 +82,8 @@ pub(super) struct Inner<S: Settle> {
     pub proposed: AtomicU64,
 }
 
-/// Entries committed before `begun_millis` have an index below `index`, where this node's batch of that time was
-/// committed.
+/// A read barrier: entries committed before `begun_millis` have an index below `index`, at which the batch that this
+/// node started at that time was committed.
 #[derive(Clone, Copy)]
 pub(super) struct Barrier {
     pub begun_millis: u64,
@@ -107,7 +108,7 @@ impl<S: Settle> Batcher<S> {
         tokio::spawn(Dispatcher::new(Arc::clone(&self.0), log, settle).run())
     }
 
-    /// Fills the next batch under one lock; `applied` is how far this node's fold is.
+    /// Adds to the next batch under one lock. `applied` is this node's applied index.
     pub fn fill<T>(&self, applied: LogIndex, fill: impl FnOnce(&mut Queue<S::Row, S::Event>) -> T) -> T {
         let mut queue = self.0.queue.lock();
         queue.applied(applied);
@@ -132,7 +133,7 @@ impl<S: Settle> Batcher<S> {
         barrier.is_some_and(|b| b.begun_millis > arrived_millis && applied >= b.index)
     }
 
-    /// Resolves once a batch of this node showed how far the log is.
+    /// Resolves when one of this node's batches has revealed the log's current length.
     pub async fn knows_more(&self) {
         self.0.moved.notified().await;
     }
@@ -161,8 +162,8 @@ pub struct LogAccess {
     pub propose: Arc<dyn Propose>,
     pub clock: Arc<dyn Clock>,
     pub node: NodeId,
-    /// A random boot number for each lane, new at every start. They must be unique, since the projector takes a batch for
-    /// a repetition if its counter is not above the highest of its boot.
+    /// A random boot number for each lane, regenerated at every start. They must be unique, since the projector treats
+    /// a batch as a duplicate unless its counter is the highest so far for its boot number.
     pub boots: [u64; LANES],
 }
 
@@ -173,7 +174,8 @@ impl<S: Settle> Batcher<S> {
 }
 
 impl<S: Settle> Inner<S> {
-    /// Records the end of a batch that was begun then, and returns the messages that joined its rows meanwhile.
+    /// Records the completion of a batch with this start time, and returns the duplicates that joined its rows
+    /// meanwhile.
     pub fn note_end(
         &self,
         contents: Contents,

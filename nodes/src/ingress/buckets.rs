@@ -1,10 +1,9 @@
-//! Token buckets that limit rates. The time is an argument, so that tests and simulation control it.
+//! Token buckets for rate limiting. The time is an argument, so that tests and the simulation can control it.
 //!
 //! Invariants:
-//! - A map holds a bounded number of buckets. Only full buckets are evicted, which equal new ones. So nobody gets
-//!   fresh tokens by having his own bucket evicted.
-//! - When all places are in use, further keys share one bucket: they are slowed down, neither unlimited nor locked
-//!   out.
+//! - A map contains a bounded number of buckets. Only full buckets are evicted, and those equal new ones, so eviction
+//!   never gives a sender fresh tokens.
+//! - When a map is full, further keys share one bucket: they are throttled, but neither unlimited nor locked out.
 
 use crate::entropy::Entropy;
 use std::borrow::Borrow;
@@ -16,7 +15,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 pub struct Rate {
     /// Tokens that a full bucket holds.
     pub burst: u32,
-    /// A token returns after so many milliseconds.
+    /// The refill interval of one token, in milliseconds.
     pub every_millis: u64,
 }
 
@@ -127,12 +126,12 @@ impl SlotBuckets {
     }
 }
 
-/// Buckets by device and source, so that a source that repeats a device's messages spends its own tokens and not the
+/// Buckets per device and source, so that a source that replays a device's messages spends its own tokens and not the
 /// device's.
 ///
-/// Invariant: memory is [`PairBuckets::PLACES`] × 8 bytes from the start, whatever comes. Pairs share places by a
-/// secret hash, so that nobody can choose with whom he shares. An attacker who keeps *n* pairs drained with authentic
-/// messages slows down another pair with probability *n* / `PLACES`.
+/// Invariant: memory use is fixed at [`PairBuckets::PLACES`] × 8 bytes. A secret hash assigns pairs to buckets, so an
+/// attacker cannot choose which pair to collide with. An attacker who keeps *n* pairs drained with authentic messages
+/// throttles another pair with probability *n* / `PLACES`.
 #[derive(Debug)]
 pub struct PairBuckets {
     rate: Rate,
@@ -141,7 +140,7 @@ pub struct PairBuckets {
 }
 
 impl PairBuckets {
-    /// One MiB of them.
+    /// The number of buckets, which take 1 MiB in total.
     pub const PLACES: usize = 131_072;
 
     #[must_use]
@@ -219,7 +218,7 @@ mod tests {
     fn a_source_spends_its_own_tokens_and_many_pairs_take_no_more_memory() {
         let mut pairs = PairBuckets::new(RATE, &OsEntropy);
         assert_eq!((0..100).filter(|_| pairs.take(7, "thief", 0)).count(), 3);
-        // With a chance of 1 in 131072 the two share a place; the others tell.
+        // Two pairs collide with probability 1/131072, so the test checks several.
         assert!((7..12).filter(|&slot| pairs.take(slot, "home", 0)).count() >= 4);
         for slot in 0..300_000 {
             pairs.take(slot, "crowd", 0);

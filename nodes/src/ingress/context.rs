@@ -1,4 +1,4 @@
-//! What every part of ingress uses: the projector, the keys, the clock, the queue to the log, and the counts of refusals.
+//! State shared by all of ingress: the projector, the keys, the clock, the queue to the log, and the rejection counts.
 
 use super::Patience;
 use super::batcher::Batcher;
@@ -50,7 +50,7 @@ pub(super) struct IngressContext {
     pub projector: SharedProjector,
     pub applied: watch::Receiver<LogIndex>,
     pub keyring: Arc<Keyring>,
-    /// Where terminals connect from; none without a gate.
+    /// The networks that terminals connect from. `None` without the NATS auth callout.
     pub networks: Option<Networks>,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
@@ -65,21 +65,21 @@ pub(super) struct IngressContext {
     pub reused: Mutex<ReusedCodes>,
     /// Activations whose refusal was charged already.
     pub refused_transcripts: Mutex<RecentDigests<()>>,
-    /// The last answers that cost P-384 operations, by their request. A repetition gets the same bytes again, which
-    /// reveals nothing new, if its ticket is still valid and the log's state did not change.
+    /// Recent replies that cost P-384 operations, keyed by request. A duplicate request gets the same bytes again,
+    /// which reveals nothing new, if its ticket is still valid and the state has not changed.
     pub answered: Mutex<RecentDigests<(AnswerBasis, Bytes)>>,
     /// Activations by transcript, from the P-384 queue to the answer.
     pub activations_under_way: RequestsInProgress<[u8; 32], InboundMessage>,
     /// Resumes by slot, epoch and the client's nonce.
     pub resumes_under_way: RequestsInProgress<(Slot, Epoch, [u8; 16]), ResumeWaiter>,
-    /// Heartbeats in progress as events, one for each epoch and sequence. Evidence of a clone is kept under sequence
-    /// 0, one for each device, so that it is in the log before the next one is judged.
+    /// Heartbeats in progress as events, one per epoch and sequence. Clone evidence is stored under sequence 0, one per
+    /// device, so that it is in the log before the next heartbeat is evaluated.
     pub heartbeats_under_way: RequestsInProgress<(Slot, Epoch, Sequence), ()>,
     /// The latest tamper reports.
     pub tamper: Mutex<TamperBook>,
     /// Used in place of the secret of an unknown device or epoch, so that a refusal takes the same time.
     pub decoy: Wrapped,
-    /// Messages by source that were not authentic.
+    /// Counts unauthentic messages by source.
     pub failures: Failures,
     /// Numbers of keys that were needed and are not in the keyring.
     pub lacking: Mutex<BTreeSet<u32>>,
@@ -89,7 +89,7 @@ pub(super) struct IngressContext {
     pub looks: AtomicBool,
     /// Refusals name the failed check; for development.
     pub explains_refusals: bool,
-    /// Over how many milliseconds terminals spread their logins, by region.
+    /// The window over which terminals spread their logins, in milliseconds, by region.
     pub spreads: Mutex<BTreeMap<String, u32>>,
 }
 
@@ -103,7 +103,7 @@ const LOOKS_AFTER_MILLIS: u64 = 5;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NoKey;
 
-/// Bytes of the secret behind [`IngressContext::decoy`]: no secret that it stands in for is longer.
+/// The length of the secret behind [`IngressContext::decoy`]. No secret that it replaces is longer.
 pub(super) const DECOY_BYTES: usize = 48;
 
 impl IngressContext {
@@ -132,8 +132,8 @@ impl IngressContext {
         Some(Outgoing::to(inbox?, refusal(reason)))
     }
 
-    /// Refuses a message that this node cannot judge because it lacks a key. The sender may be honest, so no source
-    /// is charged: a terminal that was off for long may still use a session key that was retired.
+    /// Rejects a message that this node cannot authenticate because it lacks a key. The sender may be legitimate, so no
+    /// source is charged: a terminal that was off for a long time may still use a retired session key.
     pub fn refuse_unjudged(&self, refused: MessageRefusal) -> Option<Outgoing> {
         self.explain(&refused);
         self.count_nameless(refused.reason);
@@ -166,12 +166,12 @@ impl IngressContext {
         self.rejections.lock().count(source, reason, device);
     }
 
-    /// How far this node's fold is.
+    /// This node's applied index.
     pub fn applied(&self) -> LogIndex {
         *self.applied.borrow()
     }
 
-    /// Whether a message that this node cannot judge yet must keep waiting.
+    /// Whether a message that this node cannot evaluate yet must keep waiting.
     pub fn patience(&self, arrived_millis: u64, applied: LogIndex, expired: bool) -> Patience {
         if self.batcher.has_caught_up(arrived_millis, applied) {
             Patience::CaughtUp
@@ -182,8 +182,9 @@ impl IngressContext {
         }
     }
 
-    /// An authentic sender has seen a later entry of the log than this node applied. A batch of this node shows
-    /// whether there is one. Without it, an idle cluster would let the sender wait for ever after a restore.
+    /// Schedules a check of the log's end, after an authenticated sender reported a later entry than this node has
+    /// applied. Committing a batch shows whether that entry exists. Without this, the sender would wait forever on an
+    /// idle cluster after a restore.
     pub fn look_ahead(&self) {
         let (now, due) = (self.now_millis(), self.looks_ahead_at.load(Ordering::Relaxed));
         if due > now {
@@ -209,8 +210,9 @@ impl IngressContext {
         }
     }
 
-    /// Counts a refused code. From level 11 on the log tells codes that exist from guesses: only guesses are in the
-    /// summary. Before, an existing code is recorded besides, once adopted scenarios show that all members know that event.
+    /// Counts a rejected code. From feature level 11 on, the log distinguishes existing codes from guesses, and the
+    /// summary contains only guesses. At earlier levels, an existing code is recorded in addition, once adopted
+    /// detection rules show that all members support that event.
     pub fn charge_code(&self, code: CodeDigest, device: DeviceId, source: SourceId) {
         let (exists, is_apart, is_besides) = self.projector.read(|fold| {
             (
@@ -228,13 +230,13 @@ impl IngressContext {
         }
     }
 
-    /// Closes the window of refusals.
+    /// Closes the current window of rejection counts.
     pub fn close_window(&self) -> Option<RejectionSummary> {
         self.rejections.lock().close(self.node, self.clock.now())
     }
 
-    /// Adds an event to the next batch, after those in `first`, which say more about it. Returns the refusals for who waits,
-    /// if there is no place for all of them.
+    /// Adds an event to the next batch, after the related events in `first`. If there is no space for all of them,
+    /// returns rejections for the waiting senders.
     pub fn propose(
         &self,
         first: Vec<Event>,
@@ -254,7 +256,8 @@ impl IngressContext {
         self.refuse_unplaced(placed)
     }
 
-    /// The refusals for an event that found no place. One that is in progress already gets its answer later.
+    /// The rejections for an event that did not fit in the queue. An event that is already in progress gets its reply
+    /// later.
     pub fn refuse_unplaced(&self, placed: Result<(), NoPlace<EventWaiter>>) -> Vec<Outgoing> {
         match placed {
             Ok(()) | Err(NoPlace::UnderWay(_)) => Vec::new(),

@@ -4,7 +4,7 @@ use events::vocabulary::rejection::RejectionReason;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Each counter stands here once: it is counted, read and reported as `ingress_<name>`.
+/// Declares each counter once, and generates the code that counts, reads and reports it as `ingress_<name>`.
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)+) => {
         /// Counters that tasks and threads share.
@@ -53,7 +53,7 @@ counters! {
     received,
     /// Hellos answered with a ticket.
     tickets,
-    /// Granted; so are `resumes`.
+    /// Granted activations. `resumes` likewise counts only granted ones.
     activations,
     resumes,
     tamper_reports,
@@ -66,7 +66,7 @@ counters! {
     verdicts,
     /// Answered again from applied state, logged once.
     retries,
-    /// Waited for this node to catch up.
+    /// Messages that waited for this node to catch up.
     parked,
     /// Not answered, since it is unknown whether they were committed.
     unanswered,

@@ -1,16 +1,16 @@
-//! Decides when a batch is proposed, and in which lane.
+//! Decides when a batch is proposed, and in which lane. A lane is a slot for one proposal in flight.
 //!
-//! If nothing is in flight, a free lane proposes what waits. Otherwise it does so only once the batch is large enough,
-//! or some time after the last one, since small batches cost the whole cluster as much as large ones. So on a LAN, one
-//! batch follows the other and grows with the load; over long distances, no heartbeat waits for the round trip of
-//! another batch, and the lanes take turns at equal distances, so that one of them is always soon free.
+//! If nothing is in flight, a free lane proposes the pending batch. Otherwise it waits until the batch is large enough
+//! or some time has passed since the last proposal, since a small batch costs the cluster as much as a large one. On a
+//! LAN, batches therefore follow one another and grow with the load. With high latency, no heartbeat waits for another
+//! batch's round trip, and the lanes propose at even intervals, so that one is always about to become free.
 //!
-//! A batch of only routine heartbeats also waits until their latency budget has passed since the last proposal. Terminals send on
-//! their own clock, so without that nearly every heartbeat would be a log entry of its own.
+//! A batch of only routine heartbeats also waits until their latency budget has passed since the last proposal.
+//! Terminals send on their own schedules, so nearly every heartbeat would otherwise become a separate log entry.
 //!
-//! Invariants: a lane has one proposal in flight at a time, and its batches are numbered one after the other under
-//! its own boot number, so that the projector recognises repetitions; a proposal whose end is unknown is answered with
-//! nothing, never with a failure.
+//! Invariants: a lane has one proposal in flight at a time, and numbers its batches sequentially under its own boot
+//! number, so that the projector recognizes duplicates; a proposal with an unknown outcome gets no reply, never a
+//! failure.
 
 use super::batcher::{BatchResult, Inner, LogAccess, Settle};
 use super::queue::TakenBatch;
@@ -29,14 +29,14 @@ use tracing::Instrument;
 pub const LANES: usize = 4;
 /// Batches that are in flight or being answered.
 const UNDER_WAY_MAX: usize = 2 * LANES;
-/// From this number of heartbeats on, a batch is proposed beside others.
+/// A batch with at least this many heartbeats is proposed even while others are in flight.
 pub(super) const ENOUGH_ROWS: usize = 1024;
 /// The same for events, which are larger and cost more each.
 pub(super) const ENOUGH_EVENTS: usize = 64;
-/// The least time between a small batch and the one before it, while that is in flight.
+/// The minimum time between a small batch and the previous one, while that one is in flight.
 pub(super) const APART_IN_FLIGHT: Duration = Duration::from_millis(20);
-/// Between distant regions this time is longer, but at most so long: a proposal that waited for an election says
-/// nothing about the next one.
+/// The upper limit of that time, which grows with latency. It is capped because a proposal that waited for an election
+/// does not predict the next one.
 const APART_IN_FLIGHT_MAX: Duration = Duration::from_millis(75);
 /// The least time between batches that are not large: under load, a half-full batch costs as much as a full one.
 pub(super) const APART: Duration = Duration::from_millis(5);
@@ -74,7 +74,7 @@ struct Work<S: Settle> {
 /// When the next batch is proposed.
 enum Due {
     Now,
-    /// Then, unless a lane becomes free or the batch is large enough before.
+    /// At this time, unless a lane becomes free or the batch becomes large enough first.
     At(Instant),
     /// Nothing waits, or no lane is free.
     Never,

@@ -1,9 +1,9 @@
-//! Explains which check refused a message, for developers of agents: a debug line (`muster::refused`) with the rule
-//! of docs/protocol.md that decided, and with `limits.danger_explain_refusals` the same words to the sender, on its
-//! reply subject with `.why` behind it.
+//! Explains to agent developers which check rejected a message. It logs a debug line (`muster::refused`) that names the
+//! deciding rule in docs/protocol.md. With `limits.danger_explain_refusals`, it also sends that text to the sender, on
+//! its reply subject with the suffix `.why`.
 //!
-//! Refusals themselves reveal less on purpose (protocol.md rule 16). So the message is checked once more here, and
-//! only if explanations are switched on.
+//! Rejections themselves deliberately reveal less (protocol.md rule 16), so the message is checked again here, but only
+//! if explanations are enabled.
 
 use super::context::IngressContext;
 use super::inbound_message::{MessageRefusal, RefusedMessage};

@@ -1,7 +1,8 @@
-//! Counts, by source, messages that were decrypted in vain: not authentic, or repeated too often. They cost as much
-//! as good ones, and all messages wait for one task. If a source sends too many of them, only its sessions that were
-//! proven on this node are still served. Expired tickets do not count: they cost little, and after an outage the
-//! tickets of legitimate terminals expire in the queue.
+//! Counts wasted decryptions by source: messages that were not authentic, or were repeated too often.
+//!
+//! They cost as much as valid messages, and one task handles all messages. If a source sends too many, only its
+//! sessions that are already verified on this node are still served. Expired tickets do not count: they are cheap, and
+//! after an outage the tickets of legitimate terminals expire in the queue.
 
 use super::buckets::{Buckets, Rate};
 use super::inbound_message::InboundMessage;
@@ -20,7 +21,7 @@ impl Failures {
         Failures(Mutex::new(Buckets::new(rate, SOURCES_MAX)))
     }
 
-    /// Counts one more message of this source that was decrypted in vain.
+    /// Counts one wasted decryption for this source.
     pub fn note(&self, received: &InboundMessage, now: u64) {
         let is_costly = received.signed.as_ref().is_some_and(|signed| signed.was_checked);
         let mut buckets = self.0.lock();
@@ -29,7 +30,7 @@ impl Failures {
         }
     }
 
-    /// Whether there were so many of this source that its messages are not decrypted any more.
+    /// Whether this source has exceeded the limit, so that its messages are no longer decrypted.
     pub fn are_too_many(&self, received: &InboundMessage, now: u64) -> bool {
         !self.0.lock().has_token(received.source(), now)
     }

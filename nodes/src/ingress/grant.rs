@@ -10,7 +10,7 @@ use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use projector::outcome::{Grant, LicenseGrant};
 
-/// The part of a kept answer that can become outdated.
+/// The part of a cached reply that can become outdated.
 #[derive(Clone)]
 pub(super) enum AnswerBasis {
     Granted(Epoch),

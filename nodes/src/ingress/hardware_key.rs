@@ -1,7 +1,7 @@
-//! Checks the hardware key's signature of an authentic activation or resume.
+//! Verifies the hardware key signature on an authentic activation or resume.
 //!
-//! This comes before the device's rate limit is charged, so a copy cannot use up the tokens of its original. A request that only
-//! lacks the key counts against nobody, because a failed chip looks the same.
+//! This runs before the device's rate limit is charged, so a clone cannot use up the original's tokens. A request that
+//! only lacks the key is not counted against anyone, because a failed chip looks the same.
 
 use super::AdmissionOutput;
 use super::buckets::{Buckets, Rate};
@@ -89,7 +89,7 @@ impl KeyCheck {
     }
 }
 
-/// What the log keeps about the agent that sent this request: its abilities, and an event for a key that is new.
+/// What the log records about the agent that sent this request: its capabilities, and an event if its key is new.
 pub(super) fn logged_about(
     fold: &Projector,
     received: &InboundMessage,

@@ -1,14 +1,16 @@
-//! Heartbeats, a burst at a time: find the session, open, judge, place into the next batch.
+//! Admits heartbeats in bursts: finds each session, decrypts and evaluates the heartbeat, and adds it to the next
+//! batch.
 //!
 //! ```text
-//!   burst ─▶ header ─▶ session (kept, or unwrapped from the fold) ─▶ open ─▶ judge ─┬─▶ row or event of the batch
-//!                                                              one read lock ──┘      ├─▶ verdict from applied state
+//!   burst ─▶ header ─▶ session (cached, or from the projector) ─▶ decrypt ─▶ evaluate ─┬─▶ row or event in the batch
+//!                                                               one read lock ──┘      ├─▶ verdict from applied state
 //!                                                                                      ├─▶ wait: this node lags
-//!                                                                                      └─▶ refusal, counted
+//!                                                                                      └─▶ rejection, counted
 //! ```
 //!
-//! Invariants: the projector is locked twice a burst at most, and never while something is opened; nothing is counted
-//! against a device but what its own tag proves; unknown devices and bad tags cost and say the same (rule 16).
+//! Invariants: the projector is locked at most twice per burst, and never during decryption; a device is charged only
+//! for what its own tag authenticates; unknown devices and bad tags take the same time and get the same reply (rule
+//! 16).
 
 mod decision;
 
@@ -34,7 +36,8 @@ use events::vocabulary::shared::{Suite, Wrapped};
 use projector::Projector;
 use std::sync::Arc;
 
-/// Answers to retries and outdated heartbeats, by device and source. They cost a seal but no entry of the log.
+/// The rate limit for replies to retries and outdated heartbeats, per device and source. They cost an encryption but no
+/// log entry.
 const RETRIES: Rate = Rate { burst: 16, every_millis: 500 };
 
 /// Admits heartbeats. It has one owner, so it needs no locks.
@@ -67,13 +70,13 @@ struct ParsedHeartbeat {
     proven: bool,
 }
 
-/// The result of opening. Neither variant is boxed, so that a forged heartbeat costs no allocation.
+/// The result of decryption. Neither variant is boxed, so that a forged heartbeat costs no allocation.
 enum OpenResult {
     Opened(VerifiedHeartbeat),
     Unopened(FailedHeartbeat),
 }
 
-/// A heartbeat that does not open.
+/// A heartbeat that failed to decrypt.
 struct FailedHeartbeat {
     received: InboundMessage,
     reason: RejectionReason,
@@ -134,7 +137,7 @@ impl Heartbeats {
         }
     }
 
-    /// Makes the sessions that are not kept, from what the projector knows. What is not known costs as much (rule 16).
+    /// Builds uncached sessions from the projector's state. An unknown session takes the same time (rule 16).
     fn find_sessions(&mut self, headed: &mut [ParsedHeartbeat]) {
         let mut unproven: Vec<&mut ParsedHeartbeat> =
             headed.iter_mut().filter(|headed| !headed.proven).collect();
@@ -169,7 +172,7 @@ impl Heartbeats {
         Some(session)
     }
 
-    /// Opens under the session's key, which is a decoy's for an unknown device.
+    /// Decrypts with the session's key, or with a decoy key for an unknown device.
     fn open(&mut self, headed: ParsedHeartbeat) -> OpenResult {
         let ParsedHeartbeat { received, header, session, proven: _ } = headed;
         let span = received.trace.as_ref().map(|trace| trace.admission());
@@ -187,7 +190,7 @@ impl Heartbeats {
         OpenResult::Unopened(FailedHeartbeat { received, reason, seen: header.seen, judged })
     }
 
-    /// A failure counts only if it is judged at or past what the sender has seen (protocol.md rule 9).
+    /// A failure counts only if this node has applied everything that the sender has seen (protocol.md rule 9).
     fn fail(&self, unopened: FailedHeartbeat, expired: bool, admitted: &mut AdmissionOutput) {
         let FailedHeartbeat { received, reason, seen, judged } = unopened;
         if !judged {
@@ -268,7 +271,7 @@ impl Heartbeats {
         let bodies = u32::try_from(heartbeat.spooled.len()).unwrap_or(u32::MAX);
         heartbeat.wait_for_the_log();
         let mut contradicts = evidence;
-        // The same bytes through another source are the same bytes.
+        // Identical bytes are a duplicate even if they arrive through another source.
         let as_row = routine || !beside && queue.holds(slot, heartbeat.heard.sequence);
         let mut heartbeat = match as_row {
             true => {
@@ -339,8 +342,8 @@ impl Heartbeats {
         admitted.answers.extend(self.context.refuse_device(refused, device));
     }
 
-    /// What was answered before is a replay. A few of them through the device's own source are normal: they were
-    /// delayed while the device asked another node. Nobody is charged for those.
+    /// Rejects a replay of a heartbeat that was already answered. A few through the device's own source are normal, and
+    /// are not charged: they were delayed while the device retried on another node.
     fn refuse_replay(
         &mut self,
         heartbeat: VerifiedHeartbeat,
@@ -399,9 +402,9 @@ impl Heartbeats {
 }
 
 impl HeartbeatBudget {
-    /// Takes a device's tokens for one heartbeat with so many spooled bodies. A terminal that returns may bring a
-    /// full spool at once, and then twice as many bodies as it was told to make. This bounds what it can add to the
-    /// log. A heartbeat that is refused for its spool still costs a token, so that retries at full speed do not help.
+    /// Takes a device's tokens for one heartbeat with `bodies` spooled bodies. A reconnecting terminal may send a full
+    /// spool at once, and then bodies at twice its assigned rate. This bounds what it can add to the log. A heartbeat
+    /// rejected because of its spool still costs a token, so that rapid retries gain nothing.
     fn take(&mut self, slot: Slot, bodies: u32, rate: Rate, now: u64) -> bool {
         let catching_up = Rate { burst: SPOOL_BODIES_MAX as u32, ..rate };
         self.heartbeats.take(slot, rate, now)

@@ -14,7 +14,7 @@ use events::vocabulary::rejection::RejectionReason;
 use projector::features;
 use std::sync::Arc;
 
-/// Gives tickets. A ticket is equal for everybody, so one ticket answers all hellos until the log moves on.
+/// Issues tickets. A ticket is the same for all senders, so one ticket answers all hellos until the log advances.
 pub(super) struct Hellos {
     context: Arc<IngressContext>,
     last: Option<(Moment, Bytes)>,

@@ -1,7 +1,7 @@
-//! Joins equal requests: the work is done once, for the first one, and all of them are answered.
+//! Coalesces identical requests: the work is done once, for the first request, and all of them are answered.
 //!
-//! Invariants: a key is in progress as long as its [`FirstRequest`] lives, however it ends; at most [`COMPANIONS_MAX`]
-//! requests wait with it, so that memory is bounded.
+//! Invariants: a key is in progress for exactly as long as its [`FirstRequest`] lives; at most [`COMPANIONS_MAX`]
+//! duplicates wait with it, so that memory is bounded.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -17,7 +17,7 @@ use std::ops::Range;
 pub struct InboundMessage {
     pub kind: UpKind,
     pub sender: Sender,
-    /// Of a signed request it is the activation or the resume inside.
+    /// For a signed request, the activation or resume inside it.
     pub payload: Bytes,
     pub signed: Option<Box<SignedMessage>>,
     pub inbox: ReplyInbox,
@@ -62,8 +62,8 @@ pub struct RefusedMessage {
 }
 
 impl InboundMessage {
-    /// `gate`: whether terminals connect through the auth callout. `traced`: whether one more message of this source may be
-    /// traced.
+    /// `gate` is true if terminals connect through the NATS auth callout. `traced` returns whether another message from
+    /// this source may be traced.
     pub fn read(
         message: Message,
         arrived_millis: u64,
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(received.source(), format!("eu.up.gate.{device}"));
         let refused = read(&format!("muster.v1.eu.up.gate.{device}.shout"), true).unwrap_err();
         assert_eq!(refused.source.unwrap().at_gate(), Some(&*device.to_string()));
-        // Without a gate this is a shop of that name, which may name whatever device it wants.
+        // Without the auth callout, this is a shop with that name, which may claim any device.
         let shop = read(&subject, false).unwrap();
         assert_eq!((shop.charged_id().as_str(), shop.source()), ("eu.gate", "eu.up.gate"));
     }

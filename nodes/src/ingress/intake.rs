@@ -23,14 +23,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// A queue group that could not be joined is tried again after this.
+/// The retry interval for joining the queue group.
 const REJOIN_AFTER: Duration = Duration::from_secs(1);
-/// What was delivered before this node left the group is taken within this.
+/// The time limit for draining messages that were delivered before this node left the group.
 const DRAIN_WITHIN: Duration = Duration::from_secs(2);
 
 /// While only heartbeats arrive, the bus may delay messages by this fraction of the heartbeat interval,
 const DELAYS_PER_INTERVAL: u32 = 12_000;
-/// and by at most this much, because the next message may be one that a person waits for.
+/// and by at most this much, because a user may be waiting for the next message.
 const DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// How many messages of one source are traced; others are admitted without a trace.
@@ -268,7 +268,7 @@ fn due_in_millis(parked: &ParkingLot, context: &IngressContext) -> Option<u64> {
     parked.due_in_millis(now).into_iter().chain(context.looks_in_millis(now)).min()
 }
 
-/// The refusal for a message that would have to wait when all places are taken.
+/// The rejection reason for a message that must wait when the parking queue is full.
 fn without_place(until: WaitCondition) -> RejectionReason {
     match until {
         WaitCondition::Applied(_) => RejectionReason::Unavailable,

@@ -1,30 +1,33 @@
-//! The path of every message through a node: from the bus into a batch, and from its outcome to an answer.
+//! The path of every terminal message through a node: from the bus into a batch, and from its outcome to a reply.
 //!
 //! ```text
 //!   bus ─▶ membership ─▶ intake ─▶ received ─┬─ hello ──────▶ ticket
-//!                          ▲                 ├─ heartbeat ──▶ sessions, judge ─┐
-//!                          │                 ├─ resume ─────▶ open ────────────┤
-//!                        parked ◀─ wait ─────┼─ activation ─▶ gates ─▶ pool ───┼─▶ queue ─▶ batcher ─▶ log
-//!                                            └─ tamper ─────▶ mac ─────────────┤              │
-//!                                 refused ──▶ rejections ──▶ window ───────────┘           outcomes
-//!   bus ◀─ egress::outbox ◀──────────────────── verdicts, grants, refusals ◀─── settle ◀──────┘
+//!                          ▲                 ├─ heartbeat ──▶ sessions, decide ─┐
+//!                          │                 ├─ resume ─────▶ decrypt ──────────┤
+//!                        parked ◀─ wait ─────┼─ activation ─▶ checks ─▶ pool ───┼─▶ queue ─▶ batcher ─▶ log
+//!                                            └─ tamper ─────▶ MAC ──────────────┤              │
+//!                                rejected ──▶ rejections ──▶ window ────────────┘           outcomes
+//!   bus ◀─ egress::outbox ◀─────────────────── verdicts, grants, rejections ◀─── settle ◀──────┘
 //! ```
 //!
-//! | file | its one thing |
-//! |---|---|
-//! | `intake`, `membership` | the loop that takes bursts from the queue group, and leaves it when it must |
-//! | `inbound_message` | subject, inbox and size, checked before anything is read |
-//! | `hello`, `activation/`, `resume`, `heartbeat`, `tamper`, `update` | one kind of message each |
-//! | `sessions`, `verified_heartbeat` | session keys that are ready, heartbeats that are opened |
-//! | `buckets`, `update_budget`, `parking`, `pool` | who speaks too fast, who waits for this node, where P-384 runs |
-//! | `rejections`, `window` | what an attack leaves in the log |
-//! | `in_progress`, `recent_digests` | work in progress and finished answers, so that repeated requests cost no second operation |
-//! | `queue`, `batcher`, `settle` | natural batching, and answers from outcomes |
-//! | `spread` | over how long terminals are told to spread their logins |
-//! | `context`, `counters`, `trace` | what all of them share |
-//! | `stepped` | the same without tasks and threads, for simulation |
+//! In this module, a *source* is the NATS user that a message came from. To *open* is to decrypt and authenticate, and
+//! to *seal* is to encrypt. A *row* is the compact form of a routine heartbeat in a batch.
 //!
-//! Invariant: no bytes from outside make a node panic, grow its log beyond summaries, or its memory beyond bounds.
+//! | File | Purpose |
+//! |---|---|
+//! | `intake`, `membership` | Read bursts from the queue group, and leave the group when necessary |
+//! | `inbound_message` | Validates subject, inbox and size before the payload is read |
+//! | `hello`, `activation/`, `resume`, `heartbeat`, `tamper`, `update` | Handle one kind of message each |
+//! | `sessions`, `verified_heartbeat` | Cached session keys, and decrypted heartbeats |
+//! | `buckets`, `update_budget`, `parking`, `pool` | Rate limits, messages waiting for this node, and P-384 threads |
+//! | `rejections`, `window` | Summarize rejected messages for the log |
+//! | `in_progress`, `recent_digests` | Track running requests and recent replies, so that duplicates cost no extra work |
+//! | `queue`, `batcher`, `settle` | Group commit, and replies built from outcomes |
+//! | `spread` | Computes the window over which terminals spread their logins |
+//! | `context`, `counters`, `trace` | Shared state |
+//! | `stepped` | Ingress without tasks and threads, for the simulation |
+//!
+//! Invariant: no external input can make a node panic, grow its log by more than summaries, or use unbounded memory.
 
 mod activation;
 mod ban_list;
@@ -107,7 +110,7 @@ const TRANSCRIPTS_KEPT: usize = 8_192;
 
 /// Sealed answers that are kept: at most about 8 MiB.
 const ANSWERS_KEPT: usize = 4_096;
-/// Each step of an orderly end takes at most this long, which is longer than a proposal may take.
+/// The timeout for each step of a graceful shutdown. It is longer than a proposal's timeout.
 const STEP_WITHIN: Duration = Duration::from_secs(8);
 
 /// What ingress needs.
@@ -119,11 +122,11 @@ pub struct IngressDeps {
     pub serving: watch::Receiver<bool>,
 }
 
-/// The parts that judge messages. They run with tasks around them or, in simulation, without.
+/// The components that evaluate messages. A node runs them in tasks, and the simulation calls them directly.
 pub struct IngressParts {
     pub projector: SharedProjector,
     pub keyring: Arc<Keyring>,
-    /// Where terminals connect from; none without a gate.
+    /// The networks that terminals connect from. `None` without the NATS auth callout.
     pub networks: Option<Networks>,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
@@ -152,7 +155,7 @@ pub struct IngressLimits {
     pub explains_refusals: bool,
     /// Terminals connect through the auth callout, so each of them is a source of its own.
     pub gate: bool,
-    /// What the NATS servers of a region take together.
+    /// The total login rate that a region's NATS servers accept.
     pub logins_per_second: u32,
 }
 
@@ -205,11 +208,11 @@ struct AdmissionOutput {
     waiting: Vec<(InboundMessage, WaitCondition)>,
 }
 
-/// Whether a message that this node cannot judge yet must keep waiting (protocol.md rule 9).
+/// Whether a message that this node cannot evaluate yet must keep waiting (protocol.md rule 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Patience {
     Waits,
-    /// This node applied everything that was committed when the message arrived, so it can judge it.
+    /// This node has applied everything that was committed when the message arrived, so it can evaluate it.
     CaughtUp,
     /// It waited long enough.
     Over,
@@ -252,7 +255,7 @@ impl Ingress {
         }
     }
 
-    /// What happened since the start.
+    /// The counters since startup.
     #[must_use]
     pub fn counters(&self) -> IngressCounters {
         self.context.read_counters()
@@ -270,7 +273,7 @@ impl Ingress {
         move || context.upgrade().map(|context| context.read_counters()).unwrap_or_default()
     }
 
-    /// The same for how full it is.
+    /// A reader of the queue depths that outlives this handle's borrow.
     pub fn levels_reader(&self) -> impl Fn() -> IngressLevels + Send + Sync + 'static {
         let context = Arc::downgrade(&self.context);
         move || context.upgrade().map(|context| context.read_levels()).unwrap_or_default()

@@ -7,9 +7,9 @@ use super::inbound_message::InboundMessage;
 use events::ids::LogIndex;
 use std::collections::HashMap;
 
-/// A terminal waits five seconds for an answer, so a node that cannot judge by then should refuse early.
+/// A terminal waits five seconds for a reply, so a node that cannot decide by then should reject early.
 pub const WAIT_MILLIS_MAX: u64 = 1_000;
-/// All sources together.
+/// The limit across all sources.
 const PARKED_MAX: usize = 16_384;
 
 /// What a message waits for.

@@ -1,7 +1,7 @@
-//! Threads for P-384 operations only, so that heartbeats never wait for them (protocol.md rule 15).
+//! A thread pool for P-384 operations, so that heartbeats never wait for them (protocol.md rule 15).
 //!
-//! Invariants: at most `threads` operations at one time; at most `waiting_max` of each kind wait; a job without a
-//! place is refused at once; answers to granted requests come before new requests.
+//! Invariants: at most `threads` operations run at once; at most `waiting_max` jobs of each kind wait; a job that gets
+//! no slot is rejected immediately; replies to granted requests run before new requests.
 
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// All places are taken: try again later.
+/// All slots are taken. Try again later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the P-384 pool is full")]
 pub struct PoolFull;
@@ -26,7 +26,7 @@ pub enum Work {
     Open,
 }
 
-/// A bounded pool of own threads.
+/// A bounded pool of dedicated threads.
 pub struct Pool {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -77,7 +77,7 @@ impl JobQueues {
     }
 }
 
-/// A place for one job; given back if it is dropped without one.
+/// A reserved slot for one job, released if it is dropped unused.
 #[must_use]
 pub struct JobSlot<'a> {
     shared: &'a Shared,
@@ -86,7 +86,7 @@ pub struct JobSlot<'a> {
 
 impl JobSlot<'_> {
     pub fn submit(self, job: impl FnOnce() + Send + 'static) {
-        // Dropping the place wakes a thread.
+        // Dropping the slot wakes a thread.
         self.shared.waiting.lock().line(self.work).jobs.push_back(Box::new(job));
     }
 }
@@ -94,7 +94,7 @@ impl JobSlot<'_> {
 impl Drop for JobSlot<'_> {
     fn drop(&mut self) {
         self.shared.waiting.lock().line(self.work).reserved -= 1;
-        // A pool that closes waits for the places that were given.
+        // A closing pool waits for reserved slots.
         self.shared.changed.notify_all();
     }
 }
@@ -120,7 +120,7 @@ impl Pool {
         next.map(|job| job()).is_some()
     }
 
-    /// Reserves a place before the job is made, since a refused job would be dropped with everything that it owns.
+    /// Reserves a slot before the job is built, since a rejected job would be dropped with everything that it owns.
     pub fn reserve(&self, work: Work) -> Result<JobSlot<'_>, PoolFull> {
         let mut waiting = self.shared.waiting.lock();
         if waiting.closed || waiting.line(work).len() >= self.shared.waiting_max {
@@ -143,8 +143,8 @@ impl Pool {
         (waiting.running, waiting.answers.len() + waiting.opens.len())
     }
 
-    /// Waits until no job runs, waits or has a place, at most `within`. Returns whether it came to that. Blocks, so
-    /// no async task may call it.
+    /// Waits at most `within` until no job is running, queued or reserved, and returns whether the pool became idle.
+    /// Blocks, so it must not be called from an async task.
     pub fn wait_until_idle(&self, within: Duration) -> bool {
         let deadline = Instant::now() + within;
         let mut waiting = self.shared.waiting.lock();

@@ -1,14 +1,14 @@
-//! The next batch, and the heartbeats that are in progress.
+//! Collects the next batch, and tracks the heartbeats in progress.
 //!
 //! ```text
 //!   admitted ──▶ filling ──take──▶ in flight ──outcomes──▶ settled ──applied here──▶ forgotten
 //!                   ▲                  ▲                      ▲
-//!                   └── the same bytes again join the first ──┘  (and are logged once)
+//!                   └── duplicates join the first message ────┘  (and are logged once)
 //! ```
 //!
-//! Invariants: what waits fits one batch (`events::limits`); a message in progress is not added twice, so that
-//! repetitions cannot grow the log; once the queue is half full, only favoured messages are added, so that many
-//! others cannot displace them.
+//! Invariants: the queued messages fit in one batch (`events::limits`); a message in progress is not added twice, so
+//! that duplicates cannot grow the log; once the queue is half full, only priority messages (`Favour::Favoured`) are
+//! added, so that a flood of others cannot displace them.
 
 use events::batch::{Batch, BatchId, EncodedEvent, HeartbeatRow};
 use events::ids::{LogIndex, Sequence, Slot};
@@ -26,7 +26,7 @@ const JOINED_MAX: usize = 1024;
 /// The same for one message. A terminal repeats it only a few times while a batch is committed.
 const JOINED_PER_ROW_MAX: u8 = 4;
 
-/// Names an authentic message by its tag, which nobody but its sender can make.
+/// Identifies an authentic message by its authentication tag, which only its sender can produce.
 pub type MessageTag = [u8; 16];
 
 /// How much may wait.
@@ -69,7 +69,8 @@ pub enum RowPlace<R> {
     Full(R),
 }
 
-/// Takes the tokens for a place. It is called only if there is a place, so that a refused message costs nothing.
+/// Charges the rate limits for a queue slot. It is called only if there is space, so that a rejected message costs
+/// nothing.
 pub struct RateCharge<N, A> {
     /// Takes a token of the device, for what is new.
     pub new: N,
@@ -213,7 +214,7 @@ impl<R, E> Queue<R, E> {
         self.under_way.contains_key(&(slot, sequence))
     }
 
-    /// Whether there is a place for an event of this size.
+    /// Whether there is space for an event of this size.
     #[must_use]
     pub fn has_place(&self, bytes: usize, favour: Favour) -> bool {
         let (events_max, bytes_max) = match favour {
@@ -230,8 +231,8 @@ impl<R, E> Queue<R, E> {
         self.tags.contains(tag)
     }
 
-    /// Adds an event to the next batch. Returns the waiter if there is no place, or if the message with this tag is
-    /// in progress already.
+    /// Adds an event to the next batch. Returns the waiter if there is no space, or if the message with this tag is
+    /// already in progress.
     pub fn event(
         &mut self,
         event: &Event,
@@ -277,8 +278,8 @@ impl<R, E> Queue<R, E> {
         TakenBatch { batch: Batch { id, ..filled.batch }, contents, rows: filled.rows, events: filled.events }
     }
 
-    /// Records that a batch was committed at `index`, and returns the repetitions that joined its rows. Its messages
-    /// stay known until this node applied them, since until then the projector would take repetitions for new.
+    /// Records that a batch was committed at `index`, and returns the duplicates that joined its rows. Its messages
+    /// stay tracked until this node has applied them, since until then the projector would treat duplicates as new.
     pub fn committed(&mut self, contents: Contents, index: LogIndex) -> Vec<(u32, R)> {
         for key in &contents.heartbeats {
             if let Some(under_way) = self.under_way.get_mut(key) {
@@ -290,13 +291,13 @@ impl<R, E> Queue<R, E> {
         joined
     }
 
-    /// Forgets a batch that was not committed or whose end is unknown.
+    /// Forgets a batch that was not committed, or whose outcome is unknown.
     pub fn failed(&mut self, contents: &Contents) -> Vec<(u32, R)> {
         self.forget(contents);
         self.joined_of(contents.number)
     }
 
-    /// Forgets messages that this node applied, since the projector recognises their repetitions from then on.
+    /// Forgets messages that this node has applied, since the projector recognizes their duplicates from then on.
     pub fn applied(&mut self, applied: LogIndex) {
         while self.settled.front().is_some_and(|settled| settled.index <= applied) {
             if let Some(settled) = self.settled.pop_front() {

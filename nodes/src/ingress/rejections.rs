@@ -1,13 +1,13 @@
-//! Counts refusals. Their summaries are the only trace that an attack leaves in the log.
+//! Counts rejected messages. The summaries are the only trace that an attack leaves in the log.
 //!
 //! ```text
-//!   refusal ──count──▶ window ──close, every REJECTION_WINDOW_MILLIS──▶ RejectionSummary ──▶ batch
-//!                        ▲                                                   │ could not be proposed
-//!                        └───────────────────── restore ◀────────────────────┘
+//!   rejection ──count──▶ window ──close, every REJECTION_WINDOW_MILLIS──▶ RejectionSummary ──▶ batch
+//!                          ▲                                                   │ could not be proposed
+//!                          └───────────────────── restore ◀────────────────────┘
 //! ```
 //!
-//! Invariants: memory is bounded whatever comes; one source cannot take the places of the others; an empty window
-//! makes no event; every refusal counts once, in an entry or in the overflow of one summary.
+//! Invariants: memory is bounded for any input; one source cannot take the counters of the others; an empty window
+//! produces no event; every rejection is counted once, in an entry or in the overflow of one summary.
 
 use events::ids::{DeviceId, NodeId, SourceId};
 use events::limits::REJECTION_ENTRIES_MAX;
@@ -18,12 +18,12 @@ use std::collections::BTreeMap;
 
 /// How many distinct (source, reason) are counted in one window; the largest are in the summary.
 const PLACES_MAX: usize = 4 * REJECTION_ENTRIES_MAX;
-/// The same for refusals that name a device, because its own tag or signature was verified. They have places of their
-/// own, so that garbage, which costs an attacker nothing, cannot hide who guesses codes.
+/// The same limit for rejections attributed to a device, whose own tag or signature was verified. They have separate
+/// counters, so that garbage, which costs an attacker nothing, cannot hide a device that guesses codes.
 const PROVEN_PLACES_MAX: usize = 4 * REJECTION_ENTRIES_MAX;
 /// Entries of a summary that are reserved for refusals with a proven device.
 const PROVEN_ENTRIES_MAX: usize = REJECTION_ENTRIES_MAX / 2;
-/// Places of one source with a proven device; its further refusals are counted without the device.
+/// The maximum number of per-device counters for one source. Its further rejections are counted without the device.
 const PLACES_PER_SOURCE_MAX: usize = 12;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,7 +106,7 @@ impl RejectionCounts {
         }
     }
 
-    /// Entries without a device are at most one per source and reason, and always have a place.
+    /// There is always space for entries without a device, since there is at most one per source and reason.
     fn has_place(&self, charge: &Charge) -> bool {
         match charge.device {
             None => self.counts.len() - self.proven < PLACES_MAX,

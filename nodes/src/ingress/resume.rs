@@ -1,15 +1,15 @@
-//! Resumes. They need symmetric cryptography only and take microseconds, so that all terminals of a region can return
-//! at once.
+//! Handles session resumes. They use only symmetric cryptography and take microseconds, so all terminals in a region
+//! can reconnect at once.
 //!
 //! ```text
-//!   message ─▶ ticket ─▶ open under the secret of `from_epoch` ─▶ bucket ─▶ next secret, wrap ─▶ batch
-//!                                     │ under way, or granted before                              │
-//!   answer ◀── seal under the same secret ◀── grant: what apply kept, whoever proposed it ◀───────┘
+//!   message ─▶ ticket ─▶ decrypt with the secret of `from_epoch` ─▶ rate limit ─▶ wrap the next secret ─▶ batch
+//!                                     │ in progress, or already granted                                     │
+//!   reply ◀── encrypt with the same secret ◀── the grant in the projector, whichever node proposed it ◀─────┘
 //! ```
 //!
-//! Invariants: every node answers from what apply kept, never from what it proposed (protocol.md rule 5), and a
-//! repeated resume is neither logged nor signed again; an unknown device, an unknown epoch and a bad tag take the
-//! same time and get the same answer (rules 9 and 16).
+//! Invariants: every node replies from the grant that the projector stored, never from its own proposal (protocol.md
+//! rule 5), and a duplicate resume is neither logged nor signed again; an unknown device, an unknown epoch and a bad
+//! tag take the same time and get the same reply (rules 9 and 16).
 
 use super::activation::ATTEMPTS_MAX;
 use super::buckets::{Buckets, PairBuckets, Rate};
@@ -48,13 +48,13 @@ const DEVICES_MAX: usize = 262_144;
 
 pub(super) struct Resumes {
     context: Arc<IngressContext>,
-    /// A device's latest session has a bucket of its own, so that copies with older ones cannot use up its tokens.
+    /// A device's latest session has its own bucket, so that clones with older sessions cannot use up its tokens.
     buckets: Buckets<(DeviceId, bool)>,
     repeated: PairBuckets,
     keys: KeyCheck,
 }
 
-/// What the projector says about the device and epoch of a resume.
+/// The projector's state for the device and epoch of a resume.
 struct View {
     generation: Generation,
     stamp: Timestamp,
@@ -78,7 +78,7 @@ type FirstResume = FirstRequest<(Slot, Epoch, [u8; 16]), ResumeWaiter>;
 pub(super) struct ResumeWaiter {
     received: InboundMessage,
     verified: VerifiedResume,
-    /// Of the epoch that is resumed from.
+    /// The secret of the epoch that is resumed from.
     secret: ResumptionSecret,
     slot: Slot,
     suite: Suite,
@@ -177,7 +177,7 @@ impl Resumes {
         let now = self.context.now_millis();
         let is_latest = |fold: &Projector| fold.device(slot).is_some_and(|device| device.is_latest(key.1));
         if !self.buckets.take((device, self.context.projector.read(is_latest)), now) {
-            // It was decrypted in vain, so it counts against the source.
+            // The decryption was wasted, so it counts against the source.
             self.context.failures.note(&waiter.received, now);
             let refused = waiter.received.refused(RejectionReason::RateExceeded);
             return admitted.answers.extend(self.context.refuse_device(refused, device));
@@ -188,8 +188,8 @@ impl Resumes {
         });
     }
 
-    /// Answers from what apply kept. Too many repetitions are charged to the source, since anybody can repeat a
-    /// message.
+    /// Replies with the grant that the projector stored. Excess duplicates are charged to the source, since anyone can
+    /// replay a message.
     fn repeat(&mut self, waiter: ResumeWaiter, stamp: Timestamp, grant: Box<Grant>) -> Vec<Outgoing> {
         if !self.may_repeat(&waiter) {
             let refused = waiter.received.refused(RejectionReason::RateExceeded);
@@ -231,7 +231,7 @@ impl Resumes {
         let is_caught_up = matches!(patience, Patience::CaughtUp);
         let reason = match patience {
             Patience::Waits => return admitted.waiting.push((received, WaitCondition::CaughtUp)),
-            // The sender knows entries that this node has not applied, so this node cannot judge it.
+            // The sender has seen entries that this node has not applied, so this node cannot evaluate the message.
             Patience::Over if ticket_applied(&received).is_some_and(|ticket| ticket > applied) => {
                 RejectionReason::Unavailable
             }
@@ -245,8 +245,9 @@ impl Resumes {
         }));
     }
 
-    /// None if the agent reads no proof. It is a decoy key if the device is unknown (protocol.md rule 16), or if an entry that
-    /// this node lacks may grant the epoch. An epoch that was granted and is gone never returns.
+    /// Returns `None` if the agent does not support proofs. Returns a decoy key if the device is unknown (protocol.md
+    /// rule 16), or if an entry that this node lacks may grant the epoch. An epoch that was granted and then dropped
+    /// never returns.
     fn key_for_proof(&self, received: &InboundMessage, is_caught_up: bool) -> Option<PreSharedKey> {
         let head = *ReceivedResume::parse(&received.payload).ok()?.head();
         (head.offered.extensions() & READS_REFUSAL_PROOFS != 0).then_some(())?;
@@ -298,7 +299,7 @@ impl ResumeWaiter {
         })
     }
 
-    /// Proposes the next epoch: the one that this node expects, or the one that apply named.
+    /// Proposes the next epoch: the one that this node expects, or the one that the projector returned.
     fn propose(mut self, context: &Arc<IngressContext>, expected: Option<Epoch>) -> Vec<Outgoing> {
         if let Some(trace) = &mut self.received.trace {
             trace.propose();
@@ -318,7 +319,7 @@ impl ResumeWaiter {
         context.propose(seen, event, tag, EventWaiter::Resume(Box::new(self)))
     }
 
-    /// The agent's abilities and its hardware key, if they differ from those that the log knows. This happens once per version.
+    /// The agent's capabilities and hardware key, if they differ from those in the log. This happens once per version.
     fn abilities(&self, context: &IngressContext) -> Vec<Event> {
         let VerifiedResume { head, body } = &self.verified;
         let (device, boot, signed_ticket) = (head.device, body.boot, false);
@@ -383,7 +384,7 @@ impl ResumeWaiter {
         self.first.take().map(FirstRequest::companions).unwrap_or_default()
     }
 
-    /// Refuses all waiting messages, unsealed.
+    /// Rejects all waiting messages with an unencrypted reply.
     pub fn unavailable(mut self, context: &IngressContext) -> Vec<Outgoing> {
         let companions = self.companions();
         let all = std::iter::once(self).chain(companions);

@@ -1,11 +1,11 @@
-//! A cache of prepared session keys, so that a heartbeat needs no key derivation.
+//! Caches derived session keys, so that a heartbeat needs no key derivation.
 //!
-//! Unknown devices and epochs are cached too, with a key that opens nothing, so that they take the same time
-//! (protocol.md rule 16). They may come to exist, so sessions without a verified heartbeat are looked up again.
+//! Unknown devices and epochs are also cached, with a decoy key, so that they take the same time (protocol.md rule 16).
+//! They may be created later, so sessions without a verified heartbeat are looked up again.
 //!
-//! Invariants: memory is bounded; a session is kept only once a tag was verified under it, so that guessing cannot
-//! evict active sessions; a slot belongs to one device for ever and an epoch's secret never changes, so that the
-//! cache is never outdated.
+//! Invariants: memory is bounded; a session enters the main cache only after a tag has been verified with it, so that
+//! guessing cannot evict active sessions; a slot belongs to one device forever and an epoch's secret never changes, so
+//! the cache is never stale.
 
 use events::envelope::SessionKeys;
 use events::ids::{DeviceId, Epoch, Slot};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// Sessions without a verified heartbeat; up to twice as many are in memory.
 const UNPROVEN_MAX: usize = 2_048;
 
-/// One epoch of one device, ready to open and to seal.
+/// The keys for one epoch of one device.
 #[derive(Debug)]
 pub struct Session {
     pub slot: Slot,
@@ -26,7 +26,7 @@ pub struct Session {
     pub exists: bool,
 }
 
-/// A session that is kept.
+/// A cached session.
 pub enum CachedSession {
     Proven(Arc<Session>),
     Unproven(Arc<Session>),
@@ -54,7 +54,7 @@ impl Sessions {
         self.unproven.insert(session);
     }
 
-    /// A tag was verified under it.
+    /// Marks the session as verified, after a tag was verified with its key.
     pub fn prove(&mut self, session: &Arc<Session>) {
         if !self.proven.is_young((session.device, session.epoch)) {
             self.proven.insert(Arc::clone(session));

@@ -1,9 +1,10 @@
-//! Turns the outcomes of a batch into answers to the messages that waited for it.
+//! Turns the outcomes of a batch into replies to the messages that waited for it.
 //!
 //! ```text
-//!   committed ─▶ rows ────▶ verdicts, one pass     again ─▶ proposed once more, as events
-//!             └▶ events ──▶ verdicts, grants (sealed on the P-384 threads), acknowledgements
-//!   surely not proposed ─▶ UNAVAILABLE             unknown ─▶ silence: they ask again
+//!   committed ─▶ rows ────▶ verdicts, in one pass; rows that are no longer routine are proposed again as events
+//!             └▶ events ──▶ verdicts, grants (encrypted on the P-384 threads), acknowledgements
+//!   definitely not proposed ─▶ UNAVAILABLE
+//!   outcome unknown ─────────▶ no reply; the senders retry
 //! ```
 
 use super::activation::ActivationWaiter;
@@ -174,7 +175,7 @@ impl<'a> AnswerPass<'a> {
             self.context.projector.measures().note_verdict(waited);
             return self.burst.push(heartbeat.answer(&mut self.sealer, &verdict, &trailer));
         }
-        // It was new when this node judged it, and another node answered it meanwhile. Nobody is charged for this
+        // It was new when this node evaluated it, but another node answered it meanwhile. No one is charged for this
         // race.
         if outcome.status == HeartbeatStatus::Replayed {
             let refused = heartbeat.received.refused(RejectionReason::Replayed);

@@ -1,4 +1,4 @@
-//! Keeps for each region over how long its terminals are to spread their logins. Grants tell it to them.
+//! Computes, for each region, the window over which its terminals should spread their logins. Grants include it.
 
 use super::context::IngressContext;
 use events::envelope::SuiteSet;
@@ -12,10 +12,11 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-/// The pause after a count is a second, and one more for so many terminals, so that a large fleet costs little.
+/// The pause after a count is one second, plus one second per this many terminals, so that counting a large fleet
+/// stays cheap.
 const TERMINALS_PER_SECOND: u64 = 20_000;
 
-/// Counts the terminals again and again, on a copy of the state, until `stop` turns true.
+/// Counts the terminals periodically, on a copy of the state, until `stop` becomes true.
 pub(super) async fn run(
     context: Arc<IngressContext>,
     logins_per_second: u32,

@@ -149,7 +149,7 @@ impl SteppedIngress {
     }
 }
 
-/// Applies one committed entry to a node's fold, as its state machine does.
+/// Applies one committed entry to a node's projector, as its Raft state machine does.
 pub fn apply(fold: &SharedProjector, index: LogIndex, payload: &[u8]) -> Result<Outcomes, ApplyError> {
     let outcomes = fold.apply(index, payload)?;
     fold.publish_applied();

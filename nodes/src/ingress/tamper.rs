@@ -1,5 +1,5 @@
-//! Tamper reports of terminals whose record does not open. They are sealed under a key of the lot, which every
-//! terminal of the lot knows. So reports are limited per source and per record, and count against no device
+//! Handles tamper reports from terminals that cannot decrypt their record. The reports are encrypted with a key that
+//! every terminal in the lot knows, so they are rate limited per source and per record, and count against no device
 //! (protocol.md rule 25).
 
 use super::AdmissionOutput;
@@ -20,8 +20,8 @@ use std::sync::Arc;
 /// The answer to a report. It is not sealed and says only that a node received it.
 pub(super) const ACKNOWLEDGEMENT: &[u8] = &[PROTOCOL_VERSION, MessageKind::Tamper as u8];
 
-/// Reports of one source. An attacker with a lot's firmware can invent records, so only this limit bounds what he
-/// writes. A refused terminal reports again at its next boot.
+/// The rate limit per source. An attacker with a lot's firmware can invent records, so this is the only bound on what
+/// they can log. A rejected terminal reports again at its next boot.
 const SOURCE_RATE: Rate = Rate { burst: 16, every_millis: 60_000 };
 /// Reports of one record, which hardly change, so a few a day are enough.
 const RECORD_RATE: Rate = Rate { burst: 4, every_millis: 3_600_000 };

@@ -1,5 +1,5 @@
-//! A log of one process without raft, for tests of ingress: it applies proposals to one or several folds, and delays
-//! them or fails as the test demands.
+//! An in-process log without Raft, for ingress tests. It applies proposals to one or more projectors, and delays or
+//! fails them as the test requires.
 
 use super::Propose;
 use crate::proposer::ProposeError;
@@ -14,7 +14,7 @@ use projector::outcome::Outcomes;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Clones are one log.
+/// Clones share one log.
 #[derive(Clone)]
 pub struct LocalLog(Arc<Inner>);
 

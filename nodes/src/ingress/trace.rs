@@ -1,10 +1,10 @@
-//! The trace of one message, from the terminal's span to the answer. Only a message that came with a trace has one:
-//! for all others it costs nothing.
+//! Traces one message, from the terminal's span to the reply. Only messages that arrive with a trace context are
+//! traced, so the others have no overhead.
 //!
 //! ```text
-//!   terminal's span ─▶ message ─┬─ admission   parse, open, judge
+//!   terminal's span ─▶ message ─┬─ admission   parse, decrypt, evaluate
 //!                               ├─ proposal    wait for the batch, commit, apply
-//!                               └─ verdict     seal, hand to the bus
+//!                               └─ verdict     encrypt, publish to the bus
 //! ```
 
 use crate::bus::subject::{Sender, UpKind};

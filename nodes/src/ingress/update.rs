@@ -1,8 +1,8 @@
-//! Update requests: answered with the signed offer of the lot, from applied state, unsealed and unlogged. Offers are
-//! public, and terminals without a key ask for them too. The budget of the source limits requests.
+//! Answers update requests with the lot's signed offer, from the applied state, without encryption or logging. Offers
+//! are public, and terminals without a key request them too. Requests are rate limited per source.
 //!
-//! Reports of updates come the same way, sealed under their device's epoch. A report without news is acknowledged and
-//! not logged, so that the owner of a terminal cannot fill the log.
+//! Update reports arrive the same way, encrypted under their device's epoch. A report with no new information is
+//! acknowledged but not logged, so that a terminal's owner cannot fill the log.
 
 use super::context::IngressContext;
 use super::heartbeat::wrapped_session;

@@ -1,18 +1,18 @@
-//! Limits requests for updates. They prove nothing: a source may name any device.
+//! Rate limits update requests. They are unauthenticated, so a source may claim any device.
 //!
 //! ```text
-//!   of a device in the registry ──▶ the source's wide bucket ──▶ the pair (device, source) ──▶ answered
-//!   of anybody else ──────────────────┐   │ drained                │ drained
-//!                                     ▼   ▼                        ▼
-//!                                  the source's narrow bucket ──▶ answered, or refused and charged to the source
+//!   registered device ──▶ the source's wide bucket ──▶ the (device, source) bucket ──▶ answered
+//!   any other sender ─────────────┐   │ drained                │ drained
+//!                                 ▼   ▼                        ▼
+//!                              the source's narrow bucket ──▶ answered, or rejected and charged to the source
 //! ```
 //!
 //! - A gateway with ten thousand terminals is served as fast as ten thousand sources with one terminal each.
-//! - An attacker who knows the ids of all devices can use up the wide bucket of his own source only.
-//! - One who knows none, or repeats one, gets the narrow bucket.
-//! - Each pair has a bucket of its own, since a flood of many pairs would otherwise drain those of honest
-//!   terminals. The wide bucket is checked first, so that one source has a bounded number of pairs. If the table is
-//!   full nevertheless, new pairs are limited like unknown devices.
+//! - An attacker who knows all device ids can drain only their own source's wide bucket.
+//! - An attacker who knows none, or repeats one, gets the narrow bucket.
+//! - Each pair has its own bucket, since a flood of many pairs would otherwise drain those of legitimate terminals. The
+//!   wide bucket is checked first, so that one source has a bounded number of pairs. If the table still fills up, new
+//!   pairs are limited like unknown devices.
 
 use super::buckets::{Buckets, Rate};
 use events::ids::{Slot, SourceId};

@@ -1,4 +1,4 @@
-//! What a verdict says besides the outcome of its heartbeat: what the terminal must prove, its case, and why it may not play.
+//! Adds a notice to a verdict: what the terminal must prove, its case, and why it may not play.
 
 use super::context::IngressContext;
 use super::verified_heartbeat::VerifiedHeartbeat;
@@ -35,8 +35,8 @@ impl IngressContext {
             )
         });
         verdict.asks = asks;
-        // The notice has the place of the directive. An offer is named for as long as its rollout lasts, so every
-        // second verdict leaves the place to the notice.
+        // A notice and a command share one field. An update offer is sent for as long as its rollout lasts, so every
+        // second verdict carries the notice instead.
         let is_offer = |directive: &Directive| directive.kind == OperationKind::OfferUpdate;
         if notice.is_some() && heartbeat.heard.sequence.is_multiple_of(2) {
             verdict.directive = verdict.directive.filter(|directive| !is_offer(directive));

@@ -1,4 +1,4 @@
-//! Summarises refusals in regular windows, so that an attack leaves one bounded event per window in the log.
+//! Summarizes rejections in fixed windows, so that an attack adds one bounded event per window to the log.
 
 use super::context::IngressContext;
 use super::queue::Favour;
@@ -33,6 +33,6 @@ pub(super) fn close(context: &IngressContext) {
     let waiter = EventWaiter::Summary(Box::new(summary));
     let placed =
         context.batcher.fill(context.applied(), |queue| queue.event(&event, Favour::Favoured, None, waiter));
-    // Without a place, its counts are added to the next window.
+    // If the queue is full, the counts are added to the next window.
     context.refuse_unplaced(placed);
 }

@@ -1,9 +1,9 @@
-//! The log of entries that a node fetched to fill its gaps. It has the format of the node's own log and lies in a
-//! folder beside it, and readers of history read both. Raft does not use it.
+//! The backfill log: entries that a node fetched from peers to fill the gaps in its history. It has the same format as
+//! the node's own log and is stored in a sibling directory. History readers read both, but Raft does not use it.
 //!
-//! No acknowledgement depends on it. So damaged entries and all after them are set aside and fetched again, from
-//! peers or from the intact ones. Entries that contradict a signed checkpoint are set aside too, and never used
-//! again.
+//! No acknowledgement depends on this log. Damaged entries and all later ones are therefore set aside and fetched
+//! again, from peers or from the intact parts. Entries that contradict a signed checkpoint are also set aside, and
+//! never used again.
 
 use super::birth::EmptyLogPolicy;
 use super::disk::Disk;
@@ -35,7 +35,7 @@ pub struct BackfillPlace {
 }
 
 impl BackfillPlace {
-    /// `own` is the node's own log, `dir` the folder of this one.
+    /// `own` is the node's own log, and `dir` is the directory of the backfill log.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, entropy: Arc<dyn Entropy>, own: &LogOptions, dir: PathBuf) -> Self {
         // No vote and no acknowledgement depends on it, so it may begin empty at any time.
@@ -49,8 +49,8 @@ impl BackfillPlace {
         BackfillPlace { disk, entropy, options }
     }
 
-    /// Opens the log. If it is damaged, its gaps are opened again, and the damaged part is set aside. Blocks on the
-    /// disk, as everything here.
+    /// Opens the log. If it is damaged, its gaps are reopened and the damaged part is set aside. Like all functions
+    /// here, it blocks on disk I/O.
     pub fn open(&self, gaps: &GapTracker) -> Result<Backfill, StorageError> {
         let open = || DurableLog::open(self.disk.clone(), self.entropy.clone(), self.options.clone());
         let log = match open() {
@@ -95,8 +95,8 @@ impl BackfillPlace {
         salvage_set_aside(&*self.disk, &self.options, from)
     }
 
-    /// A peer gave false entries. Opens the gaps again, and sets all unproven entries aside, replacing those that
-    /// were set aside for this reason before.
+    /// Discards all unverified entries after a peer sent invalid ones. Reopens the gaps and sets the entries aside,
+    /// replacing any that were set aside for this reason before.
     pub fn disbelieve(&self, gaps: &GapTracker) -> Result<(), StorageError> {
         let proven_before = gaps.proven_before();
         gaps.reopen()?;
@@ -106,8 +106,8 @@ impl BackfillPlace {
             Corruption { path: held.file.to_path_buf(), offset: 0, what: CorruptionKind::Disbelieved };
         self.set_aside(&damage)?;
         for name in self.names()?.difference(&before).filter(|name| name.contains(".damaged")) {
-            // Kept for inspection, under a name that is never read again. Only one file of each segment is kept, so
-            // that a lying peer cannot fill the disk.
+            // Kept for inspection, under a name that is never read again. Only one file per segment is kept, so that a
+            // malicious peer cannot fill the disk.
             let Some((segment, _)) = name.split_once(".damaged") else { continue };
             let aside = self.options.dir.join(format!("{segment}.disbelieved"));
             self.disk
@@ -143,10 +143,10 @@ impl BackfillPlace {
         }
     }
 
-    /// Ends the log before the noted damage.
+    /// Truncates the log before the recorded damage.
     fn cut(&self) -> Result<(), StorageError> {
         let Some(need) = repair::noted(&*self.disk, &self.options)? else { return Ok(()) };
-        // Nothing of it was ever acknowledged.
+        // No entry of this log was ever acknowledged.
         let need = repair::RepairPlan { acknowledged: None, ..need };
         let (disk, entropy) = (self.disk.clone(), self.entropy.clone());
         repair::Rebuild::begin_of_committed(disk, entropy, self.options.clone(), need)?.finish()
@@ -166,8 +166,8 @@ impl Backfill {
         (next <= gap.through).then_some(next)
     }
 
-    /// Takes a peer's committed entries, the first of which is the one that is missing; what lies beyond the gap is left
-    /// out. When this returns they are durable.
+    /// Durably appends a peer's committed entries, which must start at the first missing one. Entries beyond the gap
+    /// are ignored.
     pub fn take(&self, gap: Gap, entries: Vec<LogEntry>) -> Result<(), StorageError> {
         let Some(next) = self.missing_from(gap) else { return Ok(()) };
         let mut last: Option<LogPosition> = None;
@@ -190,7 +190,7 @@ impl Backfill {
             return Ok(());
         };
         if self.log.standing().last.map_or(0, |last| last.index + 1) < next {
-            // What lies between two gaps is in the node's own log.
+            // The entries between two gaps are in the node's own log.
             self.wait(|done| self.log.purge(LogPosition { term: first.term, index: next - 1 }, done))?;
         }
         self.wait(|done| self.log.append(within, done))?;

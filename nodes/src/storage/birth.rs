@@ -1,14 +1,14 @@
-//! The bootstrap file, without which no empty log may begin. It is written once per node id and consumed by the first
-//! start.
+//! The bootstrap file (`birth.json`), which is required to start an empty log. It is written once per node id and
+//! consumed by the first start.
 //!
-//! A node whose data directory was wiped would vote again in terms in which it has voted; and an empty directory
-//! looks like that of a new node. So a new node's directory holds a bootstrap file. The first segment takes the birth's
-//! mark into its header, for good; only once that is durable the file is removed. A log that is empty without a birth
-//! file has been wiped, and is refused.
+//! A node whose data directory was wiped could vote twice in one term, and its empty directory looks like that of a new
+//! node. A new node's directory therefore contains a bootstrap file. The first segment permanently records the file's
+//! digest, the *bootstrap mark*, in its header, and the file is removed once that is durable. An empty log without a
+//! bootstrap file has been wiped, and is rejected.
 //!
 //! ```text
-//!   birth file ──▶ first segment durable, with the mark ──▶ file removed
-//!                      a crash before: begun anew               a crash before: same mark, removed again
+//!   bootstrap file ──▶ first segment durable, with the mark ──▶ file removed
+//!                      after an earlier crash: start over       after an earlier crash: same mark, remove again
 //! ```
 
 use super::disk::Disk;
@@ -27,7 +27,7 @@ pub const BIRTH_FILE: &str = "birth.json";
 
 const LABEL: &[u8] = b"muster node birth v1";
 
-/// One life of one node id.
+/// The contents of the bootstrap file, which identify one incarnation of a node id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BirthFile {
@@ -35,16 +35,17 @@ pub struct BirthFile {
     pub node: NodeId,
     /// 32 random hexadecimal digits.
     pub birth: String,
-    /// Of the cluster: a restored one gives its nodes new births.
+    /// The cluster's generation. A restored cluster gives its nodes new bootstrap files.
     pub generation: Generation,
 }
 
-/// What an empty log may begin with.
+/// The condition under which an empty log may be started.
 #[derive(Clone, Debug)]
 pub enum EmptyLogPolicy {
-    /// With this bootstrap file, which must be there.
+    /// This bootstrap file must exist.
     BirthFile(PathBuf),
-    /// Without one, for a log on which no cluster depends. A node that begins so could be wiped and vote again.
+    /// No bootstrap file is required. For logs that no cluster depends on: a node started this way could be wiped and
+    /// vote twice.
     DangerAlwaysBegin,
 }
 
@@ -95,14 +96,14 @@ impl BirthFile {
     }
 }
 
-/// The birth of the log. Its file is removed once the log contains the mark.
+/// The log's bootstrap mark. The bootstrap file is removed once the log contains the mark.
 pub(super) struct BirthMark {
     pub(super) mark: u64,
     file: Option<PathBuf>,
 }
 
 impl EmptyLogPolicy {
-    /// Determines the birth of this node's log. `known` is the mark that the log contains; none if it is empty.
+    /// Determines the bootstrap mark of this node's log. `known` is the mark in the log, or `None` if the log is empty.
     pub(super) fn decide(
         &self,
         disk: &dyn Disk,

@@ -1,5 +1,5 @@
-//! Records damage that a check found in an open log. The next open reads that segment even if it would not have to,
-//! and so repairs it.
+//! Records damage that a scrub found in an open log. The next open then reads that segment even if it does not need it,
+//! which triggers the repair.
 
 use super::disk::Disk;
 use super::error::{Corruption, StorageError};
@@ -12,12 +12,12 @@ use std::path::Path;
 /// The file's name within the log's directory.
 pub const DAMAGE_NOTE_FILE: &str = "damaged.json";
 
-/// A damaged place.
+/// The location of the damage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DamageNote {
     pub segment: u64,
-    /// The file, where in it, and what was found: for people.
+    /// The file, offset and description of the damage, for display.
     pub file: String,
     pub offset: u64,
     pub what: String,

@@ -1,7 +1,7 @@
-//! The file system as storage uses it. Simulation and tests of faults pass another disk.
+//! The file system abstraction for storage. The simulation and fault-injection tests supply other implementations.
 //!
-//! The contract is POSIX's, with nothing assumed: bytes written are lost in a power cut until [`DiskFile::sync_data`]
-//! returned, and a created, renamed or removed name until [`Disk::sync_dir`] returned.
+//! Only POSIX guarantees are assumed: written bytes can be lost in a power cut until [`DiskFile::sync_data`] returns,
+//! and a created, renamed or removed name until [`Disk::sync_dir`] returns.
 
 use fileio::owner;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -10,7 +10,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-/// A file system, as far as storage needs one.
+/// The file system operations that storage needs.
 pub trait Disk: Send + Sync + 'static {
     /// Creates a directory and its parents, readable by the owner only. One that exists is left alone.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
@@ -21,7 +21,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Opens an existing file for reading only.
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens an existing file for reading, cutting and syncing.
+    /// Opens an existing file for reading, truncating and syncing.
     fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Creates a file that must not exist yet, readable by the owner only.
@@ -30,7 +30,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Renames a file; one that has the new name is replaced.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Gives a file a second name, which must not exist yet. Not every file system can.
+    /// Creates a hard link, which must not exist yet. Not every file system supports this.
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         let _ = (from, to);
         Err(ErrorKind::Unsupported.into())
@@ -68,7 +68,7 @@ pub trait DiskFile: Send + Sync {
 
     fn length(&self) -> io::Result<u64>;
 
-    /// Cuts the file to `length`.
+    /// Truncates the file to `length`.
     fn truncate(&self, length: u64) -> io::Result<()>;
 
     /// `fdatasync`: makes contents and length durable.
@@ -84,7 +84,8 @@ pub trait DiskFile: Send + Sync {
 /// A held lock; dropping it releases.
 pub trait DiskLock: Send + Sync {}
 
-/// The operating system's file system. What root creates gets the owner of its folder, so that the node's user can use it.
+/// The operating system's file system. Files created by root get the owner of their directory, so that the node's user
+/// can use them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsDisk;
 

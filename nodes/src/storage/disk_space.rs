@@ -1,4 +1,5 @@
-//! Watches the free disk space. A full disk ends the node, so before that it accepts no messages and reports why.
+//! Monitors free disk space. A full disk stops the node, so before that happens the node stops accepting messages and
+//! reports why.
 
 use super::disk::Disk;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Errors of storage. They name file and offset, and what to do.
+//! Storage errors. Their messages give the file, the offset and the remedy.
 
 use events::ids::{ClusterId, NodeId};
 use events::log::frame::{FrameDamage, FrameRefusal, RecordTooLarge};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// How [`StorageError::Io`] describes calls of fsync.
 const SYNCING: &str = "syncing";
 
-/// Why storage refuses.
+/// A storage error.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     #[error("{doing} {path}: {source}")]
@@ -127,7 +127,7 @@ pub enum StorageError {
     Closed,
 }
 
-/// Durable bytes that are not what was written.
+/// Durable data that differs from what was written.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
     "{path} is corrupt at offset {offset}: {what}. Nothing was changed. Keep the damaged file, and restore \
@@ -142,7 +142,7 @@ pub struct Corruption {
 }
 
 impl Corruption {
-    /// Whether entries of peers can repair it. Data of a newer version is no damage and must not be overwritten.
+    /// Whether entries from peers can repair it. Data from a newer version is not damage, and must not be overwritten.
     #[must_use]
     pub fn is_repairable(&self) -> bool {
         let is_newer = matches!(
@@ -156,7 +156,7 @@ impl Corruption {
     }
 }
 
-/// What is wrong there.
+/// The kind of corruption.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CorruptionKind {
     #[error(transparent)]
@@ -195,14 +195,14 @@ pub enum CorruptionKind {
     Disbelieved,
 }
 
-/// The log accepts nothing any more, and the process must end.
+/// The log accepts no more operations, and the process must exit.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PoisonError {
     /// A write or an fsync failed. It is unknown what reached the disk; the next open finds out. Nothing is retried,
     /// since after a failed fsync the kernel forgets which pages were not written.
     #[error("storage failed and accepts no more writes: {0}")]
     Failed(Arc<str>),
-    /// The disk holds something else than was written. The next open reads that place and repairs it from peers.
+    /// The data on disk differs from what was written. The next open reads that location and repairs it from peers.
     #[error("the log is damaged, and will be repaired from the peers at the next startup: {0}")]
     Condemned(Arc<str>),
 }

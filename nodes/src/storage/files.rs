@@ -1,4 +1,4 @@
-//! Steps on files that several parts of storage take, with errors that name the file.
+//! File helpers shared within storage. Their errors name the file.
 
 use super::disk::{Disk, DiskFile};
 use super::error::{CorruptionKind, StorageError};
@@ -18,7 +18,7 @@ pub(super) fn length_of(file: &dyn DiskFile, path: &Path) -> Result<u64, Storage
     file.length().map_err(StorageError::io("reading the length of", path))
 }
 
-/// The bytes of a file; `None` without a file. A larger one than `bytes_max` is damaged.
+/// Reads a file, or returns `None` if it does not exist. A file larger than `bytes_max` is treated as damaged.
 pub(super) fn read_file(
     disk: &dyn Disk,
     path: &Path,
@@ -47,7 +47,7 @@ pub(super) fn write_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(
     file.sync_data().map_err(StorageError::io("syncing", path))
 }
 
-/// When this returns the new bytes are durable, and at no moment are there half of them under that name.
+/// Atomically and durably replaces a file's contents.
 pub(super) fn replace_file(
     disk: &dyn Disk,
     path: &Path,

@@ -1,10 +1,10 @@
-//! The gaps in this node's history: entries that it received only as a snapshot.
+//! Tracks the gaps in this node's history: entries that it received only as part of a snapshot.
 //!
-//! Invariant: a gap is recorded durably before the purge that causes it. So a crash may leave a record of a gap that
-//! never arose, which costs a needless request to a peer, but no gap is forgotten. Filled gaps are remembered, since
-//! their entries may turn out to be damaged or false until a signed checkpoint covers them (proven_tree.rs). These files
-//! concern history only: damaged ones are set aside and logged, and the node starts. A check of the whole log finds
-//! the gaps again (scrub.rs).
+//! Invariant: a gap is recorded durably before the purge that causes it. A crash may therefore leave a record of a gap
+//! that never occurred, which costs one unnecessary request to a peer, but no gap is forgotten. Filled gaps are
+//! remembered, since their entries may prove damaged or invalid until a signed checkpoint covers them (proven_tree.rs).
+//! These files affect only history: damaged ones are set aside and logged, and the node still starts. A scrub of the
+//! whole log rediscovers the gaps (scrub.rs).
 
 use super::disk::Disk;
 use super::error::StorageError;
@@ -49,17 +49,17 @@ pub struct GapTracker {
 struct Gaps {
     open: Vec<Gap>,
     filled: Vec<Gap>,
-    /// The tree of the entries that a signed checkpoint proved.
+    /// The Merkle tree of the entries verified against a signed checkpoint.
     proven: Frontier,
 }
 
-/// History without a gap, of which the last part is not proven yet.
+/// Contiguous history whose last part is not verified yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnprovenHistory {
-    /// The first and the last entry that was fetched and is not proven.
+    /// The first and last entries that were fetched but not verified.
     pub from: LogIndex,
     pub through: LogIndex,
-    /// The tree of what is proven.
+    /// The Merkle tree of the verified entries.
     pub proven: Frontier,
 }
 
@@ -92,8 +92,8 @@ impl GapTracker {
         })
     }
 
-    /// Compares the recorded gaps with those that the log reports. Records missing ones again and returns them. Their
-    /// fetched entries are not fetched again, but must be proven again. Blocks on the disk.
+    /// Compares the recorded gaps with those that the log reports, and records and returns any that were missing. Their
+    /// entries are not fetched again, but must be verified again. Blocks on disk I/O.
     pub fn recall(&self, absent: &[Gap]) -> Result<Vec<Gap>, StorageError> {
         let forgotten = {
             let gaps = self.gaps.lock();
@@ -112,15 +112,16 @@ impl GapTracker {
         Ok(forgotten)
     }
 
-    /// Opens all gaps again, since their entries are damaged or false. Nothing of them is proven any more. Blocks on
-    /// the disk.
+    /// Reopens all gaps and discards their verification, because their entries are damaged or invalid. Blocks on disk
+    /// I/O.
     pub fn reopen(&self) -> Result<(), StorageError> {
-        // Done first, since newly fetched entries must not count as proven.
+        // Done first, since newly fetched entries must not count as verified.
         self.keep_proven(&mut self.gaps.lock(), Frontier::default())?;
         self.change(|gaps| gaps.open.append(&mut gaps.filled))
     }
 
-    /// Records that a signed checkpoint proved this tree; false if history has a gap by now. Blocks on the disk.
+    /// Records that this tree matches a signed checkpoint. Returns false if the history has a gap again. Blocks on disk
+    /// I/O.
     pub fn prove(&self, tree: Frontier) -> Result<bool, StorageError> {
         let mut gaps = self.gaps.lock();
         if !gaps.open.is_empty() {
@@ -139,7 +140,7 @@ impl GapTracker {
         Ok(())
     }
 
-    /// The history that must be proven; `None` while there is a gap, and once everything is proven.
+    /// The history that needs verification. `None` while there is a gap, and once everything is verified.
     #[must_use]
     pub fn to_prove(&self) -> Option<UnprovenHistory> {
         let gaps = self.gaps.lock();
@@ -149,13 +150,13 @@ impl GapTracker {
         gaps.open.is_empty().then(|| UnprovenHistory { from, through, proven: gaps.proven.clone() })
     }
 
-    /// The tree of what is proven.
+    /// The Merkle tree of the verified entries.
     #[must_use]
     pub fn proven(&self) -> Frontier {
         self.gaps.lock().proven.clone()
     }
 
-    /// The first entry that is not proven.
+    /// The first unverified entry.
     #[must_use]
     pub fn proven_before(&self) -> LogIndex {
         self.gaps.lock().proven.size()
@@ -195,13 +196,13 @@ impl GapTracker {
         self.gaps.lock().open.first().copied()
     }
 
-    /// How many entries are missing, as it changes.
+    /// Watches the number of missing entries.
     #[must_use]
     pub fn missing(&self) -> watch::Receiver<u64> {
         self.missing.subscribe()
     }
 
-    /// How many entries are missing, or were fetched and are not proven, as it changes.
+    /// Watches the number of entries that are missing, or fetched but not verified.
     #[must_use]
     pub fn unproven(&self) -> watch::Receiver<u64> {
         self.unproven.subscribe()

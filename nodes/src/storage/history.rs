@@ -1,4 +1,4 @@
-//! What a reader of a log returns: parts of history, and a report.
+//! The items and the report that a log reader returns.
 
 use super::log_reader::EntryPlace;
 use super::segment_file::segment_number_of;
@@ -45,7 +45,7 @@ pub struct LogReport {
     pub segments: u64,
     pub frames: u64,
     pub bytes: u64,
-    /// Committed entries given.
+    /// The number of committed entries returned.
     pub entries: u64,
     /// Entries at the end that are not known committed.
     pub uncommitted: u64,
@@ -55,8 +55,8 @@ pub struct LogReport {
     pub retired_through: Option<LogIndex>,
 }
 
-/// Bytes at the end that are no complete frame, since a node is writing or crashed. The node removes them when it
-/// opens the log.
+/// Trailing bytes that do not form a complete frame, because the node is writing or has crashed. The node removes them
+/// when it opens the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     pub file: PathBuf,

@@ -1,4 +1,4 @@
-//! Finds out whether a log's folder would be refused, without a lock and without a write.
+//! Checks whether opening a log directory would fail, without locking or writing it.
 
 use super::disk::Disk;
 use super::error::StorageError;

@@ -1,9 +1,9 @@
-//! Small JSON files that are replaced as a whole. Their last line proves that nothing was changed.
+//! Small JSON files that are replaced atomically. The last line is an integrity check.
 //!
 //! ```text
-//!   what it says, in JSON
-//!   {"sealed":{"cluster":…,"node":…,"key":…,"tag":"…"}}   HMAC of file name, cluster, node and what it says
-//!   {"sha256":"…"}                                        where no key is at hand: tells what flipped, not what was forged
+//!   the contents, in JSON
+//!   {"sealed":{"cluster":…,"node":…,"key":…,"tag":"…"}}   HMAC of the file name, cluster, node and contents
+//!   {"sha256":"…"}                                        if no key is available: detects corruption, but not forgery
 //! ```
 
 use super::disk::Disk;
@@ -41,7 +41,7 @@ struct KeyedProof {
     tag: String,
 }
 
-/// Writes beside the file, syncs, renames: when this returns the new text is durable, and at no moment is there half of one.
+/// Atomically and durably replaces the file: writes a temporary file, syncs it, and renames it.
 pub(crate) fn persist<T: Serialize>(disk: &dyn Disk, path: &Path, value: &T) -> Result<(), StorageError> {
     let text = encoded(path, value)?;
     let proof = Proof::Sha256(HEXLOWER.encode(&Sha256::digest(&text)));

@@ -135,7 +135,7 @@ impl DurableLog {
         *self.view.read().standing()
     }
 
-    /// Tells when storage failed.
+    /// Signals a storage failure.
     #[must_use]
     pub fn poison(&self) -> &Poison {
         &self.poison
@@ -179,7 +179,7 @@ impl DurableLog {
         self.view.read().reads(segment)
     }
 
-    /// Makes every call fail from now on, since the disk holds something else than was written.
+    /// Makes all further calls fail, because the data on disk differs from what was written.
     pub fn condemn(&self, why: &str) {
         self.poison.condemn(why);
     }
@@ -235,7 +235,7 @@ impl DurableLog {
         running.requests.send(request).map_err(|_| self.gone().into())
     }
 
-    /// The writer ended by itself, so it failed.
+    /// The error for a writer that exited on its own, which means that it failed.
     fn gone(&self) -> PoisonError {
         self.poison.check().err().unwrap_or_else(|| self.poison.set("the log writer has stopped"))
     }

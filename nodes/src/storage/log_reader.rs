@@ -1,10 +1,10 @@
-//! Reads the committed history of a node's log from its files, read-only, also while the node runs.
+//! Reads a node's committed history from its log files. It is read-only, and safe to use while the node runs.
 //!
-//! It resolves truncations, includes purged entries, and names gaps (entries that came only in a snapshot, or that
-//! retention removed). Entries that are not known to be committed are counted and not returned.
+//! The reader resolves truncations, includes purged entries, and reports gaps (entries that arrived only in a snapshot,
+//! or that retention removed). Entries not known to be committed are counted but not returned.
 //!
-//! An archive directory is read like a log. Its manifest says which entries of the last segment were committed. Each
-//! file must be the one that its line names, and contain the named history.
+//! An archive directory is read like a log. Its manifest determines which entries of the last segment were committed.
+//! Each file must match its manifest line, and contain the history that the line describes.
 
 mod manifest_check;
 mod seek;
@@ -164,8 +164,8 @@ impl LogReader {
         LogReport { uncommitted: self.pending.len() as u64, ..self.report.clone() }
     }
 
-    /// The last committed entry that is named after the damage at which this reader ended, which shows how far the
-    /// log went. Reads the rest of the files.
+    /// The last committed index mentioned after the damage at which this reader stopped, which shows how long the log
+    /// was. Reads the remaining files.
     #[must_use]
     pub fn goes_on_to(&self) -> Option<LogIndex> {
         let mut rest = LogReader { past_damage: true, ..self.again() }.beginning_with(self.segment.max(1));
@@ -282,7 +282,7 @@ impl LogReader {
         }
     }
 
-    /// Entries that were not known to be committed may have been replaced in the damaged part.
+    /// Uncommitted entries may have been replaced in the damaged part.
     fn lose_track(&mut self) {
         self.pending.clear();
         self.lost = true;

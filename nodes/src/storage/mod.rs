@@ -1,30 +1,30 @@
-//! The disk: one ordered, checksummed, encrypted stream for all that raft must not forget, and snapshots.
+//! Durable storage: one ordered, checksummed, encrypted log for all of Raft's persistent state, plus snapshots.
 //!
 //! ```text
-//!   calls ──▶ log.rs ──┬─ view.rs          positions and recent bodies, at once
-//!                      └─ writer.rs        one thread: take all that is queued, write, fdatasync, call back
-//!                           └─ segment_writer.rs ──▶ disk.rs      frames into segments
-//!   open  ──▶ recover.rs ──▶ stream.rs     believe, cut a torn tail, or refuse by file and offset
-//!        └──▶ outline.rs                   headers held against each other: from where on to read
-//!        └──▶ newest_segment.rs                    which segment was begun last: so the loss of the last file is seen
-//!        └──▶ birth.rs                     an empty log begins with a birth file, or not at all
-//!        └──▶ unreadable.rs                what the device does not give back is damage there, and the rest is read
-//!        └──▶ repair/                      damage below what was durable: made good from peers before raft starts
-//!        └──▶ scrub.rs ─▶ damage_note.rs      what an open does not read is checked beside it; damage is kept in mind, and
-//!                        └─▶ segment_repair.rs       such a segment is mended in its place, with entries of peers
-//!   node --check ────▶ inspect.rs          whether an open would refuse the folder; changes nothing
-//!   replay, verify ──▶ log_reader.rs       committed history, read-only, beside a running node; it seeks by index and time
-//!   a peer repairs ──▶ node_history.rs          ranges of it, from the log that this node has open
-//!   a snapshot came ─▶ gaps.rs             what the log lacks since; backfill.rs keeps what peers gave for it
-//!                        └─▶ proven_tree.rs     how much of it a signed checkpoint vouched for
-//!   a proof ─────────▶ tree_index/         the upper hashes of the Merkle tree
-//!   a segment is old ▶ retention/          copied to the archive, and removed where an operator said so
-//!   cluster backup ──▶ backup/             copies all of it beside a running node, and puts it back
-//!   the past is read ▶ starting_points.rs  states of the fold at past entries, derived from the log
+//!   calls ──▶ log.rs ──┬─ view.rs          in-memory positions and recent bodies, updated immediately
+//!                      └─ writer.rs        one thread: drain the queue, write, fdatasync, call back
+//!                           └─ segment_writer.rs ──▶ disk.rs      writes frames into segments
+//!   open  ──▶ recover.rs ──▶ stream.rs     accepts the files, truncates a torn tail, or fails with file and offset
+//!        └──▶ outline.rs                   compares segment headers, and finds the first segment to read
+//!        └──▶ newest_segment.rs            records the newest segment, to detect the loss of the last file
+//!        └──▶ birth.rs                     requires a bootstrap file to start an empty log
+//!        └──▶ unreadable.rs                treats unreadable sectors as damage, and reads the rest
+//!        └──▶ repair/                      repairs damage to durable data from peers, before Raft starts
+//!        └──▶ scrub.rs ─▶ damage_note.rs   checks in the background what an open skips, and records damage
+//!                        └─▶ segment_repair.rs   repairs such a segment in place, with entries from peers
+//!   node --check ────▶ inspect.rs          checks whether an open would fail; read-only
+//!   replay, verify ──▶ log_reader.rs       reads committed history while the node runs; seeks by index and time
+//!   peer repair ─────▶ node_history.rs     serves ranges of history from this node's open log
+//!   snapshot install ▶ gaps.rs             tracks the skipped entries; backfill.rs stores those fetched from peers
+//!                        └─▶ proven_tree.rs   records how much is verified against a signed checkpoint
+//!   proofs ──────────▶ tree_index/         stores the upper hashes of the Merkle tree
+//!   old segments ────▶ retention/          copies them to the archive, and removes them if so configured
+//!   cluster backup ──▶ backup/             backs up a running node, and restores it
+//!   history queries ─▶ starting_points.rs  replay snapshots: projector states at past entries, derived from the log
 //! ```
 //!
-//! Written data is never overwritten: a segment only grows, a truncation begins a new one, a purge moves a floor, and
-//! segments that retention removes are unchanged in the archive. The formats are in `events::log`.
+//! Written data is never overwritten: a segment only grows, a truncation starts a new one, a purge only raises the
+//! purge floor, and segments that retention removes remain unchanged in the archive. The formats are in `events::log`.
 
 pub mod backfill;
 pub mod backup;

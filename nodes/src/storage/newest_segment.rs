@@ -1,21 +1,21 @@
-//! A file beside the segments that names the newest one. Without it, a log whose last file was lost or has a damaged
-//! header would look as if that file had never been finished.
+//! A file in the log directory that records the newest segment. Without it, a lost last segment, or one with a damaged
+//! header, would look like a segment that was never finished.
 //!
 //! ```text
-//!   segment's header and name durable ──▶ this file names it, durable ──▶ its first frame
-//!   an open that takes a segment without frames away ──▶ this file names the one before, durable ──▶ it goes
-//!   the last frame of a clean close durable ──▶ this file says how long the segment is
+//!   new segment:    header and name are durable ──▶ record it here, durably ──▶ write its first frame
+//!   empty segment:  record the previous one here, durably ──▶ the open removes the empty segment
+//!   clean close:    the last frame is durable ──▶ record the segment's length here
 //! ```
 //!
-//! So after any power cut the named segment exists, and a later one holds no frame. If this file is damaged, it is
-//! ignored: it protects against the loss of another file, and the loss of both is not expected.
+//! After any power cut, the recorded segment therefore exists, and any later one has no frames. If this file is
+//! damaged, it is ignored: it protects against the loss of another file, and losing both is not expected.
 //!
-//! It contains the log's birth mark too, since a young log has only one header, and without the mark no segment could
-//! be rewritten. Headers take precedence, but a header of the named segment with another mark or generation is
-//! damage.
+//! The file also contains the log's bootstrap mark, since a new log has only one header, and no segment can be
+//! rewritten without the mark. Headers take precedence, but if the recorded segment's header has a different mark or
+//! generation, it is damaged.
 //!
-//! After a clean close the segment is never shorter than recorded here, since the next one is named before its first
-//! frame. So a file that was reset to an earlier state is noticed too.
+//! After a clean close, the segment is never shorter than recorded here, since the next segment is recorded before its
+//! first frame. This also detects a file that was rolled back to an earlier state.
 
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
@@ -35,7 +35,7 @@ pub(super) const FILE: &str = "newest.json";
 pub(super) struct NewestSegment {
     pub(super) segment: u64,
     pub(super) generation: u64,
-    /// The birth mark of this segment; none in a file of an older version.
+    /// The bootstrap mark of this segment. `None` in a file from an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) birth: Option<u64>,
     /// Its length after a clean close; none while a node may write to it.

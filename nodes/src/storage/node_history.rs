@@ -1,5 +1,5 @@
-//! Ranges of committed history, for peers and proofs: read from the files, also while the node writes them and if some
-//! are damaged.
+//! Reads ranges of committed history for peers and proofs. It works while the node writes the files, and if some of
+//! them are damaged.
 
 use super::starting_points::StartingPoints;
 
@@ -27,7 +27,7 @@ const READ_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes that are read at once of a span that may be short.
 pub(crate) const SPAN_READ_BYTES: usize = 256 * 1024;
 
-/// The committed history of one node: its own log, what it fetched to fill that one's gaps, and what it archived.
+/// The committed history of one node: its own log, its backfill log and its archive.
 pub struct NodeHistory {
     disk: Arc<dyn Disk>,
     /// Folders of segments; any of them may be missing.
@@ -154,7 +154,7 @@ impl NodeHistory {
         }
     }
 
-    /// The same history without the entries that peers gave.
+    /// The same history without the entries fetched from peers.
     #[must_use]
     pub fn without_fetched(&self) -> NodeHistory {
         let dirs = self.dirs.iter().filter(|dir| !dir.ends_with(BACKFILL_FOLDER)).cloned().collect();

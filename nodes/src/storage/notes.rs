@@ -1,5 +1,5 @@
-//! Checks the small files beside a log's segments. Each contains a proof that it was not changed; its contents matter
-//! only to the node that wrote it.
+//! Verifies the integrity checks of the small files in a log directory. Their contents matter only to the node that
+//! wrote them.
 
 use super::disk::Disk;
 use super::error::StorageError;
@@ -9,7 +9,7 @@ use super::newest_segment;
 use events::log::keys::SegmentKeys;
 use std::path::Path;
 
-/// The damage of those in `dir`, if there is any. The log reader checks the one that names the newest segment.
+/// Returns any damage to those files in `dir`. The log reader checks the file that records the newest segment.
 pub fn examine(disk: &dyn Disk, dir: &Path, keys: &SegmentKeys) -> Result<Vec<StorageError>, StorageError> {
     let names = names_in(disk, dir)?;
     let notes = names.iter().filter(|name| name.ends_with(".json") && *name != newest_segment::FILE);

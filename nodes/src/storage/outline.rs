@@ -13,7 +13,7 @@ pub(super) struct Outline {
     pub(super) length: u64,
 }
 
-/// Which of two neighbours is damaged, if they do not belong together.
+/// Checks that two adjacent segments belong together, and reports which one is damaged if they do not.
 pub(super) fn check_follows(
     dir: &Path,
     before: Outline,

@@ -1,4 +1,4 @@
-//! The flag that a failed write leaves behind, for ever.
+//! A flag that permanently marks storage as failed after a write error.
 
 use super::error::PoisonError;
 use tokio::sync::watch;
@@ -14,12 +14,12 @@ impl Default for Poison {
 }
 
 impl Poison {
-    /// A write failed; the first reason stays.
+    /// Records a failed write. The first reason is kept.
     pub(super) fn set(&self, reason: &str) -> PoisonError {
         self.set_to(PoisonError::Failed(reason.into()))
     }
 
-    /// The disk holds something else than was written; the first reason stays.
+    /// Records that the data on disk differs from what was written. The first reason is kept.
     pub(super) fn condemn(&self, reason: &str) -> PoisonError {
         self.set_to(PoisonError::Condemned(reason.into()))
     }

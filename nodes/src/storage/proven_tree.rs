@@ -1,7 +1,7 @@
-//! The part of this node's history that a signed checkpoint proved: the tree of those entries, in a file beside the
-//! list of gaps. Proven entries are not read again when later ones are proven.
+//! Persists the Merkle tree of the history that has been verified against a signed checkpoint, next to the list of
+//! gaps. Verified entries then need not be read again to verify later ones.
 //!
-//! If the file is damaged, all of history is read again.
+//! If the file is damaged, the whole history is read again.
 
 use super::disk::Disk;
 use super::error::StorageError;
@@ -19,7 +19,7 @@ struct ProvenFile {
     frontier: String,
 }
 
-/// When this returns it is durable.
+/// Writes the tree durably.
 pub(super) fn persist(disk: &dyn Disk, dir: &Path, tree: &Frontier) -> Result<(), StorageError> {
     json_file::persist(disk, &dir.join(FILE), &ProvenFile { frontier: HEXLOWER.encode(&tree.encode()) })
 }

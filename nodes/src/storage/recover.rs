@@ -1,21 +1,21 @@
-//! Opens the files of an earlier process: accepts them, cuts a torn tail, or refuses.
+//! Crash recovery: opens the files of an earlier process, and accepts them, truncates a torn tail, or fails.
 //!
 //! ```text
-//!   headers of all segments ──▶ lengths and owners agree ──▶ start: the newest segment that began at or below the floor
-//!   what was retired on purpose ──▶ what a power cut left of it goes, once the header after it agrees
-//!   the segment that was begun last (newest_segment.rs) is there, and is the one
-//!   from there: sync, read, follow every frame ──▶ view
-//!   last segment only: a torn tail is cut; a segment left without frames is removed, but never the only one: it
-//!   carries the log's birth
+//!   all headers        check lengths and owners; start at the newest segment that began at or below the purge floor
+//!   retired segments   remove any that a power cut left behind, once the following header confirms the removal
+//!   newest segment     check that it exists and matches its record (newest_segment.rs)
+//!   from the start     sync, read and replay every frame into the view
+//!   last segment only  truncate a torn tail; remove a segment without frames, unless it is the only one, since
+//!                      it carries the log's bootstrap mark
 //! ```
 //!
 //! A torn tail is what a power cut leaves of unfinished writes, which were never acknowledged. A disk that lost
-//! confirmed writes looks the same, so a log line says which entries may be missing. The other members have them; a
-//! cluster of one has no copy. Accepted data is made durable first.
+//! confirmed writes looks the same, so the node logs which entries may be missing. The other members have them, but a
+//! single-node cluster has no copy. Accepted data is made durable first.
 //!
-//! Damage before the start concerns only history. No vote and no acknowledgement depends on it, so the log opens, and
-//! the damage is recorded (damage_note.rs) and logged. So a power cut of all nodes does not keep them down because each
-//! has some old damage.
+//! Damage before the starting segment affects only history. No vote or acknowledgement depends on it, so the log opens,
+//! and the damage is recorded (damage_note.rs) and logged. This lets the cluster restart after a power cut even if
+//! every node has some old damage.
 
 use super::damage_note::DamageNote;
 use super::disk::Disk;
@@ -38,11 +38,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-/// What was found.
+/// The result of recovery.
 pub(super) struct RecoveredLog {
     pub(super) view: LogView,
     pub(super) next: NextSegment,
-    /// The birth mark of all segments; none if there are no segments.
+    /// The bootstrap mark that all segments share. `None` if there are no segments.
     pub(super) birth: Option<u64>,
 }
 
@@ -153,7 +153,7 @@ impl Recovery<'_> {
         let through = self.retired.as_ref().map_or(0, |retired| retired.through);
         let there = numbers_of_segments(self.disk, self.dir)?.last().copied().unwrap_or(0);
         let begun = self.newest.map_or(0, |newest| newest.segment);
-        // One always remains of a log whose beginning was retired.
+        // A log whose first segments were retired always has at least one left.
         let last = there.max(begun).max(through + u64::from(self.retired.is_some()));
         let mut found = Vec::<Result<Outline, Corruption>>::new();
         for segment in through + 1..=last {
@@ -224,7 +224,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Records damage of segments that were not read, and forgets repaired damage.
+    /// Records damage in segments that were not read, and clears the record of repaired damage.
     fn judge_history(
         &self,
         history: &[Result<Outline, Corruption>],
@@ -267,7 +267,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Follows a segment's frames; returns where they end, after cutting a torn tail.
+    /// Replays a segment's frames, and returns their end offset after truncating a torn tail.
     fn follow(&self, outline: &Outline, may_be_torn: bool, view: &mut LogView) -> Result<u32, StorageError> {
         let number = outline.header.identity.segment;
         let path = segment_path(self.dir, number);
@@ -295,7 +295,7 @@ impl Recovery<'_> {
                     cut(&segment, stream.offset, damage, bytes.len(), last)?;
                     break;
                 }
-                // The segment after it began only when this one was durable as a whole.
+                // The next segment was started only after this one was completely durable.
                 StreamItem::TornTail(damage) => return Err(segment.corrupt(stream.offset, damage)),
             }
         }
@@ -305,8 +305,8 @@ impl Recovery<'_> {
         Ok(stream.offset)
     }
 
-    /// The number and generation of the next segment. A last segment without frames is replaced: its number is used
-    /// again, but not its generation. The only segment is never replaced, since it contains the log's birth.
+    /// The number and generation of the next segment. A last segment without frames is replaced: its number is reused,
+    /// but not its generation. The only segment is never replaced, since it contains the log's bootstrap mark.
     fn after(&self, last: &Outline, before: Option<&Outline>, end: u32) -> Result<NextSegment, StorageError> {
         let SegmentHeader { identity, previous_length, .. } = last.header;
         let generation = identity.generation + 1;
@@ -322,7 +322,8 @@ impl Recovery<'_> {
         Ok(NextSegment { segment: identity.segment + 1, generation, previous_length: u64::from(end) })
     }
 
-    /// Not synced: whether the removal or the segment that takes the name is durable first, neither holds a frame.
+    /// No sync is needed: neither the removed segment nor the one that reuses its name contains a frame, so their order
+    /// on disk does not matter.
     fn remove(&self, path: &Path) -> Result<(), StorageError> {
         self.disk.remove(path).map_err(StorageError::io("removing", path))
     }
@@ -351,8 +352,8 @@ fn take(view: &mut LogView, record: &Record<Bytes>, place: FrameLocation) -> Res
     }
 }
 
-/// Writes data that may not be durable once more, and syncs it. After a failed fsync the kernel takes such pages for
-/// clean, so a sync alone would never write them.
+/// Rewrites and syncs data that may not be durable. After a failed fsync the kernel treats such pages as clean, so a
+/// sync alone would never write them.
 fn write_again(segment: &SegmentFile, bytes: &[u8], durable: u32, end: u32) -> Result<(), StorageError> {
     let SegmentFile { path, file, .. } = segment;
     let from = u64::from(durable);

@@ -1,7 +1,8 @@
-//! Checks a whole log while its node runs. An open does not read old segments, so their damage would otherwise be
-//! found only when they are needed, when the peers' copies may be damaged too.
+//! Scrubs a whole log while its node runs. Opening the log skips old segments, so their damage would otherwise be found
+//! only when they are needed, by which time the peers' copies may be damaged too.
 //!
-//! After damage the check continues with the next segment, since an unrepairable one must not hide others.
+//! After finding damage, the scrub continues with the next segment, so that an unrepairable segment does not hide
+//! others.
 
 use super::disk::Disk;
 use super::error::{Corruption, CorruptionKind, StorageError};
@@ -39,8 +40,8 @@ impl ScrubReport {
 }
 
 impl Scrub {
-    /// Checks every frame and seal and how the segments follow each other. `goes_on` is called between two files and
-    /// may block; `None` if it returned false. Blocks on the disk.
+    /// Verifies every frame, its authentication tag, and the continuity of the segments. `goes_on` is called between
+    /// files and may block. Returns `None` if it returned false. Blocks on disk I/O.
     pub fn run(&self, mut goes_on: impl FnMut() -> bool) -> Result<Option<ScrubReport>, StorageError> {
         let (mut checked, mut from) = (ScrubReport::default(), None);
         loop {

@@ -1,4 +1,4 @@
-//! One segment as a file: names, headers, whole reads, single entries.
+//! Access to one segment file: its name, header, whole contents and single entries.
 
 use super::disk::{Disk, DiskFile};
 use super::error::{CorruptionKind, StorageError};

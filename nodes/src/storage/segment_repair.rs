@@ -1,18 +1,19 @@
-//! Repairs a damaged segment of history in its place while the node runs. Raft does not need it, so nothing waits for
-//! it and later segments are not rewritten.
+//! Repairs a damaged history segment in place while the node runs. Raft does not need the segment, so nothing waits for
+//! the repair, and later segments are not rewritten.
 //!
 //! ```text
-//!   the damaged file ─▶ what is intact of it, and holes ─▶ entries of peers for the holes
-//!   none, or no header ─▶ all of it is one hole ─▶          │
-//!        └─▶ a file of the same length that ends where the next segment begins, beside the log
-//!                   └─▶ all history with it in its place is judged (node/segment_repairer.rs) ─▶ renamed over the damaged one
+//!   damaged file ───────────▶ intact parts and holes ─┬─▶ fill the holes with entries from peers
+//!   no file, or no header ──▶ one hole ───────────────┘     │
+//!        ┌──────────────────────────────────────────────────┘
+//!        └─▶ write a file of the same length, next to the log, that ends where the next segment begins
+//!              └─▶ verify the history with it in place (node/segment_repairer.rs) ─▶ rename it over the damaged one
 //! ```
 //!
-//! The new file has a key of its own, so that no key seals two contents. It is put into place only if it ends in the
-//! state and with the length that the next header names. If its own header is lost, the previous segment (or the
-//! record of retired ones) says how it began. The records besides entries follow from that (pieces.rs). Two
-//! neighbours without headers, or a hole with unknown records, cannot be repaired here: restore the file from a copy
-//! (the archive's has the same bytes).
+//! The new file has its own key, so that no key encrypts two different contents. It is installed only if its final
+//! state and length match the next segment's header. If its own header is lost, its initial state comes from the
+//! previous segment or the record of retired segments. The records other than entries are derived from these states
+//! (pieces.rs). Two adjacent segments without headers, or a hole with unknown records, cannot be repaired here: restore
+//! the file from a copy (the archive's copy is identical).
 
 mod overlay_disk;
 mod pieces;
@@ -67,7 +68,8 @@ enum SegmentCondition {
 }
 
 impl SegmentRepair {
-    /// Begins a repair; `None` if it cannot be repaired here. Blocks on the disk, as everything here.
+    /// Starts a repair, or returns `None` if the segment cannot be repaired here. Like all functions here, it blocks on
+    /// disk I/O.
     pub fn begin(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
@@ -132,7 +134,7 @@ impl SegmentRepair {
         }
     }
 
-    /// The first and the last entry that peers gave.
+    /// The first and last entries fetched from peers.
     #[must_use]
     pub fn given(&self) -> Option<(LogIndex, LogIndex)> {
         let mut given = self.holes().flat_map(|hole| &hole.entries).map(|entry| entry.at.index);
@@ -186,14 +188,14 @@ impl RepairedSegment {
         history.on(Arc::new(OverlayDisk { disk: Arc::clone(&self.disk), path, with }))
     }
 
-    /// Puts it into its place.
+    /// Replaces the damaged segment with this one.
     pub fn install(self) -> Result<(), StorageError> {
         let (disk, path) = (&*self.disk, &self.path);
         let kept = self.damaged.as_ref().map_or(Ok(()), |damaged| keep_damaged(disk, path, damaged));
         kept.and_then(|()| rename_durably(disk, &self.temporary, path)).inspect_err(|_| self.discard())
     }
 
-    /// Removes it, since its entries are false or the disk is full.
+    /// Removes the file, because its entries are invalid or the disk is full.
     pub fn discard(&self) {
         if let Err(error) = remove_if_there(&*self.disk, &self.temporary) {
             tracing::warn!(%error, "cannot remove a temporary repair file");

@@ -1,8 +1,8 @@
-//! Writes the log: seals records into frames, and begins new segments.
+//! Writes the log: encrypts records into frames, and starts new segments.
 //!
-//! A segment begins at an open, at a truncation (both are new generations), when the last one is full, and after a
-//! jump to a purge floor past the last entry. It begins only after the previous one is completely durable. It gets
-//! frames only after its own header and name are durable and newest_segment.rs recorded it.
+//! A new segment starts on open and on truncation (both start a new generation), when the current one is full, and
+//! after a jump to a purge floor past the last entry. It starts only after the previous one is completely durable. It
+//! receives frames only after its own header and name are durable and newest_segment.rs has recorded it.
 
 use super::disk::Disk;
 use super::error::StorageError;
@@ -43,9 +43,9 @@ pub(super) struct SegmentWriter {
     written: u32,
     durable: u32,
     counter: u32,
-    /// The last record was a jump to a purge floor past the last entry, so the next record begins a segment. This
-    /// keeps indices within a segment consecutive, so that missing frames between two entries can be recognised as
-    /// entries by their number.
+    /// The last record was a jump to a purge floor past the last entry, so the next record starts a segment. This keeps
+    /// indices within a segment consecutive, so that missing frames between two entries can be recognized as entries by
+    /// their count.
     jumped: bool,
 }
 

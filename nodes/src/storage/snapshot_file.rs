@@ -1,10 +1,10 @@
-//! Snapshots as files, each complete or absent.
+//! Stores snapshots as files, atomically.
 //!
-//! A snapshot is written to a temporary file, synced, renamed, and its name synced; so a file with a snapshot's name
-//! is complete, and any damage came later. The last two are kept. A damaged one is renamed, so that it does not count
-//! as the newest, and removed once there is a newer one.
+//! A snapshot is written to a temporary file, synced and renamed, and then its directory is synced. A file with a
+//! snapshot's name was therefore complete, and any damage occurred later. The last two snapshots are kept. A damaged
+//! one is renamed so that it does not count as the newest, and is removed once there is a newer one.
 //!
-//! On a disk that fills up the log has priority: snapshots that would use its reserved space are refused.
+//! When the disk fills up, the log has priority: snapshots that would use its reserved space are refused.
 
 use super::disk::{Disk, DiskFile};
 use super::error::{CorruptionKind, StorageError};
@@ -29,10 +29,10 @@ use std::sync::Arc;
 
 /// How many snapshots are kept: the newest, and one in case the newest is damaged.
 const KEPT: usize = 2;
-/// The ending of the name of a snapshot of another level.
+/// The file name suffix of a snapshot of a different feature level.
 const OTHER_LEVEL: &str = "snap.other-level";
 
-/// Whose snapshots, where, and with which keys.
+/// The owner, location and keys of the snapshots.
 #[derive(Clone, Debug)]
 pub struct SnapshotOptions {
     /// The snapshots' own directory; created if missing.
@@ -40,7 +40,7 @@ pub struct SnapshotOptions {
     pub cluster: ClusterId,
     pub node: NodeId,
     pub keys: SegmentKeys,
-    /// What must stay free on the disk, in bytes: the log's.
+    /// The bytes that must stay free on the disk for the log.
     pub reserve_bytes: u64,
 }
 
@@ -61,10 +61,10 @@ pub struct StoredSnapshot {
     pub state: Vec<u8>,
 }
 
-/// The newest snapshot that is whole, and what was wrong with newer ones.
+/// The newest intact snapshot, and the errors of any newer ones.
 ///
-/// With an older one, the caller must check that the log still contains the entries after it: raft does not replay
-/// entries at or below the purge floor.
+/// If it is not the newest snapshot, the caller must check that the log still contains the entries after it: Raft does
+/// not replay entries at or below the purge floor.
 #[derive(Debug, Default)]
 pub struct SnapshotLoad {
     pub snapshot: Option<StoredSnapshot>,
@@ -72,7 +72,8 @@ pub struct SnapshotLoad {
 }
 
 impl SnapshotFiles {
-    /// Opens the directory and removes incomplete files of a crash. Blocks on the disk, as everything here.
+    /// Opens the directory and removes incomplete files left by a crash. Like all functions here, it blocks on disk
+    /// I/O.
     pub fn open(
         disk: Arc<dyn Disk>,
         entropy: Arc<dyn Entropy>,
@@ -102,8 +103,7 @@ impl SnapshotFiles {
         SnapshotFiles { disk, entropy, options, saving: Mutex::new(()) }
     }
 
-    /// Saves a snapshot of the state at `index`. When this returns it is durable, and older ones beyond the one before
-    /// it are removed.
+    /// Durably saves a snapshot of the state at `index`, and removes all older snapshots except the previous one.
     pub fn save(&self, index: LogIndex, meta: &[u8], state: &[u8]) -> Result<(), StorageError> {
         let piece = |offset: u64, length: usize| {
             let start = offset as usize;
@@ -146,7 +146,7 @@ impl SnapshotFiles {
         rename_durably(&*self.disk, &temporary, path)
     }
 
-    /// Loads the newest snapshot that is whole.
+    /// Loads the newest intact snapshot.
     pub fn load_newest(&self) -> Result<SnapshotLoad, StorageError> {
         let mut loaded = SnapshotLoad::default();
         for index in self.indices()?.into_iter().rev() {

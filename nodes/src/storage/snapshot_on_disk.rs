@@ -152,7 +152,7 @@ fn part_offset(number: u64) -> u64 {
     SNAPSHOT_HEADER_BYTES as u64 + number * (PART_BYTES + PART_OVERHEAD_BYTES) as u64
 }
 
-/// The ending of a damaged snapshot's name.
+/// The file name suffix of a damaged snapshot.
 pub(super) const DAMAGED: &str = "snap.damaged";
 
 /// Renames a damaged snapshot, so that raft neither installs nor sends it.

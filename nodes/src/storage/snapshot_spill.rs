@@ -33,7 +33,7 @@ pub struct TransferName {
     pub total: u64,
 }
 
-/// The pieces kept so far. Blocks on the disk, as everything here.
+/// The chunks stored so far. All methods block on disk I/O.
 pub struct Spill {
     disk: Arc<dyn Disk>,
     snapshot: SnapshotOnDisk,
@@ -127,7 +127,7 @@ impl Spill {
         offset == self.kept && length as u64 == left.min(PIECE_BYTES as u64)
     }
 
-    /// Keeps the next piece, for which [`Spill::follows`] holds.
+    /// Stores the next chunk, for which [`Spill::follows`] must be true.
     pub fn add(&mut self, piece: &[u8]) -> Result<(), StorageError> {
         self.snapshot.write_part(self.kept / PIECE_BYTES as u64, piece.to_vec())?;
         self.kept += piece.len() as u64;

@@ -1,16 +1,19 @@
-//! Replay snapshots: states of the projector at past entries, so that reading the past need not begin at the first entry.
+//! Replay snapshots ("points" in this module): projector states at past entries, so that a history query need not
+//! replay from the first entry.
 //!
 //! ```text
-//!   starting-points/<index>-<log time>-<position>.point       thinned with age (spacing.rs)
-//!   starting-points/<index>-<log time>-<position>.pinned      an operator asked for it, so it stays
+//!   starting-points/<index>-<log time>-<position>.point       thinned out with age (spacing.rs)
+//!   starting-points/<index>-<log time>-<position>.pinned      requested by an operator, and never thinned out
 //!
-//!   file = a snapshot file of node 0;   meta = postcard(leaf of the entry, frontier of the log's tree, place of the entry)
+//!   file = a snapshot file of node 0;   meta = postcard(entry's leaf, frontier of the log's tree, entry's location)
 //! ```
 //!
 //! - They are derived from the log, and may be deleted at any time.
-//! - A name only helps to choose. What counts is sealed, and is compared with the log before it is used.
-//! - A point stands at a batch, and is used only if the log has the same batch there. A batch names its node's random
-//!   boot number and the leader's time, so a history that a restore replaced does not have it.
+//! - The file name is only a hint for selection. The authoritative values are authenticated, and are compared with the
+//!   log before use.
+//! - A replay snapshot is taken at a batch, and is used only if the log has the same batch at that index. A batch
+//!   includes its node's random boot number and the leader's time, so a history that a restore replaced cannot contain
+//!   it.
 
 mod spacing;
 
@@ -45,7 +48,7 @@ const THINNED: &str = "point";
 const PINNED: &str = "pinned";
 /// A point is written only if the disk has room for this many, so that raft's next snapshot still fits.
 const ROOM_FACTOR: u64 = 3;
-/// A writer waits for another one in steps of this time, so often.
+/// The interval and the number of attempts with which a writer waits for another writer.
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 const LOCK_TRIES: u32 = 600;
 
@@ -60,7 +63,7 @@ pub struct StartingPoints {
     archives: Vec<PathBuf>,
 }
 
-/// What the name of a point's file says.
+/// The fields in a replay snapshot's file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PointName {
     /// The last entry that its state contains.
@@ -89,7 +92,7 @@ pub struct Binding {
     pub place: Option<EntryPlace>,
 }
 
-/// An open point with a valid seal.
+/// An open replay snapshot with an authenticated header.
 pub struct OpenPoint {
     file: SnapshotOnDisk,
     pub binding: Binding,
@@ -146,8 +149,8 @@ impl StartingPoints {
         points
     }
 
-    /// The newest usable point whose index and log time are early enough, as `read` gives it. `entry_at` reads an entry
-    /// of the log, if the log is so long. `passed_over` is told of points that cannot be used.
+    /// Returns the newest usable replay snapshot whose index and log time are early enough, as loaded by `read`.
+    /// `entry_at` reads a log entry, if the log is long enough. `passed_over` is called for each unusable snapshot.
     pub fn newest<T, E>(
         &self,
         is_early: impl Fn(LogIndex, Timestamp) -> bool,
@@ -167,7 +170,7 @@ impl StartingPoints {
             match found {
                 Ok(Some(found)) => return Ok(Some(found)),
                 Ok(None) => {}
-                // Its node thinned it meanwhile.
+                // The node removed it in the meantime.
                 Err(PointError::Unreadable(StorageError::Io { source, .. }))
                     if source.kind() == ErrorKind::NotFound => {}
                 Err(error) => passed_over(point, error),
@@ -198,8 +201,8 @@ impl StartingPoints {
         remove_if_there(&*self.disk, &point.path)
     }
 
-    /// Removes the points that lie too close for their age, and moves those that are no longer recent to the archive.
-    /// The log ends at `through`.
+    /// Removes replay snapshots that are too close together for their age, and moves those that are no longer recent to
+    /// the archive. The log ends at `through`.
     pub fn thin(&self, through: LogIndex) -> Result<(), PointError> {
         let points = self.list(through);
         let Some(spacing) = Spacing::of(&points, through) else { return Ok(()) };

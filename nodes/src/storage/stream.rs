@@ -36,7 +36,7 @@ pub(super) enum StreamItem {
     Record(Record<Bytes>, u32),
     /// The segment ends here, at a frame's end.
     End,
-    /// Nothing intact is at the stream's offset, and nothing after it says that it ever reached the disk.
+    /// The data at the stream's offset is damaged, and no later frame shows that it was ever durable.
     TornTail(FrameDamage),
 }
 

@@ -1,7 +1,7 @@
-//! What the log holds above its purge floor, in memory: positions of all entries, and the bodies of recent ones.
+//! The in-memory view of the log above its purge floor: the positions of all entries, and the bodies of recent ones.
 //!
-//! Invariants: `slots` has no holes and begins at `first`; entries from `cached_from` on hold their body; a slot
-//! without a body has a place on disk.
+//! Invariants: `slots` is contiguous and starts at `first`; entries from `cached_from` on have their body in memory; a
+//! slot without a body has a location on disk.
 
 use super::error::StorageError;
 use super::gaps::Gap;

@@ -1,9 +1,8 @@
-//! The one thread that writes.
+//! The log's single writer thread.
 //!
-//! Group commit by natural batching: it takes everything that is queued, writes once, syncs once, and only then calls
-//! back. While it syncs, the next group gathers. Records that nobody waits for are delayed a little, so that they are
-//! written together with others, and only in their latest version. After the first failure it writes nothing any
-//! more.
+//! It uses group commit: it takes everything that is queued, writes once, syncs once, and only then runs the callbacks.
+//! The next group accumulates during the sync. Records that no caller waits for are delayed briefly, so that they are
+//! written together with others, and only in their latest version. After the first failure, it writes nothing more.
 
 use super::error::{PoisonError, StorageError};
 use super::poison::Poison;

@@ -1,8 +1,8 @@
-//! The checks before P-384, in this order: ticket, mac, hardware key, whether it was answered or is in progress, bucket per device
-//! (protocol.md rule 15).
+//! The cheap checks that precede P-384 work, in this order: ticket, MAC, hardware key, duplicate detection, and the
+//! per-device rate limit (protocol.md rule 15).
 //!
-//! Invariants: an unknown device takes the same time and gets the same answer as a bad mac (rule 16); a repetition
-//! costs its source a token, and neither a P-384 operation nor a token of the device.
+//! Invariants: an unknown device takes the same time and gets the same reply as a bad MAC (rule 16); a duplicate costs
+//! its source one rate-limit token, but no P-384 operation and none of the device's tokens.
 
 use crate::bus::Outgoing;
 use crate::ingress::buckets::{Buckets, PairBuckets, Rate};
@@ -26,8 +26,8 @@ use std::sync::Arc;
 
 /// Authentic activations of one device: mistyped codes and retries.
 const RATE: Rate = Rate { burst: 12, every_millis: 10_000 };
-/// Further activations of a cloned device, which are opened only to find the one with the owner's code. Otherwise the re-keys of
-/// many copies would keep it out.
+/// Additional activations of a cloned device, which are decrypted only to find the one with the owner's code. Otherwise
+/// the re-keys of many clones would lock the owner out.
 const CONTESTED_RATE: Rate = Rate { burst: 64, every_millis: 500 };
 const DEVICES_MAX: usize = 65_536;
 /// Repetitions of an activation, which anybody can send while its ticket is valid.
@@ -51,7 +51,7 @@ pub struct CheckedActivation {
     /// What the ticket was checked against.
     pub generation: Generation,
     pub stamp: Timestamp,
-    /// Those with the same transcript that come meanwhile.
+    /// Collects duplicates with the same transcript that arrive in the meantime.
     pub first: FirstActivation,
     /// It is above the device's rate limit, and passes only with the code of the device's license.
     pub needs_own_code: bool,
@@ -59,7 +59,7 @@ pub struct CheckedActivation {
 
 type FirstActivation = FirstRequest<[u8; 32], InboundMessage>;
 
-/// What the projector says about the device of an activation.
+/// The projector's state for the device of an activation.
 struct View {
     generation: Generation,
     stamp: Timestamp,
@@ -75,8 +75,8 @@ struct KnownDevice {
 
 enum Failure {
     Refused(RejectionReason),
-    /// The device is unknown, or the mac is wrong. The ticket proves that the sender heard from the cluster after
-    /// this index.
+    /// The device is unknown, or the MAC is wrong. The ticket proves that the sender contacted the cluster after this
+    /// index.
     NotAuthentic {
         heard_after: LogIndex,
     },
@@ -146,7 +146,7 @@ impl Gates {
         })
     }
 
-    /// Passes only new activations: repetitions get the kept answer, or wait for the one in progress. The flag is
+    /// Passes only new activations. Duplicates get the cached reply, or wait for the one in progress. The boolean is
     /// [`CheckedActivation::needs_own_code`].
     fn once(
         &mut self,
@@ -187,7 +187,7 @@ impl Gates {
         let is_contested = |fold: &Projector| fold.device(slot).is_some_and(|device| device.is_contested());
         if is_above_limit && !(self.context.projector.read(is_contested) && self.contested.take(device, now))
         {
-            // It was decrypted in vain, so it counts against the source.
+            // The decryption was wasted, so it counts against the source.
             self.context.failures.note(&received, now);
             let refused = received.refused(RejectionReason::RateExceeded);
             admitted.answers.extend(self.context.refuse_device(refused, device));
@@ -196,7 +196,7 @@ impl Gates {
         Some((received, first, is_above_limit))
     }
 
-    /// Whether a kept answer still agrees with the log's state.
+    /// Whether a cached reply is still consistent with the current state.
     fn still_holds(&self, said: &AnswerBasis, slot: Slot, kept: Option<&Grant>, transcript: &[u8]) -> bool {
         match said {
             AnswerBasis::Granted(epoch) => kept.is_some_and(|grant| grant.epoch == *epoch),
@@ -207,7 +207,7 @@ impl Gates {
         }
     }
 
-    /// Checks ticket and mac. Returns the device's key, and the index after which the sender heard from the cluster.
+    /// Checks the ticket and MAC. Returns the device's key, and the index after which the sender contacted the cluster.
     fn check(
         &self,
         received: &InboundMessage,
@@ -269,7 +269,7 @@ fn device_of(received: &InboundMessage) -> Option<DeviceId> {
 }
 
 impl CheckedActivation {
-    /// Refuses all waiting messages, unsealed.
+    /// Rejects all waiting messages with an unencrypted reply.
     pub fn unavailable(self, context: &IngressContext) -> Vec<Outgoing> {
         let all = std::iter::once(self.received).chain(self.first.companions());
         all.filter_map(|received| context.refuse(received.refused(RejectionReason::Unavailable))).collect()

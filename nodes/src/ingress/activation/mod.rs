@@ -1,17 +1,17 @@
-//! Activations and re-keys: three gates, then P-384 on its own threads, then the log.
+//! Handles activations and re-keys: cheap checks first, then P-384 work on dedicated threads, then the log.
 //!
 //! ```text
 //!   message ─▶ gates.rs ──▶ │ open.rs, on a P-384 thread │ ──▶ wrap, propose ──▶ batch
 //!               ticket      │ signature, HPKE            │                         │
-//!               mac         │ code, fingerprint, suite   │                         ▼
-//!               answered or under way                           grant: what apply kept
-//!               bucket                                                            │
-//!   answer ◀── seal, license token (a P-384 thread) ◀────────────────────────────┘
+//!               MAC         │ code, fingerprint, suite   │                         ▼
+//!               duplicates                                         grant, as stored by the projector
+//!               rate limit                                                         │
+//!   reply ◀── encrypt, license token (on a P-384 thread) ◀─────────────────────────┘
 //! ```
 //!
-//! Invariants: no P-384 before all gates (protocol.md rule 15); after the message was opened, refusals are sealed,
-//! and all refused codes get the same answer (rule 16); a repeated transcript is neither opened while the first is in
-//! progress, nor proposed once it was granted.
+//! Invariants: no P-384 work happens before all checks pass (protocol.md rule 15); once the message is decrypted,
+//! rejections are encrypted, and all rejected codes get the same reply (rule 16); a duplicate transcript is neither
+//! decrypted while the first is in progress, nor proposed after it was granted.
 
 mod gates;
 mod open;
@@ -41,7 +41,7 @@ use projector::outcome::{Grant, Outcome};
 use projector::{Projector, features};
 use std::sync::Arc;
 
-/// Proposals of one message, if others take the epoch first.
+/// The maximum number of proposals for one message, if other requests take the epoch first.
 pub(super) const ATTEMPTS_MAX: u32 = 3;
 
 pub(super) struct Activations {
@@ -71,7 +71,7 @@ impl Activations {
     /// `expired` says that the message has waited long enough for this node to catch up.
     pub fn admit(&mut self, received: InboundMessage, expired: bool, admitted: &mut AdmissionOutput) {
         let Some(gated) = self.gates.pass(received, expired, admitted) else { return };
-        // A refused closure would be dropped with the message that it owns, so the place is reserved first.
+        // Reserve the pool slot first, since a rejected closure would be dropped with the message that it owns.
         let Ok(place) = self.context.pool.reserve(Work::Open) else {
             return admitted.answers.extend(gated.unavailable(&self.context));
         };
@@ -85,7 +85,7 @@ impl ActivationWaiter {
         &self.received
     }
 
-    /// What was granted for this transcript before, and the moment of this node's fold.
+    /// The earlier grant for this transcript, and the index and time of this node's projector.
     fn kept(&self, context: &IngressContext) -> Option<(Moment, Box<Grant>)> {
         context.projector.read(|fold| {
             let grant = fold.device(self.slot)?.activated_before(&self.verified.transcript)?;
@@ -93,7 +93,7 @@ impl ActivationWaiter {
         })
     }
 
-    /// Proposes the activation with the epoch that this node expects, or with the one that apply named.
+    /// Proposes the activation with the epoch that this node expects, or with the one that the projector returned.
     fn propose(mut self, context: &Arc<IngressContext>, expected: Option<Epoch>) -> Vec<Outgoing> {
         if let Some(trace) = &mut self.received.trace {
             trace.propose();
@@ -115,7 +115,7 @@ impl ActivationWaiter {
         context.propose(seen, event, tag, EventWaiter::Activation(Box::new(self)))
     }
 
-    /// The agent's abilities and its hardware key, for the log, once all members know that event.
+    /// The events that log the agent's capabilities and hardware key, once all members support them.
     fn abilities(&self, context: &IngressContext) -> Vec<Event> {
         let VerifiedActivation { device, offered, ticket, body, .. } = &self.verified;
         let (device, boot) = (*device, body.boot);
@@ -137,7 +137,7 @@ impl ActivationWaiter {
     fn event(&self, context: &IngressContext, epoch: Epoch) -> DeviceActivated {
         let VerifiedActivation { device, offered, ticket, body, exporter, transcript, signature } =
             &self.verified;
-        // The code, the record and the components were judged before.
+        // The code, the record and the components have already been checked.
         let ActivationBody {
             boot,
             boot_count,
@@ -174,7 +174,7 @@ impl ActivationWaiter {
         }
     }
 
-    /// Answers with the outcome. A grant is sealed on a P-384 thread, since it brings a license token.
+    /// Replies with the outcome. A grant is encrypted on a P-384 thread, since it includes a license token.
     pub fn settle(self, context: &Arc<IngressContext>, moment: Moment, outcome: Outcome) -> Vec<Outgoing> {
         match outcome {
             Outcome::Activated(grant) => {
@@ -209,13 +209,14 @@ impl ActivationWaiter {
         self.seal(context, grant.granted, &answer, &AnswerBasis::Granted(grant.epoch))
     }
 
-    /// Refuses all waiting messages, unsealed.
+    /// Rejects all waiting messages with an unencrypted reply.
     pub fn unavailable(self, context: &IngressContext) -> Vec<Outgoing> {
         let all = std::iter::once(self.received).chain(self.first.companions());
         all.filter_map(|received| context.refuse(received.refused(RejectionReason::Unavailable))).collect()
     }
 
-    /// Refuses with a sealed answer. It counts against source and device, since the device signed the request.
+    /// Rejects with an encrypted reply. This counts against both source and device, since the device signed the
+    /// request.
     fn refuse(self, context: &IngressContext, reason: RejectionReason) -> Vec<Outgoing> {
         // The transcript identifies an activation (rule 17), so a repetition, by the agent or by an attacker who
         // captured it, does not count as another guess. A guess that had to wait first still counts once.
@@ -242,7 +243,7 @@ impl ActivationWaiter {
         self.seal(context, index, &Answer::Refused(told), &AnswerBasis::Refused(code, boot, judged))
     }
 
-    /// Answers all waiting messages, each with an answer bound to its own request, and keeps the answers.
+    /// Replies to all waiting messages, binding each reply to its own request, and caches the replies.
     fn seal(
         self,
         context: &IngressContext,

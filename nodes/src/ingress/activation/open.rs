@@ -1,4 +1,4 @@
-//! Runs on a P-384 thread: checks the signature, opens the message, and judges it.
+//! Verifies, decrypts and validates an activation, on a P-384 thread.
 
 use super::ActivationWaiter;
 use super::gates::CheckedActivation;
@@ -16,7 +16,7 @@ use events::vocabulary::{ActivationLost, Event, TamperReported};
 use projector::Projector;
 use std::sync::Arc;
 
-/// Opens, judges and proposes an activation, or refuses it.
+/// Decrypts and validates an activation, and then proposes or rejects it.
 pub fn run(context: &Arc<IngressContext>, gated: CheckedActivation) {
     let span = gated.received.trace.as_ref().map(|trace| trace.admission());
     let entered = span.as_ref().map(tracing::Span::enter);
@@ -109,8 +109,8 @@ fn report_lost_activation(context: &IngressContext, waiter: &ActivationWaiter) {
     }
 }
 
-/// Compares the hardware that the device names with what was burned, by its lot's policy. An OTP record that differs
-/// from the manifest is refused as a foreign board is.
+/// Compares the hardware that the device reports with what was provisioned, using its lot's policy. An OTP record that
+/// differs from the manifest is rejected like a foreign board.
 fn compare_hardware(fold: &Projector, slot: Slot, verified: &VerifiedActivation) -> Comparison {
     let nothing = Comparison { mismatched: Vec::new(), passes: false };
     let Some(device) = fold.device(slot) else { return nothing };
@@ -122,11 +122,11 @@ fn compare_hardware(fold: &Projector, slot: Slot, verified: &VerifiedActivation)
     Comparison { passes: compared.passes && device.record() == verified.body.record, ..compared }
 }
 
-/// The device signed that its hardware changed, which is reported as tampering. The limits of tamper reports apply,
-/// since the owner of a terminal can sign without end. If the queue is full, the refusal is counted nevertheless.
+/// Reports tampering after the device signed a request with changed hardware. The tamper report rate limits apply,
+/// since a terminal's owner can sign any number of requests. If the queue is full, the rejection is still counted.
 fn report(context: &IngressContext, waiter: &ActivationWaiter) {
     let born = |fold: &Projector| fold.device(waiter.slot).map(|device| (device.lot(), device.record()));
-    // The record that the factory burned into the signing device, not the one that it claims.
+    // Use the record that the factory provisioned for the signing device, not the one that it claims.
     let Some((lot, record)) = context.projector.read(born) else { return };
     let (reason, now) = (TamperReason::ComponentMismatch, context.now_millis());
     let mut book = context.tamper.lock();

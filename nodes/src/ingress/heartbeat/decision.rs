@@ -1,4 +1,4 @@
-//! What becomes of an authentic heartbeat, by the applied state.
+//! Decides how to handle an authentic heartbeat, based on the applied state.
 
 use crate::egress::verdict::{directive, interval_millis};
 use crate::ingress::Patience;
@@ -17,11 +17,11 @@ const BEATS_BURST: u32 = 32;
 /// A routine heartbeat may wait for this fraction of its interval.
 const BUDGETS_PER_INTERVAL: u64 = 120;
 
-/// What becomes of an authentic heartbeat.
+/// How an authentic heartbeat is handled.
 pub(super) enum Decision {
     Propose(BatchPlacement),
     Answer(VerdictBody),
-    /// It was answered long ago. A copy that lags must hear that too, so it gets a verdict.
+    /// The heartbeat was answered long ago. It still gets a verdict, since a lagging clone must receive one too.
     AnswerAndCharge {
         verdict: VerdictBody,
         /// As for [`Decision::Replay`].
@@ -53,7 +53,7 @@ pub(super) struct BatchPlacement {
     pub budget: Duration,
 }
 
-/// Decides what becomes of a heartbeat whose tag verified.
+/// Decides how to handle a heartbeat whose tag has been verified.
 pub(super) fn decide(
     fold: &Projector,
     heartbeat: &VerifiedHeartbeat,
@@ -76,7 +76,7 @@ pub(super) fn decide(
         let favour = if device.is_licensed() { Favour::Favoured } else { Favour::Common };
         let interval = u64::from(interval(fold, &device, epoch));
         let rate = Rate { burst: BEATS_BURST, every_millis: interval / 2 };
-        // A person may wait for a command or a challenge to arrive.
+        // A user may be waiting for a command or a challenge to arrive.
         let is_awaited = device.directive().is_some() || !device.asks(epoch).is_empty();
         let budget = Duration::from_millis(if is_awaited { 0 } else { interval / BUDGETS_PER_INTERVAL });
         Decision::Propose(BatchPlacement {
@@ -103,8 +103,8 @@ pub(super) fn decide(
     }
 }
 
-/// Whether the columns of a batch hold all that the heartbeat says. Of a routine heartbeat the log keeps only its row,
-/// so each field of the body is either compared here, in the row, or may be lost.
+/// Whether a batch row can represent the whole heartbeat. The log keeps only the row of a routine heartbeat, so each
+/// field of the body is either compared here, stored in the row, or safe to lose.
 fn says_nothing_new(device: &DeviceView<'_>, heartbeat: &VerifiedHeartbeat) -> bool {
     // `condition` is in the row. `number` and `uptime_seconds` differ in each heartbeat, and are not kept.
     let HeartbeatBody { firmware, obeyed, condition: _, number: _, uptime_seconds: _ } = heartbeat.body;

@@ -11,7 +11,7 @@ fn a_queue() -> Queue<&'static str, u32> {
     Queue::new(QueueLimits { rows_max: 8, events_max: 4 })
 }
 
-/// Every token is there.
+/// A rate limit that always allows the message.
 fn free<R>() -> RateCharge<impl FnOnce() -> bool, impl FnOnce(&R) -> bool> {
     RateCharge { new: || true, again: |_: &R| true }
 }

@@ -1,4 +1,4 @@
-//! Fills the folder of an unfinished backup, and shares files with the previous one where it can.
+//! Copies files into an unfinished backup, hard-linking to the previous backup where possible.
 
 use super::files::{self, files_below};
 use super::listing::{SourceFile, list_one_moment, open_as_listed};
@@ -11,9 +11,9 @@ use crate::storage::retention::{MANIFEST_FILE, Manifest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// How often the copy begins again because the node removed a file. Each attempt keeps what the earlier ones copied.
+/// The maximum number of restarts because the node removed a file. Each attempt keeps what earlier ones copied.
 const ATTEMPTS_MAX: usize = 20;
-/// Each backup reads about this much of the previous one again, or one part in [`SHARES_MAX`] if that is more.
+/// Each backup re-verifies about this many bytes of the previous one, or one part in [`SHARES_MAX`] if that is more.
 const VERIFIED_BYTES: u64 = 64 * 1024 * 1024;
 const SHARES_MAX: u64 = 256;
 
@@ -54,7 +54,7 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    /// Returns the bytes of all files.
+    /// Copies a consistent set of files, and returns their total size in bytes.
     pub fn copy_one_moment(
         &mut self,
         config: &NodeConfig,

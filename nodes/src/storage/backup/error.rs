@@ -1,4 +1,4 @@
-//! Why a backup or a restore fails, and what to do then.
+//! Backup and restore errors, with advice on how to recover.
 
 use crate::storage::error::StorageError;
 use events::ids::{ClusterId, LogIndex, NodeId};

@@ -40,15 +40,15 @@ pub(super) fn files_below(dir: &Path) -> Result<Vec<(PathBuf, Metadata)>, Storag
     Ok(found)
 }
 
-/// Copies as many bytes as `metadata` says to a new file, durably, and returns their digest. The copy gets the time of the
-/// original last, so a copy with that time is complete.
+/// Durably copies the number of bytes given in `metadata` to a new file, and returns their digest. The original's
+/// modification time is set last, so a copy with that time is complete.
 pub(super) fn copy(from: &File, metadata: &Metadata, to: &Path) -> Result<String, StorageError> {
     make_way(to)?;
     let copied = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to).and_then(|file| {
         fileio::owner::inherit(&file, to);
         let (digest, _) = pipe(&mut from.take(metadata.len()), &mut &file)?;
         file.sync_data()?;
-        // Some file systems keep no times. Then each backup copies everything.
+        // Some file systems do not store modification times. Each backup then copies everything.
         let _ = file.set_modified(metadata.modified()?);
         Ok(digest)
     });
@@ -63,7 +63,7 @@ pub(super) fn link(from: &Path, to: &Path) -> Result<bool, StorageError> {
         return Ok(false);
     }
     std::fs::rename(&temporary, to).map_err(StorageError::io("renaming to", to))?;
-    // A rename does nothing if both names are of one file already.
+    // A rename does nothing if both names already link to the same file.
     make_way(&temporary).map(|()| true)
 }
 

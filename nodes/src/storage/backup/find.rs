@@ -1,4 +1,5 @@
-//! Chooses the backup to restore from a folder that holds one, those of one node, or those of several nodes.
+//! Selects the backup to restore from a directory that contains one backup, one node's backups, or several nodes'
+//! backups.
 
 use super::files::entries_of;
 use super::{
@@ -73,7 +74,7 @@ pub(super) fn node_folders_in(dir: &Path) -> Vec<PathBuf> {
     folders
 }
 
-/// Whether the error is about a key that was made after these. A lower number was retired.
+/// Whether the error concerns a key newer than those in `keys`. A missing key with a lower number was retired.
 pub(super) fn is_keyring_older(error: &StorageError, keys: &SegmentKeys) -> bool {
     matches!(error, StorageError::Key { source: HeaderKeyError::UnknownKey { id }, .. } if *id > keys.newest().id())
 }

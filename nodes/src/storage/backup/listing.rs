@@ -1,8 +1,8 @@
-//! Lists a running node's files as they are at one moment.
+//! Takes a consistent listing of a running node's files.
 //!
-//! The copy is what a power cut at that moment would leave. Segments only grow, so their lengths are enough. The files that
-//! say which segments and which snapshot count are replaced now and then. So the folders are listed until these files are
-//! the same before and after.
+//! The copy is crash-consistent: it matches what a power cut at that moment would leave. Segments only grow, so
+//! recording their lengths is enough. The files that determine the valid segments and snapshot are replaced
+//! occasionally, so the listing is repeated until those files are unchanged before and after it.
 
 use super::files::files_below;
 use super::take::LAST_BACKUP_FILE;
@@ -18,7 +18,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// These describe one installation. A restored archive gets a new id, so that it is not taken for the original.
+/// Files specific to one installation. A restored archive gets a new id, so that it is not mistaken for the original.
 pub(super) const NOT_BACKED_UP: [&str; 3] = [RESTORED_FILE, ARCHIVE_ID_FILE, LAST_BACKUP_FILE];
 
 /// A file of the node, as it was when it was listed.
@@ -38,7 +38,7 @@ impl SourceFile {
         self.name.parent() == Some(&Path::new(DATA).join(folder))
     }
 
-    /// Whether it says which segments count, or is the snapshot that the log continues.
+    /// Whether this file determines the valid segments, or is the snapshot that the log continues from.
     pub(super) fn defines_the_log(&self) -> bool {
         let is_beside_segments = self.is_in(LOG_FOLDER) || self.is_in(BACKFILL_FOLDER);
         (is_beside_segments && self.has_extension("json")) || self.is_in(SNAPSHOT_FOLDER)
@@ -75,7 +75,8 @@ fn list(name: &str, dir: &Path) -> Result<Vec<SourceFile>, StorageError> {
     Ok(found)
 }
 
-/// The files at one moment, those that are replaced soonest first. `None` if the node replaced one meanwhile.
+/// A consistent listing, with the files that are replaced soonest first. Returns `None` if the node replaced one
+/// meanwhile.
 pub(super) fn list_one_moment(config: &NodeConfig) -> Result<Option<Vec<SourceFile>>, StorageError> {
     let defining = |files: &[SourceFile]| -> BTreeMap<PathBuf, (u64, (i64, i64))> {
         let files = files.iter().filter(|file| file.defines_the_log());
@@ -98,8 +99,8 @@ pub(super) fn list_one_moment(config: &NodeConfig) -> Result<Option<Vec<SourceFi
     Ok((defining(&before) == defining(&after) && defining(&found) == defining(&after)).then_some(found))
 }
 
-/// Opens a file. Of one that only grows, the bytes at the listed moment count. Files that the log does not depend on are
-/// taken as they are now.
+/// Opens a file. For an append-only file, only the listed length is used. Files that the log does not depend on are
+/// taken in their current state.
 pub(super) fn open_as_listed(file: &SourceFile) -> Result<Option<(File, Metadata)>, StorageError> {
     let (source, now) = match File::open(&file.path).and_then(|source| Ok((source.metadata()?, source))) {
         Ok((now, source)) => (source, now),

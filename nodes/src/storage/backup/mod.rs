@@ -1,23 +1,23 @@
-//! Backups of one node: its data directory and its archive, copied while it runs.
+//! Online backups of one node's data directory and archive.
 //!
 //! ```text
 //!   DIR/node-1/000001-2026-12-25T030000Z/   a complete backup
 //!   DIR/node-1/000002-2026-12-26T030000Z/   the next one; unchanged files are hard links
 //!       data/  archive/                     the files, encrypted as on the node
-//!       SHA256SUMS                          as `sha256sum` prints it
-//!       backup.json                         whose and when, and the digest of that list; sealed with the keyring
-//!   DIR/node-1/unfinished/                  a backup that runs or was interrupted; the next one continues it
+//!       SHA256SUMS                          in `sha256sum` format
+//!       backup.json                         owner, time and digest of that list; authenticated with the keyring
+//!   DIR/node-1/unfinished/                  a running or interrupted backup; the next run resumes it
 //!   DIR/node-1/damaged.txt                  files that a check found damaged; the next backup replaces them
 //! ```
 //!
-//! | file | job |
+//! | File | Purpose |
 //! |---|---|
-//! | `store` | the folder of one node's backups: lock, owner, pruning |
-//! | `take`, `listing`, `copier` | takes a backup |
-//! | `find` | chooses the backup to restore |
-//! | `plan`, `sources` | what a restore keeps and what it leaves out |
-//! | `restore` | puts the files of a backup back |
-//! | `rebuild` | writes a new log from a backup, for any node and up to any entry |
+//! | `store` | Manages one node's backup directory: lock, ownership, pruning |
+//! | `take`, `listing`, `copier` | Take a backup |
+//! | `find` | Selects the backup to restore |
+//! | `plan`, `sources` | Determine what a restore keeps and what it omits |
+//! | `restore` | Copies a backup's files back |
+//! | `rebuild` | Writes a new log from a backup, for any node and up to any entry |
 
 mod copier;
 mod error;
@@ -62,13 +62,13 @@ const UNFINISHED_FOLDER: &str = "unfinished";
 const DATA: &str = "data";
 const ARCHIVE: &str = "archive";
 
-/// Is called with the work that is done, and with all work.
+/// A progress callback, called with the completed and the total amount of work.
 pub type ReportProgress<'a> = &'a mut dyn FnMut(u64, u64);
 
 /// The SHA-256 of each file in hexadecimal, by its path within the backup.
 type Digests = BTreeMap<PathBuf, String>;
 
-/// What `backup.json` says.
+/// The contents of `backup.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSummary {
     pub cluster: ClusterId,
@@ -178,7 +178,7 @@ fn read_summary(
     keys: &SegmentKeys,
 ) -> Result<BackupSummary, BackupError> {
     let file = dir.join(SUMMARY_FILE);
-    // Another cluster's seal cannot be checked, so the owner is compared first.
+    // Another cluster's HMAC cannot be verified, so compare the owner first.
     let text = read_part(dir, SUMMARY_FILE)?;
     let claimed = serde_json::Deserializer::from_slice(&text).into_iter::<BackupSummary>().next();
     let Some(Ok(claimed)) = claimed else { return Err(BackupError::DamagedList { file }) };

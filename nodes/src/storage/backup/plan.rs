@@ -1,4 +1,4 @@
-//! Finds out what a restore keeps and what it leaves out. It changes nothing.
+//! Plans a restore: determines what it keeps and what it omits, without changing anything.
 
 use super::find::node_folders_in;
 use super::restore::archives_set_aside;
@@ -218,7 +218,7 @@ impl LeftOut {
     }
 }
 
-/// None for what the cluster and its terminals do again by themselves.
+/// Returns `None` for routine events, which the cluster and its terminals generate again on their own.
 fn name_of_change(event: &Event) -> Option<String> {
     match event {
         Event::DeviceActivated(activated) if activated.code.is_none() => None,

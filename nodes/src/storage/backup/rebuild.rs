@@ -30,9 +30,9 @@ use events::log::record::{EntryBody, LogPosition, VoteRecord};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
-/// Each rebuild begins at the next multiple of this term.
+/// Each rebuild starts at the next term that is a multiple of this.
 const TERMS_APART: u64 = 10_000_000_000;
-/// The entry with the new members has one of the first so many terms from there. Elections have later ones.
+/// The number of terms from that multiple that are reserved for the new membership entry. Elections use later terms.
 pub const REBUILD_TERMS: u64 = 1_000_000;
 
 /// The members of the new cluster, as the body of a log entry.
@@ -69,7 +69,7 @@ pub fn rebuild(
     let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;
     let outcome = restoring.set_archive_aside()?;
     copy_snapshot(plan, config)?;
-    // Without their cursors, receivers would miss undelivered events, and would not be told of the restore.
+    // Without their cursors, webhook receivers would miss undelivered events, and would not be notified of the restore.
     if let Ok(cursors) = std::fs::read(plan.backup.data_directory().join(CURSORS_FILE)) {
         write_file(&OsDisk, &data.join(CURSORS_FILE), &cursors)?;
     }
@@ -114,7 +114,8 @@ fn copy_snapshot(plan: &RestorePlan<'_>, config: &NodeConfig) -> Result<(), Back
     Ok(to.save(snapshot.index, &snapshot.meta, &snapshot.state)?)
 }
 
-/// What the backup has only in its archive goes to the archive at once, since the data directory may be too small for it.
+/// Entries that are only in the backup's archive go directly to the archive, since the data directory may be too small
+/// for them.
 fn copy_entries(
     plan: &RestorePlan<'_>,
     config: &NodeConfig,

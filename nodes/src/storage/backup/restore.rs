@@ -1,8 +1,10 @@
-//! Puts a backup into an empty data directory.
+//! Restores a backup into an empty data directory.
 //!
 //! ```text
-//!   `restoring` ──▶ files, each compared with its digest ──▶ `restored.json` ──▶ `restoring` is removed
-//!   a node refuses to start; a restore begins again           the node starts a new generation, and removes it
+//!   write `restoring` ──▶ copy files, verifying digests ──▶ write `restored.json` ──▶ remove `restoring`
+//!
+//!   while `restoring` exists:       the node refuses to start, and a restore starts over
+//!   while `restored.json` exists:   the node starts a new generation, and then removes the file
 //! ```
 
 use super::files::{self, files_below};
@@ -22,34 +24,34 @@ use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// Is in the data directory while a restore is not finished. Its lines name the archives that the restore has set aside.
+/// A marker in the data directory while a restore is unfinished. It lists the archives that the restore has set aside.
 pub const RESTORING_FILE: &str = "restoring";
-/// Is in the data directory until the cluster has the generation that this file names, or a later one.
+/// A marker in the data directory until the cluster reaches the generation that it names, or a later one.
 pub const RESTORED_FILE: &str = "restored.json";
 
-/// The generation of a restore is its time in seconds. A counter would repeat when one backup is restored twice, and
-/// terminals would then ignore directives as old.
+/// A restore's generation is its time in seconds. A counter would repeat if one backup were restored twice, and
+/// terminals would then ignore commands as outdated.
 #[must_use]
 pub fn generation_at(now: Timestamp) -> Generation {
     Generation::try_from(now.as_millis() / 1000).unwrap_or(Generation::MAX)
 }
 
-/// What `restored.json` says.
+/// The contents of `restored.json`.
 #[derive(Default, Serialize, Deserialize)]
 pub struct RestoreNote {
     pub generation: Generation,
     /// The members that the node does not wait for.
     pub without: Vec<NodeId>,
-    /// Of a rebuilt log: the term of the entry that names the new members.
+    /// For a rebuilt log: the term of the new membership entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebuilt_in_term: Option<u64>,
-    /// Of a rebuilt log: the members of the backup that the new cluster does not have.
+    /// For a rebuilt log: the backup's members that are not in the new cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_members: Vec<NodeId>,
 }
 
 impl RestoreNote {
-    /// The note of a node that was restored completely, and still waits for its cluster.
+    /// Returns the marker of a node that is fully restored and still waiting for its cluster.
     #[must_use]
     pub fn waiting_in(data: &Path) -> Option<RestoreNote> {
         let note = json_file::read(&OsDisk, &data.join(RESTORED_FILE)).ok().flatten();
@@ -57,12 +59,12 @@ impl RestoreNote {
     }
 }
 
-/// What became of an archive that had survived.
+/// What the restore did with a surviving archive.
 pub enum RestoreOutcome {
     NoArchive,
-    /// It has all that the backup has, and is still in use.
+    /// The archive contains everything in the backup, and remains in use.
     KeptArchive,
-    /// It was renamed to this.
+    /// The archive was renamed to this path.
     MovedArchive(PathBuf),
 }
 
@@ -156,7 +158,8 @@ impl<'a> Restoring<'a> {
 }
 
 impl Backup {
-    /// Refuses a data directory that holds more than a bootstrap file, or than an interrupted restore left.
+    /// Rejects a data directory that contains anything other than a bootstrap file or the remains of an interrupted
+    /// restore.
     pub fn check_destination(config: &NodeConfig) -> Result<(), BackupError> {
         let (data, marker) = (&config.data_directory, config.data_directory.join(RESTORING_FILE));
         let is_harmless =

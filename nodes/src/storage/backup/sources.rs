@@ -1,4 +1,4 @@
-//! The places from which a restore reads history: a backup, and whatever else has survived.
+//! The sources from which a restore reads history: a backup, and any other surviving copies.
 
 use super::find::{is_keyring_older, node_folders_in};
 use super::{ARCHIVE, Backup, BackupError, DATA, RestoreOutcome, files};

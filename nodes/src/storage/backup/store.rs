@@ -32,7 +32,7 @@ pub struct BackupStore {
 }
 
 impl BackupStore {
-    /// Creates the folder if it is missing. Root gives it to the owner of the data directory.
+    /// Creates the directory if it is missing. When run as root, assigns it to the owner of the data directory.
     pub fn open(config: &NodeConfig, to: &Path) -> Result<BackupStore, BackupError> {
         let dir = folder_of_node(to, config.node);
         let absolute = std::path::absolute(&dir).map_err(StorageError::io("finding", &dir))?;
@@ -102,7 +102,7 @@ impl KeepPolicy {
         let mut days = BTreeSet::new();
         let mut is_kept = |at: usize, dir: &Path| {
             let name = dir.file_name().unwrap_or_default().to_string_lossy();
-            // A folder that somebody has renamed is theirs.
+            // Never prune a directory that a user has renamed.
             let Some((day, _)) =
                 name.split_once('-').and_then(|(_, time)| time.strip_suffix('Z')?.split_once('T'))
             else {
@@ -127,7 +127,7 @@ pub(super) fn note_damage(backup: &Path, names: &[&Path]) {
     }
 }
 
-/// Gives a file or a whole folder to this owner. It does nothing unless root runs it, and follows no symbolic link.
+/// Changes the owner of a file or directory tree. Does nothing unless run as root, and does not follow symbolic links.
 fn give(path: &Path, owner: &Metadata) {
     let is_given = lchown(path, Some(owner.uid()), Some(owner.gid())).is_ok();
     if is_given && path.symlink_metadata().is_ok_and(|it| it.is_dir()) {

@@ -1,4 +1,4 @@
-//! Takes a backup beside a running node, which is not asked and not stopped, and checks that it is complete.
+//! Takes a backup without contacting or stopping the running node, and verifies that it is complete.
 
 use super::copier::{Copier, Previous};
 use super::store::BackupStore;
@@ -60,11 +60,11 @@ pub struct TakeOptions<'a> {
 /// A backup that was just taken.
 pub struct NewBackup {
     pub backup: Backup,
-    /// The others are shared with the backup before it.
+    /// The bytes that were copied. The rest is shared with the previous backup.
     pub copied_bytes: u64,
     /// The files that were damaged in the previous backup.
     pub replaced: Vec<PathBuf>,
-    /// History that the node itself does not have, in sentences.
+    /// Descriptions of history that the node itself does not have.
     pub not_included: Vec<String>,
 }
 

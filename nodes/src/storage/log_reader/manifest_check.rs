@@ -9,7 +9,7 @@ impl LogReader {
     /// Returns the last entries of an archive, which only the manifest marks as committed.
     pub(super) fn release_archived(&mut self) -> Result<(), StorageError> {
         let Some(sure) = self.sure else { return Ok(()) };
-        // The frames decide: if the line names more entries, it is of another file.
+        // The frames are authoritative: a manifest line that lists more entries describes a different file.
         let pending = self.pending.iter().rev().map(|entry| entry.entry.at.index);
         let reached = pending.into_iter().find(|index| *index <= sure).max(self.given);
         if reached < Some(sure) && !self.past_damage {
@@ -19,8 +19,8 @@ impl LogReader {
         self.check_against_the_manifest()
     }
 
-    /// No file may contain entries that its line does not name. It may contain fewer, since a later repair may have
-    /// written them to a later file.
+    /// A file must not contain entries that its manifest line does not list. It may contain fewer, since a repair may
+    /// have moved them to a later file.
     fn check_against_the_manifest(&self) -> Result<(), StorageError> {
         let (Some(manifest), Some(archived)) = (&self.manifest, &self.archived) else { return Ok(()) };
         if self.past_damage {

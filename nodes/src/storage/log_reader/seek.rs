@@ -10,7 +10,7 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Where the frame of a committed entry lay when it was read. It is only a hint: a repair moves frames, and each node
+/// The location of a committed entry's frame when it was read. It is only a hint: a repair moves frames, and each node
 /// has its own segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryPlace {
@@ -60,8 +60,9 @@ impl LogReader {
         LogReader { hint, ..self }
     }
 
-    /// An index before which all entries are stamped before `time`, at most about one segment before the first entry
-    /// that is not. `None` if no such entry is known in this folder. An archive answers also for missing segments.
+    /// Returns an index before which all entries have timestamps earlier than `time`, at most about one segment before
+    /// the first entry that does not. Returns `None` if no such entry is known in this directory. An archive can also
+    /// answer for missing segments.
     #[must_use]
     pub fn index_before(&self, time: Timestamp) -> Option<LogIndex> {
         if let Some(manifest) = &self.manifest {
@@ -111,8 +112,8 @@ impl LogReader {
         again
     }
 
-    /// What `probe` found in the last segment in which it finds anything. It must find something in all segments up to
-    /// that one, and returns `None` for a segment that it cannot read.
+    /// Returns the result of `probe` for the last segment in which it finds a value. `probe` must find one in every
+    /// segment up to that one, and return `None` for an unreadable segment.
     fn last_segment_with<T>(&self, probe: impl Fn(u64) -> Option<Option<T>>) -> Option<T> {
         let mut left = &self.present[self.present.partition_point(|it| *it < self.first_segment)..];
         let mut found = None;

@@ -1,5 +1,5 @@
-//! Replaces damaged segments by rebuilt ones. After a power cut it continues from the mark in the need: files that
-//! are still in the workshop are new, and files with their names in the log are old.
+//! Replaces damaged segments with rebuilt ones. After a power cut it resumes from the marker in the repair plan: files
+//! still in the rebuild directory are new, and files with the same names in the log are old.
 
 use super::REBUILD_FOLDER;
 use super::plan::RepairPlan;
@@ -12,7 +12,7 @@ use crate::storage::recover::recover;
 use crate::storage::segment_file::{SegmentFile, last_segment, read_range, segment_path};
 use std::path::{Path, PathBuf};
 
-/// `None` once the log is intact and the need was removed; the need, if segments must be rebuilt again.
+/// Returns `None` once the log is intact and the repair plan is removed, or the plan if segments must be rebuilt again.
 pub(super) fn install(
     disk: &dyn Disk,
     options: &LogOptions,

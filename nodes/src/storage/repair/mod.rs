@@ -1,20 +1,20 @@
-//! Repairs a log that lost durable entries, from peers and before raft starts.
+//! Repairs a log that lost durable entries, using entries from peers, before Raft starts.
 //!
 //! ```text
-//!   open ─ damage ─▶ survey.rs    what may have been acknowledged and voted, from all that is intact
-//!                       └─▶ plan.rs      persisted: until it is cleared, no open succeeds
-//!   peers ─ entries ─▶ rebuild.rs        new segments beside the old ones, from the damaged one on
-//!                       └─▶ install.rs   marked, renamed into place, opened once, and the need cleared
+//!   open ─ damage ─▶ survey.rs           infers possible acknowledgements and votes from the intact data
+//!                       └─▶ plan.rs      persists the repair plan; every open fails until it is cleared
+//!   peers ─ entries ─▶ rebuild.rs        writes new segments next to the old ones, from the damaged one on
+//!                       └─▶ install.rs   marks them ready, renames them, opens the log once, and clears the plan
 //! ```
 //!
-//! - The last entry that this node may have acknowledged is never underestimated. The node returns only with a log
-//!   that is committed at least up to that entry, so that no majority loses its vote.
-//! - If a vote may be lost, the node returns with a vote in a term at or above every member's: see
+//! - The last entry that this node may have acknowledged is never underestimated. The node rejoins only with a log that
+//!   is committed at least up to that entry, so that every majority that it was part of remains valid.
+//! - If a vote may have been lost, the node rejoins with a vote in a term at or above every member's: see
 //!   [`RepairPlan::vote_is_known`].
-//! - Damaged files are kept beside the log, with `.damaged` after their name.
-//! - A log whose beginning lies in the archive keeps a purge floor there: `retired_floor.rs`.
+//! - Damaged files are kept next to the log, with the suffix `.damaged`.
+//! - A log whose first segments are in the archive keeps a purge floor there: `retired_floor.rs`.
 //!
-//! A torn tail is not damage: it is cut, and needs no repair.
+//! A torn tail is not damage: it is truncated, and needs no repair.
 
 mod install;
 mod plan;
@@ -37,8 +37,8 @@ use super::log::{LogOptions, prepare};
 /// The folder, within the log's own, in which segments are rebuilt.
 const REBUILD_FOLDER: &str = "repair";
 
-/// Determines what the log in `options` needs, after `damage` kept it from opening, and records it durably. Blocks on
-/// the disk, as everything here.
+/// Computes and durably records the repair plan for the log in `options`, after `damage` prevented it from opening.
+/// Like all functions here, it blocks on disk I/O.
 pub fn note_damage(
     disk: &dyn Disk,
     options: &LogOptions,
@@ -50,8 +50,8 @@ pub fn note_damage(
     Ok(need)
 }
 
-/// The recorded need. Segments that an earlier process rebuilt are put into place first; `None` if nothing is left to
-/// do.
+/// Returns the recorded repair plan, or `None` if nothing is left to do. First installs any segments that an earlier
+/// process rebuilt.
 pub fn noted(disk: &dyn Disk, options: &LogOptions) -> Result<Option<RepairPlan>, StorageError> {
     let _lock = prepare(disk, &options.dir)?;
     let Some(need) = RepairPlan::read(disk, &options.dir, &options.owner())? else { return Ok(None) };

@@ -18,7 +18,7 @@ pub const REPAIR_PLAN_FILE: &str = "needs-repair.json";
 pub struct RepairPlan {
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// The damaged file, where in it, and what was found: for people.
+    /// The file, offset and description of the damage, for display.
     pub file: String,
     pub offset: u64,
     pub what: String,
@@ -26,12 +26,12 @@ pub struct RepairPlan {
     pub from_segment: u64,
     /// The generation of the rebuilt segments, above all known ones.
     pub generation: u64,
-    /// The mark of the log's birth.
+    /// The log's bootstrap mark.
     pub birth: u64,
     /// The highest index that this node may ever have acknowledged, unless the tail is lost.
     pub acknowledged: Option<LogIndex>,
-    /// The end of the log is lost completely, so this node does not know what it acknowledged. All other members
-    /// together do: entries that were committed with this node's acknowledgement are in another member's log too.
+    /// The log's tail is completely lost, so this node does not know what it acknowledged. The other members together
+    /// do: any entry committed with this node's acknowledgement is also in another member's log.
     pub tail_is_lost: bool,
     /// The highest vote that was found: term, node, whether that node was known to lead.
     pub vote: Option<(u64, NodeId, bool)>,
@@ -48,7 +48,7 @@ impl RepairPlan {
         json_file::persist_sealed(disk, &dir.join(REPAIR_PLAN_FILE), self, owner)
     }
 
-    /// The recorded need; that of another node's log is refused.
+    /// Reads the recorded repair plan, and rejects one for another node's log.
     pub(super) fn read(
         disk: &dyn Disk,
         dir: &Path,
@@ -57,7 +57,7 @@ impl RepairPlan {
         json_file::read_sealed(disk, &dir.join(REPAIR_PLAN_FILE), owner)
     }
 
-    /// The same need, for a repair that reaches the last entry of every other member's log.
+    /// The same plan, extended to reach the last entry of every other member's log.
     #[must_use]
     pub fn reaching(self, last_of_all_others: Option<LogIndex>) -> RepairPlan {
         let acknowledged =

@@ -138,7 +138,7 @@ impl Rebuild {
         self.last.map(|last| last.index) >= self.need.acknowledged
     }
 
-    /// Makes the new segments durable, puts them into place, and clears the need.
+    /// Makes the new segments durable, installs them, and clears the repair plan.
     pub fn finish(mut self) -> Result<(), StorageError> {
         if !self.reaches() {
             let index = self.next_index();

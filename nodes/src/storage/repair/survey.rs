@@ -1,16 +1,15 @@
-//! Determines what a damaged log contains, and what it may have acknowledged.
+//! Determines what a damaged log contains, and what the node may have acknowledged.
 //!
-//! Records are read past damaged parts ("holes"). After a hole:
-//! - Every later header and entry shows how far the log had got; frames that no later record accounts for are
-//!   counted as entries, one each. The last hole may have ended with a jump to a purge floor past the last entry. Its
-//!   target is unknown and not needed: the skipped entries came as a snapshot of committed state, so no
-//!   acknowledgement of this node counted for them, and raft sets the floor again from the snapshot.
-//! - For a segment without a header, the heads of its frames are read: they are not encrypted, and of the identity in
-//!   their checksums only the generation is unknown. If nothing is left of the log's last segment, its contents are
-//!   unknown.
-//! - The last vote is known if a later header or vote contains it, or if the hole had exactly as many frames as
-//!   entries are missing. A hole never has entries on both sides of a jump to a purge floor, since a segment ends
-//!   there; in segments of older versions it may.
+//! Reading continues past damaged regions ("holes"). After a hole:
+//! - Every later header and entry shows how far the log had advanced. Each frame that no later record accounts for is
+//!   counted as one entry. The last hole may have ended with a jump to a purge floor past the last entry. The jump's
+//!   target is unknown and not needed: the skipped entries arrived as a snapshot of committed state, so they did not
+//!   depend on this node's acknowledgement, and Raft sets the floor again from the snapshot.
+//! - For a segment without a header, the frame headers are read instead. They are not encrypted, and the generation is
+//!   the only unknown input to their checksums. If nothing is left of the log's last segment, its contents are unknown.
+//! - The last vote is known if a later header or vote contains it, or if the hole had exactly as many frames as there
+//!   are missing entries. A hole never has entries on both sides of a jump to a purge floor, since a segment ends
+//!   there, except in segments from older versions.
 
 use super::plan::RepairPlan;
 use crate::storage::disk::Disk;
@@ -90,7 +89,7 @@ pub(super) fn survey(
         known.look_into(disk, dir, owner, segment)?;
     }
     let generation = known.generation.max(newest.map_or(0, |newest| newest.generation));
-    // Without the birth mark no segment of this log can be written, so the node id cannot be used any more.
+    // Without the bootstrap mark, no segment of this log can be written, so the node id can no longer be used.
     let birth = known.birth.or(newest.and_then(|newest| newest.birth)).ok_or_else(lost)?;
     Ok(RepairPlan {
         cluster: owner.cluster.ok_or_else(lost)?,

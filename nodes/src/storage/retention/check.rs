@@ -1,4 +1,4 @@
-//! Checks by headers and lengths that an archive is one history, and that its log continues it.
+//! Uses headers and lengths to check that an archive is one continuous history, and that its log continues it.
 
 use super::headers::header_and_length;
 use super::manifest::Manifest;
@@ -8,8 +8,8 @@ use crate::storage::segment_file::{numbers_of_segments, segment_path};
 use events::log::segment::SegmentHeader;
 use std::path::Path;
 
-/// Names the first segment that does not continue the archived one before it, or else the first copy that is cut or has
-/// lost its header. Segments that were moved to colder storage are not judged.
+/// Reports the first segment that does not continue the archived one before it, or else the first copy that is
+/// truncated or has lost its header. Segments that were moved to cold storage are skipped.
 pub fn check_archive(disk: &dyn Disk, archive: &Path, log: &Path) -> Result<(), StorageError> {
     let Some(manifest) = Manifest::read(disk, archive)? else { return Ok(()) };
     let follows = |path: &Path, header: &SegmentHeader| {

@@ -1,5 +1,5 @@
-//! Compares the segments of a log with the copies of the same numbers in its archive. A number alone says nothing: a log
-//! that was restored from a backup uses numbers again.
+//! Compares a log's segments with the archived copies that have the same numbers. Equal numbers prove nothing, because
+//! a log restored from a backup reuses them.
 
 use super::Retention;
 use super::headers::{Headers, header_and_length};
@@ -13,11 +13,11 @@ use std::sync::atomic::Ordering;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CopyStatus {
     Same,
-    /// No copy, a damaged one, or one without a line.
+    /// No copy, a damaged copy, or a copy without a manifest line.
     Nothing,
     /// Another segment, or one that the log does not have.
     Other,
-    /// It cannot be told, since the log's segment is damaged.
+    /// Unknown, because the log's segment is damaged.
     Unknown,
 }
 

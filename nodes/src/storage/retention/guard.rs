@@ -1,4 +1,4 @@
-//! A disk that keeps every part of a node out of a folder that is not its archive.
+//! A disk wrapper that denies access to the archive path unless the directory there is this node's archive.
 
 use super::identity::{AcceptedLoss, ArchiveIdentity};
 use crate::entropy::Entropy;

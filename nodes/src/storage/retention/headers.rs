@@ -28,7 +28,7 @@ impl Headers {
     pub(super) fn read(disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<Headers, StorageError> {
         let through = RetiredSegments::read(disk, dir, owner)?.map(|retired| retired.through);
         let first = through.unwrap_or(0) + 1;
-        // One always remains of a log whose beginning was retired.
+        // A log whose first segments were retired always has at least one left.
         let least = if through.is_some() { first } else { 0 };
         let last = numbers_of_segments(disk, dir)?.last().copied().unwrap_or(0).max(least);
         let (mut segments, mut whole, mut damage) = (Vec::new(), 0, None);
@@ -60,7 +60,7 @@ impl Headers {
         self.with_length(segment).map(|(header, _)| header)
     }
 
-    /// The header and length of a segment that is as long as the next one says.
+    /// The header and length of a segment whose length matches the one recorded in the next header.
     pub(super) fn closed(&self, segment: u64) -> Option<(&SegmentHeader, u64)> {
         let (header, length) = self.with_length(segment)?;
         (self.find(segment + 1)?.previous_length == *length).then_some((header, *length))

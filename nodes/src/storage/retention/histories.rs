@@ -1,13 +1,14 @@
-//! Keeps histories apart. An archive holds the history of its log and no other. If the log was restored from a backup,
-//! what the archive held until then becomes an archive of its own.
+//! Separates the histories that a restore creates. An archive contains only the history of its log. When the log is
+//! restored from a backup, the archive's earlier contents become a separate archive.
 //!
 //! ```text
 //!   node-1/                    segments 1 2 3           4' 5' …   the log's history
 //!   node-1/before-restore-1/   segments 1 2 3 4 5 6 7             the history that the restore ended
 //! ```
 //!
-//! Shared segments are hard links, or copies where the file system has none. A folder is complete once it has its
-//! manifest, and only then is anything removed from the archive. So the next attempt ends an interrupted one.
+//! Shared segments are hard links, or copies if the file system has no hard links. A directory is complete once it has
+//! its manifest, and only then is anything removed from the archive. The next attempt can therefore finish an
+//! interrupted one.
 
 use super::Retention;
 use super::compare::Survey;
@@ -22,11 +23,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Folders of earlier histories are looked for up to this number at least, since people may remove some.
+/// Directories of earlier histories are searched at least up to this number, since operators may remove some.
 const EARLIER_SOUGHT: u32 = 32;
 
 impl Retention {
-    /// Makes the archive that of the log's history, and surveys it again if anything had to change.
+    /// Aligns the archive with the log's history, and surveys it again if anything changed.
     pub(super) fn keep_apart(&self, survey: Survey) -> Result<Survey, StorageError> {
         let (mut others, source) = (survey.others(), self.source_of_retired(&survey)?);
         if let Some((_, earlier)) = &source {
@@ -70,8 +71,8 @@ impl Retention {
         Ok((complete, folder(next)))
     }
 
-    /// The earlier history that has what the log removed, if the archive has not: the log was restored from a backup of
-    /// that history.
+    /// Finds the earlier history that contains the segments that the log removed, if the archive does not. This happens
+    /// when the log was restored from a backup of that history.
     fn source_of_retired(&self, survey: &Survey) -> Result<Option<(PathBuf, Manifest)>, StorageError> {
         let retired = survey.headers.retired;
         let Some(first) = survey.headers.find(retired + 1).filter(|_| retired > 0) else { return Ok(None) };

@@ -1,7 +1,7 @@
-//! Tells a node's archive from an empty mount point, and from any other folder at its path.
+//! Distinguishes a node's archive from an empty mount point, or any other directory at its path.
 //!
-//! The archive and the data directory each hold a file with the same random id. A node without that file adopts the
-//! archive that it finds, or creates one at its first write. Only [`ArchiveIdentity::replace`] changes a recorded id.
+//! The archive and the data directory each contain a file with the same random id. A node without that file adopts the
+//! archive that it finds, or creates one on its first write. Only [`ArchiveIdentity::replace`] changes a recorded id.
 
 use super::Retention;
 use super::manifest::MANIFEST_FILE;

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 
 /// The manifest's name within the archive directory.
 pub const MANIFEST_FILE: &str = "manifest.jsonl";
-/// A whole manifest that is not in force yet.
+/// A complete manifest that has not been installed yet.
 pub(super) const PREPARED_FILE: &str = "manifest.tmp";
 
 /// Bytes read at a time.
@@ -41,7 +41,7 @@ pub struct ArchivedSegment {
     /// The first and the last entry of the history that it holds; none if it holds none.
     pub first: Option<LogIndex>,
     pub last: Option<LogIndex>,
-    /// When they were stamped, in milliseconds since 1970.
+    /// Their timestamps, in milliseconds since 1970.
     pub first_stamp: Option<Timestamp>,
     pub last_stamp: Option<Timestamp>,
     pub bytes: u64,
@@ -56,7 +56,7 @@ impl ArchivedSegment {
     }
 }
 
-/// The lines, and where the next one goes.
+/// The manifest's lines, and the offset of the next one.
 pub struct Manifest {
     path: PathBuf,
     lines: Vec<ArchivedSegment>,
@@ -86,7 +86,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Writes a whole manifest beside the one in force, durably. The folder is created if it is missing.
+    /// Durably writes a complete manifest next to the current one. Creates the directory if it is missing.
     pub(super) fn prepare<'a>(
         disk: &dyn Disk,
         dir: &Path,
@@ -99,7 +99,7 @@ impl Manifest {
         disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
     }
 
-    /// Puts the prepared manifest in force.
+    /// Replaces the current manifest with the prepared one.
     pub(super) fn install(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
         rename_durably(disk, &dir.join(PREPARED_FILE), &dir.join(MANIFEST_FILE))
     }

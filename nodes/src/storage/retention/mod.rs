@@ -1,24 +1,28 @@
-//! Retention: copies closed segments to an archive directory. Only then they may be removed from the node.
+//! Retention: copies closed segments to an archive directory. Only archived segments may be removed from the node.
 //!
 //! ```text
 //!   log/segment-k ─ copied, synced ─▶ archive/segment-k ─▶ a line in archive/manifest.jsonl, synced
 //!        │                                                        │ only after that
-//!        └── removed ◀── log/retired.json, synced ◀── older or more than the node is to keep
+//!        └── removed ◀── log/retired.json, synced ◀── exceeds the age or size limit
 //! ```
 //!
-//! - Segments that an open of the log needs are never removed: everything from the newest segment on that begins at
-//!   or below the purge floor. So removed entries were committed, applied, and are in a snapshot.
-//! - Segments are removed from the oldest on, so that the remaining ones are consecutive.
-//! - Every segment contains the log's birth mark, and at least one always remains, so that a shortened log is not
-//!   taken for an empty one.
-//! - After any power cut, a segment is in the log, or in the archive with its line, or in both.
-//! - A copy is checked frame by frame before its line is written. The original is removed only if the copy has the same
-//!   bytes at that moment (compare.rs).
-//! - No file of the archive is overwritten with other bytes. The history before a restore is kept apart (histories.rs).
-//! - Nothing is written to, or removed because of, a folder that is not the node's archive (identity.rs, guard.rs).
-//! - Archiving stops at damage: earlier segments are archived and removed nevertheless, and the damage is reported
-//!   each time.
-//! - If the archive is on the log's disk, no copy may use the log's reserved space (disk_reserve_bytes).
+//! A segment that retention has removed from the log is called *retired*.
+//!
+//! - Segments needed to open the log are never removed: these start at the newest segment that begins at or below the
+//!   purge floor. Removed entries are therefore committed, applied, and covered by a snapshot.
+//! - Segments are removed oldest first, so that the remaining ones are consecutive.
+//! - Every segment contains the log's bootstrap mark, and at least one always remains, so that a shortened log is not
+//!   mistaken for an empty one.
+//! - After any power cut, a segment is in the log, in the archive with its manifest line, or in both.
+//! - A copy is verified frame by frame before its manifest line is written. The original is removed only if the copy is
+//!   identical at that moment (compare.rs).
+//! - No archived file is overwritten with different contents. The history from before a restore is kept separately
+//!   (histories.rs).
+//! - A directory that is not the node's archive is never written to, and never justifies a removal (identity.rs,
+//!   guard.rs).
+//! - Archiving stops at damage. Earlier segments are still archived and removed, and the damage is reported on every
+//!   pass.
+//! - If the archive shares the log's disk, copies must not use the log's reserved space (`disk_reserve_bytes`).
 
 mod absent;
 mod check;
@@ -61,7 +65,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Bytes copied at a time.
 const COPIED_BYTES: usize = 1024 * 1024;
 
-/// One log and its archive. Blocks on the disk, as everything here.
+/// One log and its archive. All methods block on disk I/O.
 pub struct Retention {
     disk: Arc<dyn Disk>,
     log: PathBuf,
@@ -80,7 +84,7 @@ pub struct Retention {
 pub struct RemovableSegment {
     pub segment: u64,
     pub bytes: u64,
-    /// When the last of its entries was stamped; none if nothing in it has a stamp.
+    /// The timestamp of its last entry, or `None` if no entry has one.
     pub last_stamp: Option<Timestamp>,
 }
 
@@ -93,7 +97,7 @@ pub struct Holdings {
     pub archived_bytes: u64,
     /// The last entry that is archived.
     pub archived_through: Option<LogIndex>,
-    /// Sealed segments that are not archived yet, since raft may still read or cut them.
+    /// Closed segments that are not archived yet, since Raft may still read or truncate them.
     pub waiting_segments: u64,
     /// Those that may be removed, oldest first.
     pub removable: Vec<RemovableSegment>,
@@ -219,7 +223,7 @@ impl Retention {
         Ok(manifest.map(|manifest| manifest.holdings()).unwrap_or_default())
     }
 
-    /// Refuses an archive that is mixed, or that has a cut copy. Reads the header of every file.
+    /// Rejects an archive that mixes histories or contains a truncated copy. Reads the header of every file.
     pub fn check(&self) -> Result<(), StorageError> {
         check_archive(&*self.disk, &self.archive, &self.log)
     }

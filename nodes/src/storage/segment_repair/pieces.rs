@@ -1,9 +1,10 @@
-//! The intact parts of a damaged segment, and the records that its holes must have contained.
+//! Splits a damaged segment into intact parts and holes, and reconstructs the records that the holes must have
+//! contained.
 //!
-//! The next header contains the log's state at the segment's end. What no intact record and no entry explains must
-//! have been in the last hole: a vote, a committed index, a purge floor. The remaining bytes of the hole belonged to
-//! records without any lasting effect. They are filled with records that change nothing: the committed index again
-//! (56 bytes), a truncation to the last entry (57), the vote again (65).
+//! The next header contains the log's state at the segment's end. Any state that no intact record or entry accounts for
+//! (a vote, a committed index, a purge floor) must have been in the last hole. The hole's remaining bytes belonged to
+//! records with no lasting effect. They are padded with no-op records: the committed index again (56 bytes), a
+//! truncation to the last entry (57), or the vote again (65).
 
 use crate::storage::salvage::{Salvage, SalvagedPiece};
 use crate::storage::segment_file::SegmentFile;
@@ -96,7 +97,7 @@ pub(super) fn take_apart(
             None => break,
         }
     }
-    // A file that was cut lacks its end.
+    // A truncated file is missing its end.
     let lacks = end.1.checked_sub(bytes.len().max(HEADER_BYTES) as u64)?;
     if lacks > 0 {
         match &mut hole {

@@ -1,4 +1,5 @@
-//! How far apart replay snapshots lie. All distances are in bytes of log, compared with the size of one point.
+//! Computes the spacing of replay snapshots ("points"). Distances are in bytes of log, relative to the size of one
+//! point.
 //!
 //! ```text
 //!   first entry                                                                                 end
@@ -6,9 +7,9 @@
 //!                   └─ gap = 192 sizes × √(age / length of the log) ─────────────────┘   └─ recent: gap = 1 size
 //! ```
 //!
-//! A point goes if its neighbours are at most one gap apart. So two steps are always longer than a gap, and the points
-//! that are not recent take at most 4 / 192 = 2.1 % of the log's bytes. The gap at a place only grows as the log does,
-//! so a point that was removed is not needed again.
+//! A point is removed if its neighbors are at most one gap apart. Two consecutive intervals are therefore always longer
+//! than a gap, and the points that are not recent take at most 4 / 192 = 2.1 % of the log's size. The gap at a given
+//! position only grows as the log grows, so a removed point is never needed again.
 
 use super::PointFile;
 use events::ids::LogIndex;
@@ -17,13 +18,13 @@ use events::ids::LogIndex;
 const OLDEST_GAP: f64 = 192.0;
 /// A point is recent up to this age, in sizes of a point.
 const RECENT_AGE: u64 = 4;
-/// A smaller state counts as this large: so little log is folded in no time.
+/// Smaller states are treated as this size, since so little log replays almost instantly.
 const SIZE_MIN: u64 = 1024 * 1024;
-/// The least bytes in the log of an entry beside its items, and of a heartbeat.
+/// The minimum log size of an entry excluding its items, and of a heartbeat, in bytes.
 const ENTRY_BYTES_MIN: u64 = 128;
 const HEARTBEAT_BYTES_MIN: u64 = 20;
 
-/// The least bytes that a log has up to an entry. It follows from the state, so no segment is needed to know it.
+/// A lower bound on the log's size up to an entry, in bytes. It is derived from the state, so no segment is needed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position(pub(super) u64);
 
@@ -34,7 +35,7 @@ pub struct Spacing {
 }
 
 impl Position {
-    /// Below this no point is made by itself.
+    /// No point is created automatically below this position.
     pub const FIRST: Position = Position(SIZE_MIN);
 
     #[must_use]
@@ -88,7 +89,7 @@ impl Spacing {
         self.is_due(previous, Position(before_next.min(latest)), size)
     }
 
-    /// Divides points into those that stay and those that go. The newest one stays.
+    /// Splits points into those to keep and those to remove. The newest one is always kept.
     pub(super) fn thin(self, points: Vec<PointFile>) -> (Vec<PointFile>, Vec<PointFile>) {
         let (mut kept, mut surplus) = (Vec::<PointFile>::new(), Vec::new());
         let mut points = points.into_iter().peekable();

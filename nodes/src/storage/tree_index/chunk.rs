@@ -1,4 +1,4 @@
-//! Consecutive entries of one segment, as the hashes that a proof about any other entry needs of them.
+//! A chunk summarizes consecutive entries of one segment by the hashes needed to prove any entry outside it.
 
 use super::TreeIndex;
 use crate::storage::log_reader::EntryPlace;
@@ -32,7 +32,7 @@ pub(super) struct Chunk {
     /// The place of its last entry, or of an earlier one.
     pub last: Option<EntryPlace>,
     bytes: usize,
-    /// A batch names its time and its node's boot, so no other history has the same one. Other entries do not.
+    /// A batch includes its time and its node's boot number, so it is unique to one history. Other entries are not.
     pub has_batch: bool,
     /// The cluster's generation after these entries.
     pub generation: Option<Generation>,

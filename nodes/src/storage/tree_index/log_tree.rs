@@ -1,7 +1,8 @@
-//! The Merkle tree of a history, for proofs: from the index where it has the hashes, else from the entries.
+//! The Merkle tree of a history, for proofs. Hashes come from the index where possible, and otherwise from the entries.
 //!
-//! A subtree in a proof is the sibling of one that holds the entry. So outside of the entry's chunk it reaches the edge
-//! of its own chunk, and is among that chunk's hashes. Only the chunks of the entry and of the checkpoint are read.
+//! Each subtree in a proof is the sibling of one that contains the entry. Outside the entry's chunk, such a subtree
+//! reaches the edge of its own chunk, and so is among that chunk's stored hashes. Only the chunks of the entry and of
+//! the checkpoint are read.
 
 use super::chunk::{Chunk, leaf_of};
 use super::folder::IndexFolder;
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
-/// Why there is no answer.
+/// The reason that a tree query failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TreeError<E> {
     #[error(transparent)]
@@ -55,7 +56,7 @@ struct LoadedFolder<'a> {
 type Result<T, S> = std::result::Result<T, TreeError<<S as HistorySource>::Error>>;
 
 impl<'a, S: HistorySource> LogTree<'a, S> {
-    /// Uses what the index says of the first `size_max` entries, as far as that is this history.
+    /// Uses the index for the first `size_max` entries, as far as it matches this history.
     pub fn open(index: &'a TreeIndex, source: S, size_max: u64) -> Self {
         let loaded = |folder: IndexFolder<'a>| LoadedFolder {
             starts: folder.starts(),

@@ -1,13 +1,14 @@
-//! The upper hashes of the log's Merkle tree, so that a proof reads a few megabytes however long the log is.
+//! An index of the upper hashes of the log's Merkle tree, so that a proof reads only a few megabytes for a log of any
+//! size.
 //!
 //! ```text
-//!   entries ─▶ chunk.rs: at most 2 MiB of one segment, as some dozen hashes ─▶ folder.rs: 256 chunks in a file
-//!   writer.rs     makes the files that are missing, damaged or of another history; copies them to the archive
-//!   log_tree.rs   finds any subtree's root: in a chunk, or from the entries of one. What no file has, it computes
+//!   entries ─▶ chunk.rs: at most 2 MiB of one segment, as a few dozen hashes ─▶ folder.rs: 256 chunks per file
+//!   writer.rs     rebuilds files that are missing, damaged or from another history; copies them to the archive
+//!   log_tree.rs   finds any subtree's root, from a chunk's hashes or entries; computes what the files lack
 //! ```
 //!
-//! The files are derived data. They hold committed entries only, so raft's truncations do not concern them. Before
-//! they are used, the newest chunk is compared with the log, and each proof is checked against its signed root.
+//! The files are derived data. They cover only committed entries, so Raft's truncations do not affect them. The newest
+//! chunk is compared with the log before they are used, and each proof is checked against its signed root.
 
 mod chunk;
 mod folder;
@@ -43,7 +44,7 @@ pub struct TreeIndex {
     pub checkpoint_key: PublicKey,
 }
 
-/// Takes an entry and its place, if it was read from a file. True once it needs no more.
+/// Receives an entry, and its location if it was read from a file. Returns true once it needs no more entries.
 pub type EntrySink<'a> = &'a mut dyn FnMut(&LogEntry, Option<EntryPlace>) -> bool;
 
 /// Committed history.

@@ -1,7 +1,8 @@
-//! Makes and extends an index. The first of its folders counts; the others get copies, and replace its damaged files.
+//! Builds and extends a tree index. The first directory is the primary. The others receive copies, which are used to
+//! replace its damaged files.
 //!
-//! An index may have holes: a file was lost, or entries were in cold storage when their turn came. A hole is filled
-//! once its entries can be read. Proofs after it do not need it.
+//! An index may have holes where a file was lost, or where entries were in cold storage at indexing time. A hole is
+//! filled once its entries can be read. Proofs for later entries do not need it.
 
 use super::chunk::Chunk;
 use super::folder::CHUNKS_PER_FILE;
@@ -20,7 +21,7 @@ pub struct IndexWriter {
     /// The beginning of each hole, and the tree at its end. Lowest first.
     holes: Vec<(Edge, CompactRange)>,
     end: Edge,
-    /// Two parts of the index that must be equal are not.
+    /// Two parts of the index that must be equal differ.
     is_contradictory: bool,
 }
 
@@ -128,7 +129,7 @@ impl IndexWriter {
         Ok(())
     }
 
-    /// Takes the next file from the first folder in which it is right, and makes the other folders equal.
+    /// Takes the next file from the first directory that has a valid copy, and updates the other directories to match.
     fn adopt(&mut self, start: LogIndex, valid_before: LogIndex) -> Result<(), StorageError> {
         let found: Vec<_> = self.index.folders().map(|folder| folder.load(start)).collect();
         let (size, tree) = (self.end.size(), self.end.open.tree());
@@ -208,8 +209,8 @@ impl Edge {
     }
 }
 
-/// Only an error of the first folder counts. Retention reports an archive that cannot be written, and the next check
-/// makes the copies.
+/// Ignores errors outside the first directory. Retention reports an unwritable archive, and the next check makes the
+/// copies.
 fn of_folder(number: usize, result: Result<(), StorageError>) -> Result<(), StorageError> {
     match result {
         Err(error) if number > 0 => {
