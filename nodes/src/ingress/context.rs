@@ -152,7 +152,7 @@ impl IngressContext {
         self.rejections.lock().count_nameless();
     }
 
-    /// As [`IngressContext::refuse`], where the device's own tag or signature verified.
+    /// Like [`IngressContext::refuse`], where the device's own tag or signature verified.
     pub fn refuse_device(&self, refused: MessageRefusal, device: DeviceId) -> Option<Outgoing> {
         self.explain(&refused);
         let MessageRefusal { reason, source, inbox, about: _ } = refused;

@@ -359,7 +359,7 @@ impl Heartbeats {
         admitted.answers.extend(answer);
     }
 
-    /// As [`Heartbeats::refuse_replay`], but as long as the source has answers left, the sender is told to resume.
+    /// Like [`Heartbeats::refuse_replay`], but as long as the source has answers left, the sender is told to resume.
     fn answer_outdated(
         &mut self,
         heartbeat: VerifiedHeartbeat,

@@ -93,7 +93,7 @@ impl TamperReports {
         }
     }
 
-    /// None if it is not authentic. An unknown lot takes the same time and gets the same answer as a bad mac.
+    /// None if it is not authentic. An unknown lot takes the same time and gets the same answer as a bad MAC.
     fn verify(&self, received: &InboundMessage, lot: LotId) -> Result<Option<TamperReport>, NoKey> {
         let wrapped =
             self.context.projector.read(|fold| fold.lot(&lot).map(|known| known.tamper_key.clone()));

@@ -50,7 +50,7 @@ impl VerifiedHeartbeat {
         }
     }
 
-    /// Its row, if it is judged routine: that implies `acked` within 255 below the sequence.
+    /// The batch row for a routine heartbeat. Being routine implies that `acked` is at most 255 below the sequence.
     #[must_use]
     pub fn row(&self) -> HeartbeatRow {
         let unacked = self.heard.sequence.saturating_sub(self.heard.acked);

@@ -37,7 +37,7 @@ pub struct ServingMonitor {
 }
 
 impl ServingMonitor {
-    /// Publishes each change, until raft or the reports end.
+    /// Publishes each change, until Raft or the reports end.
     pub async fn run(mut self, publish: watch::Sender<bool>) {
         let (metrics, mut lag) = (self.raft.metrics(), Lag::default());
         loop {

@@ -63,7 +63,7 @@ impl Succession {
                         continue;
                     }
                     tracing::info!("the leader is not responding; starting an election");
-                    // If raft stopped, the node reports it elsewhere.
+                    // If Raft stopped, the node reports it elsewhere.
                     let _ = self.raft.trigger().elect(true).await;
                 }
                 Some(due) => sleep_until(due).await,

@@ -14,12 +14,12 @@ pub async fn hand_over(raft: &MusterRaft, reports: &PeerReports) -> Option<NodeI
     hand_over_to(raft, reports, None).await
 }
 
-/// As [`hand_over`], to the voter that is named.
+/// Like [`hand_over`], to the voter that is named.
 pub async fn hand_over_to(raft: &MusterRaft, reports: &PeerReports, named: Option<NodeId>) -> Option<NodeId> {
     hand_over_among(raft, reports, |node| named.is_none_or(|named| named == node)).await
 }
 
-/// As [`hand_over`], to one of the voters that `may` lead.
+/// Like [`hand_over`], to one of the voters that `may` lead.
 pub async fn hand_over_among(
     raft: &MusterRaft,
     reports: &PeerReports,

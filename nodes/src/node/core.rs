@@ -103,7 +103,7 @@ pub struct Core {
 }
 
 impl Core {
-    /// Starts raft and the tasks around it.
+    /// Starts Raft and the tasks around it.
     pub fn run(&self) {
         let mut tasks = self.tasks.lock();
         let after_restore = self.after_restore();
@@ -296,7 +296,7 @@ impl Core {
         self.disk_space.subscribe()
     }
 
-    /// Resolves once storage, raft or a watcher failed.
+    /// Resolves once storage, Raft or a watcher failed.
     pub async fn failed(&self) -> NodeError {
         let (mut leadership, mut ended) = (self.leadership.clone(), self.ended.subscribe());
         // Report the root cause first: a disk failure stops Raft, which in turn ends the tasks.
@@ -331,7 +331,7 @@ impl Core {
         }
     }
 
-    /// Stops raft and closes the disk.
+    /// Stops Raft and closes the disk.
     pub async fn close(self) -> Result<(), NodeError> {
         self.tasks.lock().abort_all();
         let stopped = self.raft.shutdown().await;

@@ -62,7 +62,7 @@ impl PeerHandler {
     /// This node's report about itself.
     #[must_use]
     pub fn status(&self) -> PeerStatus {
-        // Cloned at once, since a longer borrow would block raft.
+        // Cloned at once, since a longer borrow would block Raft.
         let metrics = self.raft.metrics().borrow_watched().clone();
         PeerStatus {
             node: metrics.id,

@@ -44,7 +44,7 @@ pub(super) async fn archive_lacks(history: &NodeHistory, span: RangeInclusive<Lo
     Some(tokio::task::spawn_blocking(move || history.missing(&span)).await.ok()??.to_string())
 }
 
-/// Whether raft and the projector can read it.
+/// Whether Raft and the projector can read it.
 fn is_readable(entry: &LogEntry) -> bool {
     match &entry.body {
         EntryBody::Blank => true,

@@ -24,7 +24,7 @@ pub(super) struct RecentChanges {
 }
 
 impl RecentChanges {
-    /// Blocks on the disk.
+    /// Blocks on disk I/O.
     pub fn open(
         config: &NodeConfig,
         keyring: &Keyring,
@@ -57,7 +57,7 @@ impl RecentChanges {
         }
     }
 
-    /// Blocks on the disk.
+    /// Blocks on disk I/O.
     fn keep(&self) {
         let kept = self.projector.feed().kept();
         let written = serde_json::to_vec(&kept).map(|state| self.files.save(kept.through, b"", &state));

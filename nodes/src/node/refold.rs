@@ -94,7 +94,7 @@ pub(super) async fn check_state(
     .await
 }
 
-/// If the newest snapshot is damaged, the one before it is used. But raft replays no entry at or below the purge
+/// If the newest snapshot is damaged, the one before it is used. But Raft replays no entry at or below the purge
 /// floor, so a state below it would skip the entries in between.
 fn refuse_gap(log: &DurableLog, machine: &Machine, dir: PathBuf) -> Result<(), StorageError> {
     let (found, floor) = (machine.applied_index(), log.standing().floor.map_or(0, |floor| floor.index));

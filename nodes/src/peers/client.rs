@@ -28,7 +28,7 @@ use tonic::{Code, Request};
 /// Small messages have a connection of their own, so that they do not wait behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lane {
-    /// Votes, raft's heartbeats, status.
+    /// Votes, Raft's heartbeats, status.
     Small,
     /// Entries and forwarded batches.
     Log,

@@ -80,7 +80,7 @@ pub enum PeerReply {
         to: Option<NodeId>,
     },
     Status(PeerStatus),
-    /// This member's raft has stopped.
+    /// This member's Raft has stopped.
     Stopped(String),
     /// This member refuses the request.
     Refused(String),

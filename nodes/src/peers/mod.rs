@@ -67,7 +67,7 @@ pub type Reply<'a> = BoxFuture<'a, Result<PeerReply, PeerError>>;
 pub trait PeerTransport: Send + Sync + 'static {
     fn call<'a>(&'a self, to: &'a PeerAddress, request: PeerRequest, within: Duration) -> Reply<'a>;
 
-    /// As [`PeerTransport::call`], but the peer receives these calls in order.
+    /// Like [`PeerTransport::call`], but the peer receives these calls in order.
     fn call_in_order<'a>(&'a self, to: &'a PeerAddress, request: PeerRequest, within: Duration) -> Reply<'a> {
         self.call(to, request, within)
     }

@@ -67,7 +67,7 @@ impl Roster {
         Roster { own: config.node, addresses, known: RwLock::new(known), disk, file }
     }
 
-    /// Follows raft's membership, and the members that were removed for good. Does nothing before the cluster is
+    /// Follows Raft's membership, and the members that were removed for good. Does nothing before the cluster is
     /// formed.
     pub fn follow(&self, membership: &Membership, gone: BTreeSet<NodeId>) {
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();

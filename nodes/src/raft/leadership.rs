@@ -64,7 +64,7 @@ impl Leadership {
 pub struct LeadershipWatch(watch::Receiver<Leadership>);
 
 impl LeadershipWatch {
-    /// Follows this raft until it ends.
+    /// Follows this Raft until it ends.
     #[must_use]
     pub fn start(raft: &MusterRaft) -> Self {
         let (publish, leadership) = watch::channel(Leadership::now(raft));
@@ -78,22 +78,22 @@ impl LeadershipWatch {
         self.0.borrow().is_here()
     }
 
-    /// Resolves once this node leads and knows all that was committed; false if raft ended.
+    /// Resolves once this node leads and knows all that was committed; false if Raft ended.
     pub async fn leads(&mut self) -> bool {
         self.0.wait_for(|now| matches!(now, Leadership::Here { .. })).await.is_ok()
     }
 
-    /// Resolves once this node does not lead any more; false if raft ended.
+    /// Resolves once this node does not lead any more; false if Raft ended.
     pub async fn follows(&mut self) -> bool {
         self.0.wait_for(|now| !now.is_here()).await.is_ok()
     }
 
-    /// Resolves once the leadership differs from that at the last call; false if raft ended.
+    /// Resolves once the leadership differs from that at the last call; false if Raft ended.
     pub async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 
-    /// Resolves once raft ended.
+    /// Resolves once Raft ended.
     pub async fn ended(&mut self) {
         while self.changed().await {}
     }

@@ -49,7 +49,7 @@ impl LogStore {
         &self.log
     }
 
-    /// Makes everything durable and ends the writer. To be called after raft was shut down.
+    /// Makes everything durable and ends the writer. To be called after Raft was shut down.
     pub async fn close(&self) -> io::Result<()> {
         let log = Arc::clone(&self.log);
         blocking(move || log.close()).await
@@ -75,7 +75,7 @@ impl LogStore {
         }
     }
 
-    /// As [`LogStore::read`], but an error unless the first entry is that at `range.start`, since raft expects
+    /// Like [`LogStore::read`], but an error unless the first entry is that at `range.start`, since Raft expects
     /// consecutive entries.
     async fn read_from(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let start = range.start;

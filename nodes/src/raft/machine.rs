@@ -33,7 +33,7 @@ use std::sync::Arc;
 pub struct Machine {
     projector: SharedProjector,
     shelf: Arc<SnapshotStore>,
-    /// How far raft's log is purged. A snapshot below that is useless.
+    /// How far Raft's log is purged. A snapshot below that is useless.
     floor: Floor,
     refused: RefusedSnapshots,
     grown: LogGrowth,
@@ -43,7 +43,7 @@ pub struct Machine {
     folds_anew: bool,
 }
 
-/// Returns how far raft's log is purged; 0 for not at all.
+/// Returns how far Raft's log is purged; 0 for not at all.
 pub type Floor = Arc<dyn Fn() -> LogIndex + Send + Sync>;
 
 /// Bytes of history that are read at once.
@@ -124,7 +124,7 @@ impl Machine {
         self.folds_anew
     }
 
-    /// Applies entries of history up to the purge floor; raft passes those above it.
+    /// Applies entries of history up to the purge floor; Raft passes those above it.
     pub fn take_history(&mut self, entries: Vec<LogEntry>) -> Result<(), io::Error> {
         let floor = (self.floor)();
         for entry in entries.into_iter().take_while(|entry| entry.at.index <= floor) {
@@ -321,7 +321,7 @@ impl Builder {
         Ok(SnapshotOf::<TypeConfig, _> { meta: snapshot.meta, snapshot: snapshot.data })
     }
 
-    /// As [`Builder::make`], for a member that waits for it. Without disk space it is sent from memory.
+    /// Like [`Builder::make`], for a member that waits for it. Without disk space it is sent from memory.
     async fn make_or_show(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotBytes>, io::Error> {
         let snapshot = self.encode().await?;
         match self.keep(&snapshot).await {

@@ -24,5 +24,5 @@ pub mod snapshot;
 pub mod snapshot_bytes;
 pub mod snapshotting;
 
-/// This node's raft.
+/// This node's Raft.
 pub type MusterRaft = openraft::Raft<crate::raft_types::TypeConfig, machine::Machine>;

@@ -287,7 +287,7 @@ impl PeerClient {
     }
 }
 
-/// Reads a snapshot on a thread for blocking work.
+/// Reads a snapshot on the blocking thread pool.
 async fn from_disk<T: Send + 'static>(
     data: &SnapshotBytes,
     read: impl FnOnce(&SnapshotBytes) -> std::io::Result<T> + Send + 'static,

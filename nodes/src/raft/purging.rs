@@ -67,7 +67,7 @@ pub struct PurgeTask {
 }
 
 impl PurgeTask {
-    /// Checks at an interval, until raft ends.
+    /// Checks at an interval, until Raft ends.
     pub async fn run(self) {
         let (metrics, mut asked) = (self.raft.data_metrics(), None);
         let mut look = interval(LOOK_EVERY);

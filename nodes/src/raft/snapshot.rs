@@ -55,7 +55,7 @@ pub fn other_level(first_bytes: &[u8]) -> Option<u16> {
     snapshot_level(first_bytes).filter(|level| !SNAPSHOT_LEVELS.contains(level))
 }
 
-/// Keeps the last snapshots as encrypted files. Blocks on the disk.
+/// Keeps the last snapshots as encrypted files. Blocks on disk I/O.
 pub struct SnapshotStore(pub SnapshotFiles);
 
 impl SnapshotStore {

@@ -33,7 +33,7 @@ impl SnapshotBytes {
         }
     }
 
-    /// Up to `length` bytes from `offset` on; fewer only at the end. Blocks on the disk.
+    /// Up to `length` bytes from `offset` on; fewer only at the end. Blocks on disk I/O.
     pub fn piece(&self, offset: u64, length: usize) -> io::Result<Bytes> {
         match self {
             SnapshotBytes::Here(bytes) => {

@@ -66,7 +66,7 @@ impl LogGrowth {
     }
 }
 
-/// Requests snapshots from raft.
+/// Requests snapshots from Raft.
 pub struct SnapshotTask {
     pub raft: MusterRaft,
     pub grown: LogGrowth,
@@ -75,7 +75,7 @@ pub struct SnapshotTask {
 }
 
 impl SnapshotTask {
-    /// Checks at an interval, until raft ends.
+    /// Checks at an interval, until Raft ends.
     pub async fn run(self) {
         let metrics = self.raft.data_metrics();
         let mut asked: Option<(Option<LogIndex>, Instant)> = None;

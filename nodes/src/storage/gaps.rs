@@ -64,7 +64,7 @@ pub struct UnprovenHistory {
 }
 
 impl GapTracker {
-    /// Blocks on the disk.
+    /// Blocks on disk I/O.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf) -> Result<Self, StorageError> {
         let open = read(&*disk, &dir.join(FILE))?;
         let filled = read(&*disk, &dir.join(FILLED_FILE))?;
@@ -75,7 +75,7 @@ impl GapTracker {
         Ok(GapTracker { disk, dir, gaps: Mutex::new(gaps), missing, unproven })
     }
 
-    /// Records a gap; when this returns the record is durable. Blocks on the disk.
+    /// Records a gap; when this returns the record is durable. Blocks on disk I/O.
     pub fn note(&self, gap: Gap) -> Result<(), StorageError> {
         self.change(|gaps| {
             // An earlier record may be of a gap that never arose, and is part of this one.
@@ -84,7 +84,7 @@ impl GapTracker {
         })
     }
 
-    /// A gap is filled. Blocks on the disk.
+    /// A gap is filled. Blocks on disk I/O.
     pub fn close(&self, filled: Gap) -> Result<(), StorageError> {
         self.change(|gaps| {
             gaps.open.retain(|gap| *gap != filled);

@@ -48,7 +48,7 @@ pub(crate) fn persist<T: Serialize>(disk: &dyn Disk, path: &Path, value: &T) -> 
     replace(disk, path, text, &proof)
 }
 
-/// As [`persist`], with an HMAC for `owner`.
+/// Like [`persist`], with an HMAC for `owner`.
 pub(super) fn persist_sealed<T: Serialize>(
     disk: &dyn Disk,
     path: &Path,

@@ -45,7 +45,7 @@ pub struct LogOptions {
     pub segment_bytes_target: u64,
     /// Bodies of recent entries kept in memory.
     pub cache_bytes_max: usize,
-    /// Whether damage is an error even if raft does not need the entries: for a log that holds only history.
+    /// Whether damage is an error even if Raft does not need the entries: for a log that holds only history.
     pub needs_history: bool,
 }
 
@@ -95,7 +95,7 @@ impl LogOptions {
 }
 
 impl DurableLog {
-    /// Opens the log of this node, or begins it if it may. Blocks on the disk.
+    /// Opens the log of this node, or begins it if it may. Blocks on disk I/O.
     pub fn open(
         disk: Arc<dyn Disk>,
         entropy: Arc<dyn Entropy>,
@@ -173,7 +173,7 @@ impl DurableLog {
         })
     }
 
-    /// Whether raft may still read entries of `segment`.
+    /// Whether Raft may still read entries of `segment`.
     #[must_use]
     pub fn reads(&self, segment: u64) -> bool {
         self.view.read().reads(segment)
@@ -256,7 +256,7 @@ impl Entries {
         self.0.iter().all(|found| matches!(found, EntrySource::Cached(_)))
     }
 
-    /// The entries themselves. Blocks on the disk unless [`Entries::are_cached`].
+    /// The entries themselves. Blocks on disk I/O unless [`Entries::are_cached`].
     pub fn read(self) -> Result<Vec<LogEntry>, StorageError> {
         let read = |found| match found {
             EntrySource::Cached(entry) => Ok(entry),

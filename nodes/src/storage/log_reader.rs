@@ -122,7 +122,7 @@ impl LogReader {
         }
     }
 
-    /// As [`LogReader::open`], but skips damage: it returns intact entries that were certainly committed. Only their
+    /// Like [`LogReader::open`], but skips damage: it returns intact entries that were certainly committed. Only their
     /// indices show what is missing.
     pub fn open_past_damage(
         disk: Arc<dyn Disk>,

@@ -76,7 +76,7 @@ impl NewestSegment {
         }
     }
 
-    /// Writes the file; when this returns it is durable.
+    /// Writes the file durably.
     pub(super) fn persist(self, disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<(), StorageError> {
         json_file::persist_sealed(disk, &dir.join(FILE), &self, owner)
     }
@@ -96,7 +96,7 @@ impl NewestSegment {
         }
     }
 
-    /// As [`NewestSegment::read`], for a check of the folder, which reports a damaged file.
+    /// Like [`NewestSegment::read`], for a check of the folder, which reports a damaged file.
     pub(super) fn examine(
         disk: &dyn Disk,
         dir: &Path,

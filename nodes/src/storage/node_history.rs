@@ -75,12 +75,12 @@ impl NodeHistory {
     }
 
     /// Entries from `from` on, without a gap, until their bodies exceed `bytes_max`; none if `from` is not held or
-    /// not known committed. Entries that are unreadable in one folder may be in another. Blocks on the disk.
+    /// not known committed. Entries that are unreadable in one folder may be in another. Blocks on disk I/O.
     pub fn range(&self, from: LogIndex, bytes_max: usize) -> Result<Vec<LogEntry>, StorageError> {
         Ok(self.placed_range(from, None, bytes_max)?.into_iter().map(|(entry, _)| entry).collect())
     }
 
-    /// As [`NodeHistory::range`]. `hint` is the place of that entry or an earlier one.
+    /// Like [`NodeHistory::range`]. `hint` is the place of that entry or an earlier one.
     pub(crate) fn placed_range(
         &self,
         from: LogIndex,

@@ -98,7 +98,7 @@ impl SegmentFile {
         }
     }
 
-    /// As [`SegmentFile::open_path`], under the segment's own name in `dir`.
+    /// Like [`SegmentFile::open_path`], under the segment's own name in `dir`.
     pub(super) fn open_in(
         disk: &dyn Disk,
         dir: &Path,
@@ -108,7 +108,7 @@ impl SegmentFile {
         SegmentFile::open_path(disk, &segment_path(dir, segment), segment, owner)
     }
 
-    /// As [`SegmentFile::open`]; a missing file and a damaged header are corruption.
+    /// Like [`SegmentFile::open`]; a missing file and a damaged header are corruption.
     pub(super) fn open_path(
         disk: &dyn Disk,
         path: &Path,

@@ -112,7 +112,7 @@ impl SnapshotFiles {
         self.save_from(index, meta, state.len() as u64, &piece)
     }
 
-    /// As [`SnapshotFiles::save`], for a state that is not in memory: `piece` returns a number of its bytes from an
+    /// Like [`SnapshotFiles::save`], for a state that is not in memory: `piece` returns a number of its bytes from an
     /// offset on, and is called for one part at a time.
     pub fn save_from(
         &self,

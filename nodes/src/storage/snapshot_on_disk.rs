@@ -58,7 +58,7 @@ impl SnapshotOnDisk {
         self.content(0, self.header.meta_length)
     }
 
-    /// Up to `length` bytes of the state from `offset` on; fewer only at its end. Blocks on the disk.
+    /// Up to `length` bytes of the state from `offset` on; fewer only at its end. Blocks on disk I/O.
     pub fn piece(&self, offset: u64, length: usize) -> Result<Vec<u8>, StorageError> {
         let start = self.header.meta_length + offset.min(self.total());
         let end = (start + length as u64).min(self.length());
@@ -70,7 +70,7 @@ impl SnapshotOnDisk {
         self.check_while(|| true).map(drop)
     }
 
-    /// As [`SnapshotOnDisk::check`]. `goes_on` is called after each part and may block; false if it returned false.
+    /// Like [`SnapshotOnDisk::check`]. `goes_on` is called after each part and may block; false if it returned false.
     pub(super) fn check_while(&self, mut goes_on: impl FnMut() -> bool) -> Result<bool, StorageError> {
         for number in 0..self.length().div_ceil(PART_BYTES as u64) {
             self.part(number)?;
@@ -155,7 +155,7 @@ fn part_offset(number: u64) -> u64 {
 /// The file name suffix of a damaged snapshot.
 pub(super) const DAMAGED: &str = "snap.damaged";
 
-/// Renames a damaged snapshot, so that raft neither installs nor sends it.
+/// Renames a damaged snapshot, so that Raft neither installs nor sends it.
 pub(super) fn set_aside(disk: &dyn Disk, path: &Path, error: &StorageError) {
     let aside = path.with_extension(DAMAGED);
     tracing::error!(%error, aside = %aside.display(), "quarantined a damaged snapshot");

@@ -134,7 +134,7 @@ impl Spill {
         Ok(())
     }
 
-    /// Returns the complete snapshot, to be read from its file. It is checked completely first, since raft cannot
+    /// Returns the complete snapshot, to be read from its file. It is checked completely first, since Raft cannot
     /// continue if it turns out to be damaged later. A damaged one is removed and fetched again.
     pub fn finish(self) -> Result<SnapshotOnDisk, StorageError> {
         if !self.is_whole() {

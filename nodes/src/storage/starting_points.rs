@@ -46,13 +46,13 @@ pub const STARTING_POINTS_FOLDER: &str = "starting-points";
 
 const THINNED: &str = "point";
 const PINNED: &str = "pinned";
-/// A point is written only if the disk has room for this many, so that raft's next snapshot still fits.
+/// A point is written only if the disk has room for this many, so that Raft's next snapshot still fits.
 const ROOM_FACTOR: u64 = 3;
 /// The interval and the number of attempts with which a writer waits for another writer.
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 const LOCK_TRIES: u32 = 600;
 
-/// The replay snapshots of one log. Everything here blocks on the disk.
+/// The replay snapshots of one log. Everything here blocks on disk I/O.
 #[derive(Clone)]
 pub struct StartingPoints {
     disk: Arc<dyn Disk>,

@@ -45,7 +45,7 @@ pub(super) fn read_whole(
     }
 }
 
-/// As [`read_whole`], with zeros for unreadable bytes.
+/// Like [`read_whole`], with zeros for unreadable bytes.
 pub(super) fn read_readable(file: &dyn DiskFile, offset: u64, length: usize) -> io::Result<PartialRead> {
     let mut bytes = vec![0; length];
     let (read, first_hole) = fill(file, offset, &mut bytes)?;

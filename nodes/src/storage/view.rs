@@ -15,7 +15,7 @@ use events::time::Timestamp;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// A raft entry as storage knows it.
+/// A Raft entry as storage knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
     pub at: LogPosition,

@@ -59,7 +59,7 @@ pub(super) struct ActivationWaiter {
     code: Option<CodeDigest>,
     mismatched: Vec<ComponentKind>,
     attempts: u32,
-    /// Repetitions with the same transcript, each with a valid mac and a ticket of its own.
+    /// Repetitions with the same transcript, each with a valid MAC and a ticket of its own.
     first: FirstRequest<[u8; 32], InboundMessage>,
 }
 

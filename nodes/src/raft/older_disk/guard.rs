@@ -118,7 +118,7 @@ impl DiskGuard {
         answer
     }
 
-    /// The reply to a call that must not reach raft.
+    /// The reply to a call that must not reach Raft.
     pub async fn refusal(&self, from: NodeId, request: &PeerRequest) -> Option<PeerReply> {
         let candidates_log = match request {
             PeerRequest::Vote(rpc) | PeerRequest::PreVote(rpc) => Some(rpc.last_log_id),
@@ -154,7 +154,7 @@ impl DiskGuard {
         }
     }
 
-    /// Whether this node may send one of raft's calls.
+    /// Whether this node may send one of Raft's calls.
     async fn may_send(&self, to: &PeerAddress, request: &PeerRequest) -> bool {
         let is_met = self.met.lock().contains(&to.node);
         if !is_met {

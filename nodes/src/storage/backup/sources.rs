@@ -40,7 +40,7 @@ impl HistorySource {
         (!dirs.is_empty()).then(|| HistorySource { path: path.to_owned(), dirs, keys: keys.clone() })
     }
 
-    /// As [`HistorySource::at`]; `path` may also hold the archives or the backups of several nodes.
+    /// Like [`HistorySource::at`]; `path` may also hold the archives or the backups of several nodes.
     pub fn all_at(path: &Path, like: &Backup) -> Result<Vec<Self>, BackupError> {
         let backups = match Backup::open_newest_of_each(path, like.summary.cluster, &like.keys) {
             Err(error @ (BackupError::OldKeyring(_) | BackupError::OtherCluster { .. })) => {
@@ -111,7 +111,7 @@ impl HistorySource {
         RetiredSegments::read(&OsDisk, self.log()?, &owner).ok()??.standing().last
     }
 
-    /// The entry up to which a snapshot has replaced the log for raft.
+    /// The entry up to which a snapshot has replaced the log for Raft.
     pub fn purge_floor(&self) -> Option<LogPosition> {
         let mut reader = self.reader(self.log()?, LogIndex::MAX)?;
         reader.by_ref().for_each(drop);

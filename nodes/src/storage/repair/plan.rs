@@ -43,7 +43,7 @@ pub struct RepairPlan {
 }
 
 impl RepairPlan {
-    /// Writes the file; when this returns it is durable.
+    /// Writes the file durably.
     pub(super) fn persist(&self, disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<(), StorageError> {
         json_file::persist_sealed(disk, &dir.join(REPAIR_PLAN_FILE), self, owner)
     }

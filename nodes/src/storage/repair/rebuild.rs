@@ -45,7 +45,7 @@ impl Rebuild {
         Rebuild::begin_after(disk, entropy, options, need, vote, |standing| standing.committed)
     }
 
-    /// As [`Rebuild::begin`], for a log that holds only committed entries: begins after the last entry before the
+    /// Like [`Rebuild::begin`], for a log that holds only committed entries: begins after the last entry before the
     /// damaged segment.
     pub(in crate::storage) fn begin_of_committed(
         disk: Arc<dyn Disk>,

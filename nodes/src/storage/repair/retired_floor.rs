@@ -9,7 +9,7 @@ use events::log::record::{LogPosition, Record};
 use std::path::Path;
 
 /// The last entry before `segment` that is only in the archive. Retired segments lie below the purge floor, but the
-/// record of the floor may be damaged. Without it raft would ask for entries that are not here.
+/// record of the floor may be damaged. Without it Raft would ask for entries that are not here.
 pub(super) fn retired_floor(
     disk: &dyn Disk,
     dir: &Path,

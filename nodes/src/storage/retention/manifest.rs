@@ -158,7 +158,7 @@ impl Manifest {
         Ok(length == line.bytes && (!is_read || digest_of(disk, &path)? == line.sha256))
     }
 
-    /// Adds a line; when this returns it is durable.
+    /// Adds a line durably.
     pub(super) fn add(&mut self, disk: &dyn Disk, line: ArchivedSegment) -> Result<(), StorageError> {
         if self.find(line.segment) == Some(&line) {
             return Ok(());

@@ -121,7 +121,7 @@ impl RetiredSegments {
         Ok(header.map(|header| RetiredSegments::before(&header, header.identity.generation)))
     }
 
-    /// Writes the file; when this returns it is durable.
+    /// Writes the file durably.
     pub(super) fn persist(&self, disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<(), StorageError> {
         json_file::persist_sealed(disk, &dir.join(RETIRED_FILE), self, owner)
     }

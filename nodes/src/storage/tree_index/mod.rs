@@ -33,7 +33,7 @@ use std::sync::Arc;
 /// The index's folder within a data directory, and within a node's archive.
 pub const TREE_FOLDER: &str = "tree";
 
-/// Where the index of one history lies, and its keys. Everything here blocks on the disk.
+/// Where the index of one history lies, and its keys. Everything here blocks on disk I/O.
 #[derive(Clone)]
 pub struct TreeIndex {
     pub disk: Arc<dyn Disk>,
