@@ -26,7 +26,7 @@ use tokio::sync::broadcast;
 pub(crate) const LAG_USUAL: u64 = 20;
 /// One in each region.
 pub(crate) const NODES: usize = 2;
-/// The node id in batches of operators and of the leader itself.
+/// The node ID in batches of operators and of the leader itself.
 const OPERATORS: NodeId = 99;
 /// Events of one batch, as in the import of a manifest.
 const EVENTS_AT_ONCE: usize = 256;

@@ -23,7 +23,7 @@ pub enum Life {
     /// Point-of-sale terminals, and new terminals that are activated next to them. Each buyer types a voided card
     /// first.
     ShopSale,
-    /// It gets another flash chip, and is activated at the repair centre.
+    /// It gets another flash chip, and is activated at the repair center.
     Repair,
     /// A terminal is resold, and the buyer tries its card on a new terminal.
     SecondHand,

@@ -37,13 +37,13 @@ pub struct Report {
     pub heartbeats: u64,
     /// Terminals that lost a right, their license or their connection.
     pub wrongly_restricted: u64,
-    /// Findings of stable rules.
+    /// Flags of stable rules.
     pub wrongly_flagged: u64,
     /// Terminals without service a day after the last fault.
     pub without_service: u64,
-    /// One for each of these terminals and findings.
+    /// One for each of these terminals and flags.
     pub stories: Vec<Story>,
-    /// Terminals that lost something, or that only the breaker spared.
+    /// Terminals that lost something, or that only the circuit breaker spared.
     pub hit: u64,
     /// The rules that raised a flag, including experimental ones. A scenario is keyed by its name, and a protocol proof
     /// by its flag kind.
@@ -91,7 +91,7 @@ pub struct Story {
     /// `muster simulate --faults 1 --seed SEED` repeats exactly this world.
     pub seed: u64,
     pub harm: Harm,
-    /// A device, or another subject of a finding.
+    /// A device, or another subject of a flag.
     pub whom: String,
     pub what: String,
     pub story: Vec<String>,

@@ -26,7 +26,7 @@ const PATIENCE: u32 = 4;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionOrigin {
     pub region: usize,
-    /// The source that the NATS server allows: the auth callout, or a shop.
+    /// The connection identity that the NATS server allows: the auth callout, or a shop.
     pub source: Arc<str>,
     /// The digest of its network; terminals that share an address have the same.
     pub network: [u8; 8],
@@ -67,7 +67,7 @@ pub(crate) struct Terminal {
     pub wanted_until: u64,
     /// Its next scheduled wake-up, if any.
     pub wakes: Option<u64>,
-    /// Its id as it is printed.
+    /// Its ID as it is printed.
     pub name: String,
     /// How often a code was typed since the last boot.
     typed: u32,

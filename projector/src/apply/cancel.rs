@@ -34,15 +34,15 @@ impl WorkingState {
         self.last_new_end(at).filter(|change| change.cancelled_from.is_some())
     }
 
-    /// The end that the customer has paid for, which a cancellation does not change. Zero is without end.
+    /// The end that the customer has paid for, which a cancellation does not change. Zero means no end time.
     pub(crate) fn paid_until(&self, at: u32) -> Timestamp {
         let Some(license) = self.licenses.get(at) else { return Timestamp::ZERO };
         let former = self.cancellation(at).and_then(|cancellation| cancellation.cancelled_from);
         former.filter(|_| !self.is_repaid(at)).unwrap_or(license.expires)
     }
 
-    /// Whether the customer has no claim to the time after the cancellation. Before level 12 a refund was stored as a cancellation
-    /// with immediate effect, so each of those counts as a refund.
+    /// Whether the customer has no claim to the time after the cancellation. Before feature level 12 a refund was
+    /// stored as a cancellation with immediate effect, so each of those counts as a refund.
     pub(crate) fn is_repaid(&self, at: u32) -> bool {
         let may_be_refund = |change: &LicenseChange| {
             change.before.is_none() && change.new_end().is_some_and(|end| end <= change.stamp)

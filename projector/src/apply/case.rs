@@ -160,7 +160,7 @@ impl Step<'_> {
         {
             return self.let_in(ban, by, reason);
         }
-        // The restriction had ended already, so only the finding is closed.
+        // The restriction had ended already, so only the flag is closed.
         self.forget_climbs(subject, Some(flag));
         self.end_case(flag);
         if self.state.is_open(flag) {
@@ -169,7 +169,7 @@ impl Step<'_> {
         self.leave_alone(subject);
     }
 
-    /// A person reinstated a device, so its open cases are decided as reversed.
+    /// An operator reinstated a device, so its open cases are decided as reversed.
     pub(crate) fn reverse_cases(&mut self, subject: &FlagSubject, by: &str, reason: &str) {
         for (flag, case) in self.open_cases(subject) {
             self.decide_case(case, Decision::Reversed, by, reason);
@@ -177,7 +177,7 @@ impl Step<'_> {
         }
     }
 
-    /// A person restricted or revoked a device that automation had restricted, so its open cases are decided as
+    /// An operator restricted or revoked a device that automation had restricted, so its open cases are decided as
     /// upheld.
     pub(crate) fn uphold_cases(&mut self, subject: &FlagSubject, by: &str, reason: &str) {
         for (_, case) in self.open_cases(subject) {
@@ -185,7 +185,7 @@ impl Step<'_> {
         }
     }
 
-    /// Indices of finding and case.
+    /// Returns pairs of flag index and case index.
     fn open_cases(&self, subject: &FlagSubject) -> Vec<(u32, u32)> {
         let flags = self.state.index.flags_of.get(subject).into_iter().flatten();
         let cases = flags.filter_map(|flag| Some((*flag, *self.state.index.reactions.cases.get(flag)?)));

@@ -105,7 +105,7 @@ pub enum Change {
     },
     /// Automation resumed.
     AutomationResumed,
-    /// A source was banned; zero is without end.
+    /// A NATS user was banned; zero means no end time.
     SourceBanned {
         source: SourceId,
         until: Timestamp,
@@ -114,7 +114,7 @@ pub enum Change {
         source: SourceId,
         by: String,
     },
-    /// As [`Change::AutomationStopped`], for one lot or region.
+    /// Like [`Change::AutomationStopped`], for one lot or region.
     PartStopped {
         part: FleetPart,
         restricted: u32,
@@ -180,7 +180,7 @@ pub enum Change {
     },
     /// A code was voided or restored. Released clients cannot read this change, so only webhooks that name it get it.
     Code {
-        /// The id of the license that it would create.
+        /// The ID of the license that it would create.
         code: LicenseId,
         batch: CodeBatchId,
         reseller: String,
@@ -232,7 +232,7 @@ pub struct LicenseMoveView {
     /// Set for `paused`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<Timestamp>,
-    /// The id of the top-up code, or of the code that has the remaining time.
+    /// The ID of the top-up code, or of the code that has the remaining time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<LicenseId>,
     /// The `index` of the change that this one undoes.

@@ -81,7 +81,8 @@ impl Step<'_> {
             self.state.fill_in_level_11();
         }
         self.state.additions.raised_level = event.level;
-        // Change times start at level 11. A later raise changes no device, so incremental exports skip them all.
+        // Change times start at feature level 11. A later raise changes no device, so incremental exports skip them
+        // all.
         if !had_change_times {
             self.all_changed();
         }

@@ -205,7 +205,7 @@ impl Step<'_> {
         }
     }
 
-    /// The terminal in the row owns the identity, so findings caused by the others are closed.
+    /// The terminal in the row owns the identity, so flags caused by the others are closed.
     fn clear_name(&mut self, slot: Slot) {
         self.forget_forks(slot);
         let Some(record) = self.state.records.get_mut(slot) else { return };
@@ -375,7 +375,7 @@ impl Step<'_> {
         }
     }
 
-    /// Closes the finding, since the owner is known.
+    /// Closes the flag, since the owner is known.
     pub(crate) fn close_clone(&mut self, slot: Slot, why: &str) {
         let Some(at) = self.state.open_clone(slot) else { return };
         let Some((flag, subject)) = self.state.flags.get(at).map(|flag| (flag.id, flag.subject.clone()))

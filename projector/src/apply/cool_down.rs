@@ -6,7 +6,7 @@ use crate::vocabulary::subject::FlagSubject;
 use events::ids::LicenseId;
 
 impl Step<'_> {
-    /// As [`Step::leave_alone`], for the device that has this license.
+    /// Like [`Step::leave_alone`], for the device that has this license.
     pub(crate) fn leave_owner_alone(&mut self, license: &LicenseId) {
         let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
         let record = license.and_then(|license| self.state.records.get(license.slot));

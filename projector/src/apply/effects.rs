@@ -59,7 +59,7 @@ pub struct WantOperation {
     pub kind: OperationKind,
     pub device: DeviceId,
     pub cause: Cause,
-    /// The directive is void after this; zero is without end.
+    /// The directive is void after this; zero means no end time.
     pub expires: Timestamp,
 }
 

@@ -169,7 +169,7 @@ impl Step<'_> {
     }
 }
 
-/// A device's id is the digest of its key, so that nobody can claim another's.
+/// A device's ID is the digest of its key, so that nobody can claim another's.
 fn device_id(public_key: &[u8]) -> DeviceId {
     let digest: [u8; 48] = Sha384::digest(public_key).into();
     let mut id = [0; DeviceId::BYTES];

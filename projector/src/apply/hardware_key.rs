@@ -25,8 +25,8 @@ use events::vocabulary::{
 const REFUSALS_APART_MILLIS: u64 = 60_000;
 
 impl WorkingState {
-    /// Whether a person may bind the device to this key: it signed the device's latest request, and no copy is known, or
-    /// the activation code has decided against the copies.
+    /// Whether an operator may bind the device to this key: it signed the device's latest request, and no copy is
+    /// known, or the activation code has decided against the copies.
     pub(crate) fn may_bind(&self, slot: Slot, key: Option<HardwareKey>) -> Result<(), Decline> {
         let (row, record) = self.rows.get(slot).zip(self.records.get(slot)).ok_or(Decline::UnknownDevice)?;
         let known = self.key_record(slot).ok_or(Decline::NoProvenKey)?;

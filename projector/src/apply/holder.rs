@@ -42,7 +42,7 @@ impl WorkingState {
             && subject().is_some_and(|subject| self.open_flag(FlagKind::Clone, &subject).is_some())
     }
 
-    /// The terminal that asks for a re-key. The random id of its agent's start is known only to itself, so it
+    /// The terminal that asks for a re-key. The random ID of its agent's start is known only to itself, so it
     /// identifies the terminal that was granted an epoch with it.
     pub(crate) fn place_of(&self, slot: Slot, boot: &BootId) -> HolderPlace {
         let Some(record) = self.records.get(slot) else { return HolderPlace::Device };
@@ -111,7 +111,7 @@ impl Step<'_> {
             ..self.state.rows.get(slot)?.clone()
         };
         let session = Session { current: Some(link), pending: asked.into(), ..Session::default() };
-        // The finding is open already, so further forks are not needed.
+        // The flag is open already, so further forks are not needed.
         self.forget_forks(slot);
         self.add_holder(slot, row, session)
     }

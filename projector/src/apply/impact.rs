@@ -118,7 +118,7 @@ impl WorkingState {
                     }
                 }
             }
-            // Where the policy asks several people, the step has its second approver already.
+            // Where the policy asks several operators, the step has its second approver already.
             Event::StepApproved(event) => {
                 if let Some(case) = self.cases.get(event.case)
                     && let Some(ask) = case.ask.as_ref().filter(|ask| !ask.settled && ask.needed == 1)
@@ -302,7 +302,7 @@ const fn is_in_service(legitimacy: Legitimacy) -> bool {
     !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
 }
 
-/// Zero is without end.
+/// Zero means no end time.
 fn lasts_as_long(end: Timestamp, other_end: Timestamp) -> bool {
     end == Timestamp::ZERO || other_end != Timestamp::ZERO && end >= other_end
 }

@@ -22,7 +22,7 @@ pub const CLONE_EVIDENCE_ENOUGH: usize = 4;
 /// The classification of an authentic heartbeat's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// Current epoch and new sequence. It becomes a row of the batch if source and body are unchanged too.
+    /// Current epoch and new sequence. It becomes a row of the batch if NATS user and body are unchanged too.
     Routine,
     /// New, but it needs an event: it is the first of its epoch, a fork is open, or its numbers do not fit into a
     /// row.
@@ -53,7 +53,7 @@ impl WorkingState {
         self.judge_regardless(slot, heard)
     }
 
-    /// As [`WorkingState::judge`], without waiting for what the sender has seen.
+    /// Like [`WorkingState::judge`], without waiting for what the sender has seen.
     pub(crate) fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         let (Some((row, session)), Some(record)) = (self.speaker(slot, heard.epoch), self.records.get(slot))
         else {

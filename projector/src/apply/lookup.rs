@@ -23,7 +23,7 @@ impl WorkingState {
         self.index.devices.find(device, |slot| self.device_at(slot))
     }
 
-    /// The device that a finding is about; none if it is about something else.
+    /// The device that a flag is about; none if it is about something else.
     pub(crate) fn slot_of_subject(&self, subject: &FlagSubject) -> Option<Slot> {
         match subject {
             FlagSubject::Device(device) => self.slot_of(device),
@@ -108,7 +108,7 @@ impl WorkingState {
         flags.iter().rev().find_map(case)
     }
 
-    /// What a person decided in the case of this finding.
+    /// What an operator decided in the case of this flag.
     pub(crate) fn decided(&self, flag: u32) -> Option<Decision> {
         let case = self.cases.get(*self.index.reactions.cases.get(&flag)?)?;
         case.decided.as_ref().map(|decided| decided.decision)

@@ -29,7 +29,7 @@ pub enum Note {
         kind: FlagKind,
         subject: FlagSubject,
     },
-    /// A person closed a finding.
+    /// An operator closed a flag.
     Cleared {
         kind: FlagKind,
         subject: FlagSubject,
@@ -47,7 +47,7 @@ pub enum Note {
         kind: FlagKind,
         subject: FlagSubject,
     },
-    /// Automation banned a source.
+    /// Automation banned a NATS user.
     Banned {
         source: SourceId,
     },
@@ -64,7 +64,7 @@ pub enum Note {
         /// One of several terminals with the identity proved it, so restrictions apply to the others.
         for_one: bool,
     },
-    /// The breaker stopped automation, everywhere or for one lot or region.
+    /// The circuit breaker stopped automation, everywhere or for one lot or region.
     Stopped,
     ScenariosAdopted {
         text: String,
@@ -92,7 +92,7 @@ pub enum Note {
         /// The number of approvals including this one, or `None` for a rejection.
         allowed_by: Option<u8>,
     },
-    /// A person banned a source; zero is without end.
+    /// An operator banned a NATS user; zero means no end time.
     BannedByPerson {
         source: SourceId,
         until: Timestamp,
@@ -106,7 +106,7 @@ pub enum Note {
         subject: FlagSubject,
         device: Option<Box<DeviceFacts>>,
     },
-    /// A person suspended the license of a device, or ended its suspension.
+    /// An operator suspended the license of a device, or ended its suspension.
     LicenseSwitched {
         device: Box<DeviceFacts>,
         to: LicenseState,
@@ -115,7 +115,7 @@ pub enum Note {
     LevelRaised(u16),
 }
 
-/// A finding that needs no counting.
+/// A detection that needs no counting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProofNote {
     pub kind: FlagKind,
@@ -133,7 +133,7 @@ pub struct ProofNote {
 pub struct OrderNote {
     pub device: DeviceFacts,
     pub kind: OperationKind,
-    /// Zero is without end.
+    /// Zero means no end time.
     pub expires: Timestamp,
     /// The flag that caused it, or `None` if an operator issued it.
     pub because: Option<FlagKind>,

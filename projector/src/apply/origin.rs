@@ -14,7 +14,7 @@ impl WorkingState {
             .then(|| Box::new(self.origin_now(flag)))
     }
 
-    /// The origin of a finding by today's facts: those of its subject, or else those of most of its devices.
+    /// The origin of a flag by today's facts: those of its subject, or else those of most of its devices.
     pub(crate) fn origin_now(&self, flag: &Flag) -> Origin {
         let devices = flag.subject.device().into_iter().chain(flag.devices());
         let mut slots: Vec<Slot> = devices.filter_map(|device| self.slot_of(&device)).collect();

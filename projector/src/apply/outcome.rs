@@ -11,11 +11,11 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, Suite, Wrapped};
 use serde::{Deserialize, Serialize};
 
-/// The outcomes of one raft entry.
+/// The outcomes of one Raft entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcomes {
     pub index: LogIndex,
-    /// The projector's time at this entry: the leader's stamp, or the last one if that was later.
+    /// The projector's time at this entry: the leader's timestamp, or the last one if that was later.
     pub stamp: Timestamp,
     /// The batch is a repetition. Nothing was applied, and the outcomes are derived from the kept state.
     pub duplicate: bool,
@@ -219,7 +219,7 @@ pub struct Grant {
 pub struct LicenseGrant {
     pub license: LicenseId,
     pub plan: Plan,
-    /// When the license ends; zero is without end.
+    /// When the license ends; zero means no end time.
     pub expires: Timestamp,
     /// Counts up with each lease of this license (protocol.md rule 20).
     pub lease: u32,

@@ -83,7 +83,7 @@ impl Step<'_> {
     }
 }
 
-/// The end of a license whose pause ends at `to` instead of `from`. Zero is without end.
+/// The end of a license whose pause ends at `to` instead of `from`. Zero means no end time.
 pub(super) fn shifted(end: Timestamp, from: Timestamp, to: Timestamp) -> Timestamp {
     if end == Timestamp::ZERO { end } else { to.plus_millis(end.millis_since(from)) }
 }

@@ -47,7 +47,7 @@ impl Projector {
         Projector { state: WorkingState { settings, ..WorkingState::default() } }
     }
 
-    /// As [`Projector::with_settings`], from the next entry on.
+    /// Like [`Projector::with_settings`], from the next entry on.
     #[must_use]
     pub fn under(mut self, settings: Settings) -> Self {
         self.state.settings = settings;
@@ -93,7 +93,7 @@ impl Projector {
         self.state.heartbeats
     }
 
-    /// Log time: the highest stamp so far.
+    /// Log time: the highest timestamp so far.
     #[must_use]
     pub fn stamp(&self) -> Timestamp {
         self.state.stamp

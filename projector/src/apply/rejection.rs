@@ -26,8 +26,8 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Always counted for the source. Detectors ignore refusals for a while after a restore. `known` says
-    /// that the refused code exists, so that it is no guess.
+    /// Always counted for the NATS user. Detectors ignore refusals for a while after a restore. `known` says that the
+    /// refused code exists, so that it is no guess.
     fn refused(&mut self, entry: &RejectionCount, known: bool) {
         let at = self.source(&entry.source);
         if let Some(source) = self.state.sources.get_mut(at) {
@@ -78,7 +78,7 @@ impl Step<'_> {
         self.signal(Signal { device, known, ..Signal::of_source(kind, entry.source.clone(), entry.count) });
     }
 
-    /// Existing codes that devices tried without a right to them. From level 11 on no summary counts them.
+    /// Existing codes that devices tried without a right to them. From feature level 11 on no summary counts them.
     pub(crate) fn codes_refused(&mut self, event: &CodesRefused) -> Outcome {
         if event.entries.len() > REFUSED_CODES_MAX {
             return Outcome::Declined(Decline::Malformed);

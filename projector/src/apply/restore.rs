@@ -38,7 +38,7 @@ impl Step<'_> {
         }
         let (now, restores) = (self.now, &mut self.state.additions.restores);
         let pause = std::mem::take(&mut restores.last_pause);
-        // The pause is unknown if the log was below level 12 then.
+        // The pause is unknown if the log was below feature level 12 then.
         if now.millis_since(pause.until) <= DECLARED_WITHIN_MILLIS {
             restores.periods.push(LostPeriod { until: now, ..pause });
             restores.periods.drain(..restores.periods.len().saturating_sub(PERIODS_KEPT));

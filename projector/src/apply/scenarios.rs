@@ -110,7 +110,7 @@ impl Step<'_> {
         }
     }
 
-    /// Ends some exceptions. Automation now reacts to the open findings that they covered.
+    /// Ends some exceptions. Automation now reacts to the open flags that they covered.
     fn end_allowances(&mut self, is_over: impl Fn(&FlagSubject, &Allowance) -> bool) {
         let open = self.state.index.open_flags.keys().map(|(_, subject)| subject);
         let covered: BTreeSet<FlagSubject> =

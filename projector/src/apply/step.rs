@@ -50,7 +50,7 @@ pub(crate) struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    /// Time never goes back, whatever the stamp says.
+    /// Time never goes back, whatever the timestamp says.
     pub(crate) fn begin(state: &'a mut WorkingState, index: LogIndex, stamp: Timestamp) -> Self {
         state.applied = index;
         state.stamp = state.stamp.max(stamp);
@@ -123,7 +123,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The index of a source, which is added if it is new.
+    /// The index of a NATS user, which is added if it is new.
     pub(crate) fn source(&mut self, name: &SourceId) -> u32 {
         if let Some(&at) = self.state.index.sources.get(name) {
             if let Some(source) = self.state.sources.get_mut(at) {

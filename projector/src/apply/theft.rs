@@ -32,7 +32,7 @@ impl Step<'_> {
         self.operation_ordered(ordinal, order(OperationKind::Revoke, device, by, reason))
     }
 
-    /// Unlike an order to reinstate, it leaves a suspension of the license in place.
+    /// Unlike a command to reinstate, it leaves a suspension of the license in place.
     pub(crate) fn stolen_mark_lifted(&mut self, ordinal: u16, event: StolenMarkLifted) -> Outcome {
         let StolenMarkLifted { device, by, reason } = event;
         let Some(slot) = self.state.slot_of(&device) else {

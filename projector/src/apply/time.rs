@@ -59,7 +59,7 @@ impl Step<'_> {
         self.pass_allowances();
     }
 
-    /// A person resets the breaker.
+    /// An operator resets the circuit breaker.
     pub(crate) fn breaker_reset(&mut self) -> Outcome {
         self.note(|| Note::BreakerReset);
         self.resume_held();
@@ -74,7 +74,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// A person trips the breaker.
+    /// An operator trips the circuit breaker.
     pub(crate) fn breaker_tripped(&mut self) -> Outcome {
         self.note(|| Note::BreakerTripped);
         if self.state.breaker.trip() {
@@ -142,7 +142,7 @@ impl Step<'_> {
         }
     }
 
-    /// Forgets former forks, after a person checked them.
+    /// Forgets former forks, after an operator checked them.
     pub(crate) fn forget_forks(&mut self, slot: Slot) {
         if let Some((row, record)) = self.state.device_mut(slot) {
             record.session.forks.clear();

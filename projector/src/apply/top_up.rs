@@ -124,7 +124,7 @@ impl Step<'_> {
         }
     }
 
-    /// Zero is without end.
+    /// Zero means no end time.
     fn term_millis(&self, code: u32) -> u64 {
         let batch = self.state.codes.get(code).and_then(|code| self.state.code_batches.get(code.batch));
         batch.map_or(0, |batch| batch.plan.term_seconds.saturating_mul(1_000))

@@ -38,7 +38,7 @@ pub struct DeviceFacts {
     pub answers: bool,
 }
 
-/// How many devices there are, in all and by the parts that the breaker counts.
+/// How many devices there are, in all and by the parts that the circuit breaker counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fleet {
     pub devices: u32,
@@ -48,13 +48,13 @@ pub struct Fleet {
     pub(crate) shared: BTreeSet<SourceId>,
 }
 
-/// What one scenario counted, whether it found something or not.
+/// The signals that one scenario counted, whether or not it raised a flag.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ScenarioTally))]
 pub struct Tally {
-    /// Signals that it counted.
+    /// The number of signals that it counted.
     pub signals: u64,
-    /// The highest level that any bucket reached, and that bucket's subject.
+    /// The highest count that any one bucket reached. The subject of that bucket is reported with it.
     pub most: u64,
     pub most_of: Option<FlagSubject>,
 }
@@ -81,11 +81,11 @@ pub(crate) struct Trial {
     pub answers: BTreeSet<Slot>,
     /// Devices with a license, among those that scenarios counted.
     pub licensed: BTreeSet<DeviceId>,
-    /// Sources that a terminal with a license used at their last signal.
+    /// NATS users that a terminal with a license used at their last signal.
     pub licensed_sources: BTreeSet<SourceId>,
     /// Devices whose owner was proven.
     pub settled: BTreeSet<Slot>,
-    /// Devices that were challenged in the log because of such a finding, and did not answer yet.
+    /// Devices that were challenged in the log because of such a flag, and did not answer yet.
     pub challenged: BTreeMap<DeviceId, FlagKind>,
     /// The lots of records that notes name.
     pub lots: BTreeMap<RecordDigest, LotId>,

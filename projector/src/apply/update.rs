@@ -1,6 +1,6 @@
 //! Software update: rollouts, their offers to devices, and their results.
 //!
-//! An offer needs neither an event nor an order for each device: it is derived from the state when a heartbeat is
+//! An offer needs neither an event nor a command for each device: it is derived from the state when a heartbeat is
 //! answered. So a rollout to a million devices costs only a few entries of the log.
 
 use super::changes::Change;

@@ -22,7 +22,7 @@ use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};
 const OUTAGE_MILLIS: u64 = 5 * 60_000;
 
 impl WorkingState {
-    /// The usage flag that caused this order.
+    /// The usage flag that caused this command.
     pub(crate) fn usage_flag_of(&self, order: u32) -> Option<u32> {
         let Cause::Flag(id) = &self.operations.get(order)?.cause else { return None };
         let at = *self.index.flags.get(id)?;

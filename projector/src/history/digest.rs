@@ -77,7 +77,7 @@ pub(crate) fn hash(state: &mut State, do_all: DoAll<'_>) -> Result<(), postcard:
     state.licenses.hash_all(do_all)
 }
 
-/// The order is that of feature level 10, whose digests users have recorded.
+/// The hashing order is that of feature level 10, whose digests users have recorded.
 fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
     let State { applied, stamp, cluster, generation, quiet_until, heartbeat_millis, heartbeats, .. } = *state;
     let mut all = Sha256::new();

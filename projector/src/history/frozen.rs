@@ -68,8 +68,8 @@ impl FrozenState {
         under
     }
 
-    /// Terminals that should send heartbeats, by the region in which they spoke last. Customers without an active license
-    /// unplug their terminals, so these do not count as silent.
+    /// Terminals that should send heartbeats, by the region from which they last connected. Customers without an active
+    /// license unplug their terminals, so these do not count as silent.
     #[must_use]
     pub fn terminals_by_region(&self) -> BTreeMap<String, RegionTerminals> {
         let mut by_source: BTreeMap<u32, RegionTerminals> = BTreeMap::new();
@@ -92,7 +92,7 @@ impl FrozenState {
         regions
     }
 
-    /// Silent terminals whose source is banned, by that source.
+    /// Silent terminals whose NATS user is banned, by that NATS user.
     #[must_use]
     pub fn silent_by_ban(&self) -> BTreeMap<SourceId, u64> {
         let state = &self.state;

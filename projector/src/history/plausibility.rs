@@ -238,7 +238,7 @@ fn named(conditions: &Conditions, field: Field) -> Option<&[Value]> {
     conditions.iter().find(|(of, _)| *of == field).map(|(_, values)| values.as_slice())
 }
 
-/// Whether the conditions let a signal with this value pass. A source belongs to one region.
+/// Whether the conditions let a signal with this value pass. A NATS user belongs to one region.
 fn is_counted(scenario: &Scenario, field: Field, value: &Value) -> bool {
     let takes = |conditions: &Conditions, field: Field, value: &Value| {
         named(conditions, field).map(|named| named.iter().any(|named| named.takes(value)))

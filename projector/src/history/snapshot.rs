@@ -62,7 +62,7 @@ impl Projector {
         Projector::from_snapshot_with(bytes, &one_by_one)
     }
 
-    /// As [`Projector::from_snapshot`], on all cores that `do_all` has.
+    /// Like [`Projector::from_snapshot`], on all cores that `do_all` has.
     pub fn from_snapshot_with(bytes: &[u8], do_all: DoAll<'_>) -> Result<Projector, SnapshotError> {
         let (level, rest) = split_level(bytes).ok_or(SnapshotError::NotASnapshot)?;
         if !LEVELS.contains(&level) {

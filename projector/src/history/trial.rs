@@ -239,7 +239,7 @@ impl Step<'_> {
                     trial.fleet = *fleet;
                 }
             }
-            // Terminals could not answer, so that the challenge was left to people.
+            // Terminals could not answer, so that the challenge was left to operators.
             Note::Reported { kind, subject: FlagSubject::Device(device) } => {
                 let challenged = self.state.trial.as_mut().map(|trial| &mut trial.challenged);
                 if challenged

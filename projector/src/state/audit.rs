@@ -59,7 +59,7 @@ impl AuditTrail {
         self.logins.entry(key_of(name)).or_default()
     }
 
-    /// None while it is empty, as it is before level 11.
+    /// None while it is empty, as it is before feature level 11.
     pub(crate) fn digest(&mut self) -> Result<Option<[u8; 32]>, postcard::Error> {
         let mut all = Sha256::new();
         for (name, Login { last_revoked, is_revoked, older, newer }) in &mut self.logins {

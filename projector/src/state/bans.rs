@@ -17,7 +17,7 @@ pub(crate) const BANS_MAX: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ban {
     pub source: SourceId,
-    /// Zero is without end.
+    /// Zero means no end time.
     pub until: Timestamp,
     pub cause: Cause,
     pub index: LogIndex,
@@ -28,13 +28,13 @@ pub struct Ban {
 pub(crate) struct Bans {
     /// Keyed by the banned name; see [`refused_name`].
     bans: BTreeMap<String, Ban>,
-    /// Index of the last order.
+    /// Index of the last command.
     last: LogIndex,
     /// When the next ban ends, or zero if none does.
     next_end: Timestamp,
     /// Counts changes.
     revision: u64,
-    /// Sources that automation does not ban for a while.
+    /// NATS users that automation does not ban for a while.
     pub cool_downs: CoolDowns,
 }
 

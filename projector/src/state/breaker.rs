@@ -29,8 +29,8 @@ pub(crate) struct PeriodCount {
     pub limit: u32,
 }
 
-/// Open means stopped. It closes once the last counted restriction left the period whose limit was reached, or when a
-/// person resets it. If a person tripped it, only a person closes it.
+/// Open means stopped. It closes once the last counted restriction left the period whose limit was reached, or when an
+/// operator resets it. If an operator tripped it, only an operator closes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Breaker {
     /// When automation restricted a device, within the longest period; never more than its limit.
@@ -47,7 +47,7 @@ impl Breaker {
         self.open
     }
 
-    /// Whether a person stopped automation.
+    /// Whether an operator stopped automation.
     pub(crate) fn is_tripped(&self) -> bool {
         self.tripped
     }
@@ -79,8 +79,8 @@ impl Breaker {
         self.restricted.push_back(now);
     }
 
-    /// Opens the breaker if a limit is reached. If several are, the longest period applies. Returns true if this call
-    /// opened it.
+    /// Opens the circuit breaker if a limit is reached. If several are, the longest period applies. Returns true if
+    /// this call opened it.
     pub(crate) fn open_if_full(&mut self, now: Timestamp, limits: &Limits) -> bool {
         if self.is_open() {
             return false;
@@ -100,12 +100,12 @@ impl Breaker {
         !std::mem::replace(&mut self.open, true)
     }
 
-    /// Clears all counts. Returns true if that closes the breaker.
+    /// Clears all counts. Returns true if that closes the circuit breaker.
     pub(crate) fn reset(&mut self) -> bool {
         std::mem::take(self).is_open()
     }
 
-    /// Drops restrictions older than the longest period. Returns true if the breaker closes now.
+    /// Drops restrictions older than the longest period. Returns true if the circuit breaker closes now.
     pub(crate) fn pass_time(&mut self, now: Timestamp, limits: &Limits) -> bool {
         let kept = limits.periods.last().map_or(0, |period| limits.window(*period));
         while self.restricted.front().is_some_and(|then| now.millis_since(*then) >= kept) {

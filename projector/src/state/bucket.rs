@@ -34,7 +34,7 @@ impl Buckets {
         poured > full
     }
 
-    /// Empties one bucket, after a person closed the flag.
+    /// Empties one bucket, after an operator closed the flag.
     pub(crate) fn empty(&mut self, kind: FlagKind, subject: &FlagSubject) {
         self.empty_at.remove(&(kind, subject.clone()));
     }

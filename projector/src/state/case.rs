@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Case {
-    /// Index of the finding.
+    /// Index of the flag.
     pub flag: u32,
     /// `None` before policies are first adopted.
     pub policy: Option<String>,
@@ -18,7 +18,7 @@ pub(crate) struct Case {
     pub step: Option<OperationKind>,
     pub opened: LogIndex,
     pub opened_at: Timestamp,
-    /// When the step ends by itself; zero is without end.
+    /// When the step ends by itself; zero means no end time.
     pub until: Timestamp,
     /// When the reaction was over; zero while it is in force.
     pub ended_at: Timestamp,

@@ -48,7 +48,7 @@ pub struct CheckpointView {
     /// Number of entries that it covers: those before index `size`.
     pub size: u64,
     pub root: TreeHash,
-    /// Key id ‖ signature.
+    /// Key ID ‖ signature.
     pub signature: Vec<u8>,
 }
 

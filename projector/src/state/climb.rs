@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The subject of a finding, and the policy that applies.
+/// The subject of a flag, and the policy that applies.
 pub(crate) type ClimbKey = (FlagSubject, String);
 
 /// The adopted policies and their current escalations. Empty until policies are first adopted; until then the projector
@@ -29,7 +29,7 @@ pub(crate) struct Reactions {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Climb {
-    /// Index of the finding that led here.
+    /// Index of the flag that led here.
     pub flag: u32,
     /// The step, counted from 0, and how often it was repeated.
     pub rung: u8,
@@ -77,7 +77,7 @@ pub(crate) struct ReactionIndex {
     pub policies: Option<Arc<Vec<Policy>>>,
     pub wanted: BTreeSet<ClimbKey>,
     pub due: BTreeSet<(Timestamp, ClimbKey)>,
-    /// The case of each finding that has one.
+    /// The case of each flag that has one.
     pub cases: BTreeMap<u32, u32>,
 }
 

@@ -22,7 +22,7 @@ impl CoolDowns {
         self.next_end = if is_first { until } else { self.next_end };
     }
 
-    /// When automation may ban this source again; none if it may now.
+    /// When automation may ban this NATS user again; none if it may now.
     pub(crate) fn end_of(&self, source: &SourceId) -> Option<Timestamp> {
         self.ends.get(refused_name(source)).copied()
     }

@@ -94,7 +94,7 @@ impl Groups {
         self.groups.get(group).map_or(0, held)
     }
 
-    /// Empties a group's bucket, after a person closed the flag.
+    /// Empties a group's bucket, after an operator closed the flag.
     pub(crate) fn empty(&mut self, group: &FlagSubject) {
         let _ = self.take(group);
     }

@@ -50,7 +50,7 @@ impl Detection {
     }
 }
 
-/// Scenarios or policies that a person adopted.
+/// Scenarios or policies that an operator adopted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Adoption {
     /// Read back into the index.

@@ -153,7 +153,7 @@ impl Record {
         self.other_transcripts = [kept, &[transcript]].concat().into();
     }
 
-    /// As [`Session::confirm`].
+    /// Like [`Session::confirm`].
     pub(crate) fn confirm(&mut self, epoch: Epoch, window: Window, at: LogIndex, now: Generation) -> bool {
         if self.session.pending.iter().all(|link| link.epoch != epoch) {
             return false;
@@ -213,7 +213,7 @@ impl Record {
     }
 }
 
-/// Serialised with the complete list of transcripts, whichever field holds them.
+/// Serialized with the complete list of transcripts, whichever field holds them.
 impl Serialize for Record {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Record { factory, session, other_transcripts: _, numbers, spooled, .. } = self;

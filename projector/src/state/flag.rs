@@ -1,4 +1,4 @@
-//! Findings with their evidence.
+//! Flags with their evidence.
 
 use super::level::Since;
 use crate::rules::signal::SignalKind;
@@ -27,7 +27,7 @@ pub struct Flag {
     pub confirmed: Option<Box<Review>>,
     /// None if the protocol proved it.
     pub found: Option<Box<ScenarioMatch>>,
-    /// None if it was raised before level 11.
+    /// None if it was raised before feature level 11.
     #[serde(with = "Since::<11>")]
     pub origin: Option<Box<Origin>>,
 }
@@ -35,7 +35,7 @@ pub struct Flag {
 /// When and where the flagged activity began, as known when the flag was raised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The time of its oldest evidence; none if that is older than level 11.
+    /// The time of its oldest evidence; none if that is older than feature level 11.
     pub began: Option<Timestamp>,
     pub lot: Option<LotId>,
     pub reseller: Option<String>,

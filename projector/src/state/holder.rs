@@ -75,7 +75,7 @@ pub(crate) const HEARD_ENOUGH: u8 = 2;
 /// A challenge for all terminals with this identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Challenge {
-    /// Index of the order.
+    /// Index of the command.
     pub order: u32,
     pub factors: Factors,
     pub asked_at: Timestamp,
@@ -93,7 +93,7 @@ pub(crate) enum ChallengeResult {
     ForOne,
     /// None proved it, or several did.
     Undecided,
-    /// Some terminals cannot answer challenges, so the code or people decide.
+    /// Some terminals cannot answer challenges, so the code or operators decide.
     ForPeople,
 }
 

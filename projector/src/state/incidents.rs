@@ -61,11 +61,11 @@ pub(crate) struct Throttle {
 /// Kinds of refusals kept per device; the one that was not repeated for the longest time is dropped.
 pub(crate) const REFUSED_KEPT: usize = 6;
 
-/// Refused messages with the device's own key, by reason and source.
+/// Refused messages with the device's own key, by reason and NATS user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RefusalCount {
     pub reason: RejectionReason,
-    /// Index of the source.
+    /// Index of the NATS user.
     pub source: u32,
     pub count: u64,
     pub last: Timestamp,
@@ -117,7 +117,7 @@ pub(crate) trait EmptyValue: Default + PartialEq + 'static {
     fn unset() -> &'static Self;
 }
 
-/// A value that is allocated only when it is written. Reading and serialising it behave as if it were always there.
+/// A value that is allocated only when it is written. Reading and serializing it behave as if it were always there.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LazyBox<T>(Option<Box<T>>);
 

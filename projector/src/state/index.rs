@@ -35,7 +35,7 @@ pub(crate) struct Index {
     pub code_batches: BTreeMap<CodeBatchId, u32>,
     /// How many codes of each batch were reissued. The stored counts include the additional codes.
     pub reissued: BTreeMap<u32, u32>,
-    /// For each code that was voided since level 12, its last record.
+    /// For each code that was voided since feature level 12, its last record.
     pub voided: BTreeMap<u32, u32>,
     pub sources: BTreeMap<SourceId, u32>,
     /// How many devices connected from each network last.
@@ -45,7 +45,7 @@ pub(crate) struct Index {
     pub open_flags: BTreeMap<(FlagKind, FlagSubject), u32>,
     /// How many of each kind are open.
     pub open_flags_count: BTreeMap<FlagKind, u32>,
-    /// By log index and ordinal of the order.
+    /// By log index and ordinal of the command.
     pub operations: BTreeMap<(LogIndex, u16), u32>,
     pub unsettled: BTreeSet<u32>,
     /// How many of each kind are unsettled.

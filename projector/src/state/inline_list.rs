@@ -85,7 +85,7 @@ impl<T: std::fmt::Debug, const N: usize> std::fmt::Debug for InlineList<T, N> {
 }
 
 impl<T: Serialize, const N: usize> Serialize for InlineList<T, N> {
-    /// Serialised as a list.
+    /// Serialized as a list.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self[..].serialize(serializer)
     }

@@ -45,7 +45,7 @@ pub(crate) enum Harm {
     CodeVoided,
     /// A unit of a station's quota can no longer be imported.
     UnitRefused,
-    /// Since level 12.
+    /// Since feature level 12.
     LosesEntitlements,
     KeyBound,
     KeyUnbound,
@@ -125,7 +125,7 @@ pub(crate) struct LargeChange {
     pub confirmed: Option<Signature>,
     /// Who rejected or undid it.
     pub ended: Option<Signature>,
-    /// The id of the list whose parts it consists of.
+    /// The ID of the list whose parts it consists of.
     #[serde(with = "Since::<12>")]
     pub list: Option<String>,
     /// Its list may get further parts, so it stays however small it is.
@@ -173,7 +173,7 @@ impl LargeChange {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LargeChanges {
-    /// Ascending by id.
+    /// Ascending by ID.
     pub all: Vec<LargeChange>,
     /// No change is due before this time.
     next_due: Option<Timestamp>,

@@ -6,11 +6,12 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastChanges {
-    /// Everything counts as changed then: when level 11 came into force, or the cluster was restored from a backup.
+    /// Everything counts as changed then: when feature level 11 came into force, or the cluster was restored from a
+    /// backup.
     pub all: Timestamp,
     pub devices: Times,
     pub licenses: Times,
-    /// When a ban of the source began or ended, which changes all of its devices at once.
+    /// When a ban of the NATS user began or ended, which changes all of its devices at once.
     pub bans: Times,
 }
 
@@ -34,7 +35,7 @@ impl Times {
 }
 
 impl LastChanges {
-    /// Empty before level 11.
+    /// Empty before feature level 11.
     pub(crate) fn digest(&mut self) -> Result<Vec<u8>, postcard::Error> {
         if self.all == Timestamp::ZERO {
             return Ok(Vec::new());

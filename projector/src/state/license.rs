@@ -41,7 +41,7 @@ pub(crate) enum CodeStatus {
     Void,
     /// Another code opens this license now.
     Replaced(u32),
-    /// Its term was added to this license. Since level 12.
+    /// Its term was added to this license. Since feature level 12.
     ToppedUp(u32),
 }
 
@@ -53,11 +53,11 @@ pub(crate) struct License {
     pub state: LicenseState,
     pub created: LogIndex,
     pub created_at: Timestamp,
-    /// Zero is without end.
+    /// Zero means no end time.
     pub expires: Timestamp,
     pub leases: u32,
-    /// Index of the source on which its code was redeemed. For a code that was redeemed before level 11, that of the oldest
-    /// session that was kept when the level was raised.
+    /// Index of the NATS user on which its code was redeemed. For a code that was redeemed before feature level 11,
+    /// that of the oldest session that was kept when the level was raised.
     #[serde(with = "Since::<11>")]
     pub source: Option<u32>,
     #[serde(with = "Since::<12>")]
@@ -114,7 +114,7 @@ impl License {
         self.expires == Timestamp::ZERO || self.subscription.paused_until < self.expires
     }
 
-    /// Suspended by a person or by automation, and not by a pause.
+    /// Suspended by an operator or by automation, and not by a pause.
     pub(crate) fn is_withheld(&self) -> bool {
         self.state == LicenseState::Suspended && !self.is_paused()
     }

@@ -110,7 +110,7 @@ use usage::AuthorizerKeyNumbers;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct State {
     pub applied: LogIndex,
-    /// The highest stamp so far: time never goes back.
+    /// The highest timestamp so far: time never goes back.
     pub stamp: Timestamp,
     pub cluster: Option<ClusterId>,
     pub generation: Generation,
@@ -169,7 +169,8 @@ pub(crate) struct Additions {
     pub audit: AuditTrail,
     #[serde(with = "Since::<11>")]
     pub last_changes: LastChanges,
-    /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the projector asks [`State::has_level`].
+    /// The level of the last `LevelRaised`; 0 before the first. New behavior of the projector asks
+    /// [`State::has_level`].
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,
     #[serde(with = "Since::<11>")]

@@ -1,4 +1,4 @@
-//! Bytes that serialise like a list of bytes, but are written and read in one piece.
+//! Bytes that serialize like a list of bytes, but are written and read in one piece.
 
 use serde::{Deserialize, Deserializer, Serializer};
 use std::ops::Deref;

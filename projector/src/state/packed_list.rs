@@ -134,7 +134,7 @@ impl<T: DeltaEncoded + Copy + std::fmt::Debug> std::fmt::Debug for PackedList<T>
 }
 
 impl<T: DeltaEncoded + Copy> Serialize for PackedList<T> {
-    /// Serialised as a list.
+    /// Serialized as a list.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.len()))?;
         self.iter().try_for_each(|item| list.serialize_element(&item))?;

@@ -67,7 +67,7 @@ impl<T, const PAGE: usize> Pages<T, PAGE> {
         }
     }
 
-    /// As [`Pages::get`], but also reads the page's reference count, so that everything that [`Pages::get_mut`] needs
+    /// Like [`Pages::get`], but also reads the page's reference count, so that everything that [`Pages::get_mut`] needs
     /// is in the cache.
     #[inline]
     pub(crate) fn prefetch(&self, index: u32) -> Option<(&T, bool)> {
@@ -193,7 +193,7 @@ impl<T: Serialize, const PAGE: usize> Pages<T, PAGE> {
 }
 
 impl<T: Serialize, const PAGE: usize> Serialize for Pages<T, PAGE> {
-    /// Serialised as one list, independent of the pages.
+    /// Serialized as one list, independent of the pages.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.len()))?;
         self.iter().try_for_each(|item| list.serialize_element(item))?;

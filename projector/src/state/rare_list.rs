@@ -82,7 +82,7 @@ impl<T: std::fmt::Debug> std::fmt::Debug for RareList<T> {
 }
 
 impl<T: Serialize> Serialize for RareList<T> {
-    /// Serialised as a list.
+    /// Serialized as a list.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self[..].serialize(serializer)
     }

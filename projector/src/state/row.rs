@@ -42,7 +42,7 @@ const _: () = assert!(
     "a million devices must fit the memory of a small server: a hot row has at most 160 bytes"
 );
 
-/// No source was heard yet.
+/// No NATS user was heard yet.
 pub(crate) const NO_SOURCE: u32 = u32::MAX;
 
 /// Flags about the cold record, so that a routine heartbeat need not read it.

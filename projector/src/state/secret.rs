@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// A 48-byte secret and its tag, which is the size of pre-shared keys and resumption secrets.
 const SEALED_BYTES: usize = 48 + 16;
 
-/// Serialised like [`Wrapped`].
+/// Serialized like [`Wrapped`].
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum InlineSecret {
     Here {

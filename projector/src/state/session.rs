@@ -80,7 +80,7 @@ pub(crate) struct Link {
     pub boot: BootId,
     pub boot_count: u32,
     pub firmware: u32,
-    /// Index of the source of the request.
+    /// Index of the NATS user of the request.
     pub source: u32,
     /// Number of the license's lease that came with it; 0 for none.
     pub lease: u32,
@@ -88,7 +88,7 @@ pub(crate) struct Link {
     pub abilities: u8,
 }
 
-/// The request for an epoch, by which a repetition is recognised.
+/// The request for an epoch, by which a repetition is recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Origin {
     /// Digest of the activation's transcript.

@@ -65,7 +65,7 @@ impl State {
         self.rows.get(slot).map_or(self.heartbeat_millis, |row| self.interval_in(slot, row))
     }
 
-    /// As [`State::interval_of`], of the terminal in `row`, which may be another one with the device's identity.
+    /// Like [`State::interval_of`], of the terminal in `row`, which may be another one with the device's identity.
     pub(crate) fn interval_in(&self, slot: Slot, row: &Row) -> u32 {
         self.throttle_in(slot, row).max(self.heartbeat_millis)
     }

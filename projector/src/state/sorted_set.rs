@@ -73,7 +73,7 @@ impl<T: Ord + Clone> SortedSet<T> {
 }
 
 impl<T: Serialize> Serialize for SortedSet<T> {
-    /// Serialised as one list, independent of the runs.
+    /// Serialized as one list, independent of the runs.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = self.runs.iter().map(|run| run.len()).sum();
         let mut list = serializer.serialize_seq(Some(length))?;

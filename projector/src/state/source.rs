@@ -30,7 +30,7 @@ impl Source {
 }
 
 impl State {
-    /// Counts a heartbeat that came through this source.
+    /// Counts a heartbeat that came through this NATS user.
     #[inline]
     pub(crate) fn count_heartbeat(&mut self, source: u32, is_licensed: bool) {
         self.heartbeats += 1;

@@ -121,7 +121,7 @@ pub(crate) enum HistoryEvent {
         license: LicenseId,
         from: DeviceId,
     },
-    /// Zero is without end.
+    /// Zero means no end time.
     LicenseRenewed {
         license: LicenseId,
         expires: Timestamp,
@@ -144,17 +144,17 @@ pub(crate) enum HistoryEvent {
         epoch: Epoch,
         to: Legitimacy,
     },
-    /// A person banned the source on which it spoke last. Zero is without end.
+    /// An operator banned the NATS user that it last connected as. Zero means no end time.
     SourceBanned {
         until: Timestamp,
     },
     SourceUnbanned,
-    /// Since level 11.
+    /// Since feature level 11.
     LicenseCancelled {
         license: LicenseId,
         ends: Timestamp,
     },
-    /// Since level 12.
+    /// Since feature level 12.
     PlanChanged {
         license: LicenseId,
     },

@@ -12,7 +12,7 @@ pub(crate) enum Timer {
     LicenseExpires,
     HandsOffEnds,
     MoveSettles,
-    /// A pause ends, or a scheduled plan starts. Since level 12.
+    /// A pause ends, or a scheduled plan starts. Since feature level 12.
     SubscriptionChanges,
 }
 

@@ -78,7 +78,7 @@ pub(crate) enum UpdateResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ActiveRollout {
     pub offer: Offer,
-    /// As [`Rollout::without`].
+    /// Like [`Rollout::without`].
     pub without: Vec<LotId>,
 }
 
@@ -220,7 +220,7 @@ impl Rollout {
     }
 
     pub(crate) fn id(&self) -> RolloutId {
-        // A parsed offer begins with its version, then the rollout's id.
+        // A parsed offer begins with its version, then the rollout's ID.
         let id = self.signed.get(1..).and_then(|rest| rest.first_chunk());
         id.map_or(RolloutId::from_bytes([0; 16]), |id| RolloutId::from_bytes(*id))
     }

@@ -72,7 +72,7 @@ impl World<'_> {
         self.harmed.push(Story { seed: self.seed, harm, whom, what, story });
     }
 
-    /// The participants of findings about a shared subject, each with its last fault.
+    /// The participants of flags about a shared subject, each with its last fault.
     fn members(&self, subject: &FlagSubject) -> Vec<String> {
         let found = |fold: &Projector| -> Vec<String> {
             let members = |flag: &Flag| flag.found.iter().flat_map(|found| found.members.clone()).collect();

@@ -8,7 +8,7 @@ use projector::view::FlagSubject;
 use projector::{Flag, Projector};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The terminals in the findings of one rule. Each counts once.
+/// The terminals in the flags of one rule. Each counts once.
 #[derive(Default)]
 struct Found {
     findings: u64,
@@ -20,7 +20,7 @@ struct Found {
 }
 
 impl World<'_> {
-    /// The hits of each rule, and how many terminals lost something or were spared only by the breaker.
+    /// The hits of each rule, and how many terminals lost something or were spared only by the circuit breaker.
     pub(super) fn hits(&self, fold: &Projector) -> (BTreeMap<String, RuleHits>, u64) {
         let mut by_rule = BTreeMap::<&str, Found>::new();
         for flag in fold.flags() {

@@ -26,7 +26,7 @@ const IN_USE_MILLIS: u64 = 24 * 3_600_000;
 /// The same for a terminal with a license. It is longer than a shop is closed for a holiday.
 const LICENSED_USE_MILLIS: u64 = 7 * IN_USE_MILLIS;
 
-/// A guard that keeps automation from banning a source now.
+/// A guard that keeps automation from banning a NATS user now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BanGuard {
     /// An operator decided in its favor, and the cool-down lasts until this time.
@@ -93,7 +93,7 @@ impl WorkingState {
         matches!(self.ban_guard(source), Some(BanGuard::Breaker | BanGuard::PartBreaker))
     }
 
-    /// The end of the cool-down of a source or, at the auth callout, of the terminal that has this name.
+    /// The end of the cool-down of a NATS user or, at the auth callout, of the terminal that has this name.
     fn left_alone_until(&self, source: &SourceId) -> Option<Timestamp> {
         let device = FlagSubject::Source(source.clone()).device();
         let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
@@ -126,7 +126,7 @@ impl WorkingState {
         self.climbs_of(&subject).find(is_cause).map(|(key, _)| key.clone())
     }
 
-    /// As [`Projector::wanted_bans`].
+    /// Like [`Projector::wanted_bans`].
     pub(crate) fn wanted_bans(&self) -> Vec<WantBan> {
         self.index.reactions.wanted.iter().filter_map(|key| self.want_ban_of(key)).collect()
     }

@@ -24,7 +24,7 @@ impl WorkingState {
         lot.into_iter().chain(region).collect()
     }
 
-    /// The region of a source and, if it is a single terminal at the auth callout, the lot of that one.
+    /// The region of a NATS user and, if it is a single terminal at the auth callout, the lot of that one.
     pub(crate) fn parts_of_source(&self, source: &SourceId) -> Vec<FleetPart> {
         let device = FlagSubject::Source(source.clone()).device();
         let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
@@ -92,8 +92,8 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Whether each of these parts allows one more restriction. If not, opens the breaker of the part that is at its
-    /// limit.
+    /// Whether each of these parts allows one more restriction. If not, opens the circuit breaker of the part that is
+    /// at its limit.
     pub(crate) fn parts_allow(&mut self, parts: &[FleetPart]) -> bool {
         for part in parts {
             let has_rested = |PartBreaker { breaker, .. }: &PartBreaker| {
@@ -151,7 +151,7 @@ impl Step<'_> {
         self.resume_parts(resumed)
     }
 
-    /// Resets all parts, after a person checked them.
+    /// Resets all parts, after an operator checked them.
     pub(crate) fn reset_parts(&mut self) -> bool {
         let parts = std::mem::take(&mut self.state.reactions.parts).into_iter();
         self.resume_parts(parts.filter(|(_, part)| part.breaker.is_open()).map(|(part, _)| part).collect())
@@ -176,7 +176,7 @@ pub(crate) fn pass_breakers(step: &mut Step<'_>, key: &ClimbKey, parts: &[FleetP
     Ok(())
 }
 
-/// A command that exceeds a limit opens the breaker: automation stops and operators are notified.
+/// A command that exceeds a limit opens the circuit breaker: automation stops and operators are notified.
 pub(crate) fn pass_breaker(step: &mut Step<'_>) -> Result<(), Decline> {
     let limits = step.state.limits();
     if step.state.breaker.open_if_full(step.now, &limits) {

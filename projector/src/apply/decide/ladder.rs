@@ -60,7 +60,7 @@ impl Step<'_> {
         self.enter_again(policy, key, flag, from, None);
     }
 
-    /// As [`Step::enter`], after an earlier finding led up to the step `reached`.
+    /// Like [`Step::enter`], after an earlier flag led up to the step `reached`.
     fn enter_again(
         &mut self,
         policy: &Policy,
@@ -129,7 +129,7 @@ impl Step<'_> {
         self.report_if_held(key);
     }
 
-    /// Notifies people of a finding for which automation has no step.
+    /// Notifies operators of a flag for which automation has no step.
     fn notify_of(&mut self, policy: &Policy, flag: u32) {
         let Some(found) = self.state.flags.get(flag) else { return };
         let (flag, kind, subject) = (found.id, found.kind, found.subject.clone());

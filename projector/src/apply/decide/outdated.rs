@@ -17,7 +17,7 @@ const LATE_MILLIS_MAX: u64 = 24 * 3_600_000;
 const BAN_LATE_MILLIS_MAX: u64 = 3 * 3_600_000;
 
 impl WorkingState {
-    /// Whether the finding was last seen too long ago for this step. The time that the policy itself waits does not count.
+    /// Whether the flag was last seen too long ago for this step. The time that the policy itself waits does not count.
     pub(crate) fn is_outdated(&self, key: &ClimbKey, climb: &Climb) -> bool {
         if !self.has_level(features::STALE_FLAGS) || climb.approved {
             return false;

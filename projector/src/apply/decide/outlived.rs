@@ -16,7 +16,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 
 impl WorkingState {
-    /// Whether a step that automation took because of this finding is still running.
+    /// Whether a step that automation took because of this flag is still running.
     pub(crate) fn is_answered(&self, at: u32) -> bool {
         let Some(flag) = self.flags.get(at) else { return false };
         let cause = Cause::Flag(flag.id);
@@ -38,7 +38,7 @@ impl WorkingState {
         (case.is_open() && case.step.is_some()).then_some(case)
     }
 
-    /// The findings for which this device, or another terminal with its identity, is restricted or revoked now.
+    /// The flags for which this device, or another terminal with its identity, is restricted or revoked now.
     pub(crate) fn bound_for(&self, subject: &FlagSubject) -> Vec<u32> {
         let binds = |flag: &&u32| {
             let step = self.running_case(**flag).and_then(|case| case.step);

@@ -25,7 +25,7 @@ use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 
-/// The time that the customer and people have to decide, in milliseconds.
+/// The time that the customer and operators have to decide, in milliseconds.
 const DECIDE_MILLIS: u64 = 24 * 3_600_000;
 /// A terminal counts as active if it sent a message within this time, in milliseconds.
 const SPEAKS_MILLIS: u64 = 3_600_000;

@@ -109,7 +109,7 @@ impl Step<'_> {
         }
     }
 
-    /// As [`Step::leave_rollout`], for all devices that left while a rollout was aborted, or before level 11.
+    /// Like [`Step::leave_rollout`], for all devices that left while a rollout was aborted, or before feature level 11.
     pub(crate) fn review_rollouts(&mut self) {
         let active = self
             .state

@@ -74,7 +74,7 @@ impl WorkingState {
         }
     }
 
-    /// The heartbeat interval of a device while the step for this finding lasts.
+    /// The heartbeat interval of a device while the step for this flag lasts.
     pub(crate) fn interval_asked(&self, slot: u32, flag: &FlagId) -> Option<u32> {
         let device = self.records.get(slot)?.factory.device;
         let key = self.wanting(&device, OperationKind::Throttle, *flag)?;

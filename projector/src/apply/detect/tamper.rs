@@ -1,5 +1,5 @@
 //! `tamper`: a boot check ended `Restricted`. The report is authentic only under a key that every firmware of the lot
-//! knows, so it raises flags on record, lot and source, never on the device (protocol.md rule 25).
+//! knows, so it raises flags on record, lot and NATS user, never on the device (protocol.md rule 25).
 
 use crate::apply::step::Step;
 use crate::rules::signal::{Detail, Signal, SignalKind};
