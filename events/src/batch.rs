@@ -81,7 +81,7 @@ pub enum BatchError {
     TooMany { what: &'static str, got: usize, max: usize },
     #[error("heartbeat columns differ in length")]
     Ragged,
-    #[error("the payload is shorter than its stamp")]
+    #[error("the payload is shorter than its timestamp")]
     NoStamp,
     #[error("malformed batch: {0}")]
     Malformed(String),

@@ -33,7 +33,7 @@ pub struct CaseNumber(u32);
 pub enum CaseNumberError {
     #[error("a case has a number such as 100-072, got `{0}`")]
     Form(String),
-    #[error("`{0}` has a wrong digit: its check digit does not fit")]
+    #[error("`{0}` has a wrong digit: its check digit does not match")]
     CheckDigit(String),
 }
 
@@ -134,7 +134,7 @@ impl<'de> serde::Deserialize<'de> for CaseNumber {
             String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
         } else {
             let number = u32::deserialize(deserializer)?;
-            CaseNumber::from_number(number).ok_or_else(|| D::Error::custom("no number of a case"))
+            CaseNumber::from_number(number).ok_or_else(|| D::Error::custom("invalid case number"))
         }
     }
 }

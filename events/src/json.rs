@@ -8,7 +8,7 @@ use serde_json::error::Category;
 pub enum JsonError {
     #[error("it is empty")]
     Empty,
-    #[error("it is cut off: its text ends in line {line}, in the middle")]
+    #[error("it is cut off: its text ends unexpectedly at line {line}")]
     Cut { line: usize },
     #[error("it contains no JSON: give the right file")]
     NoJson,

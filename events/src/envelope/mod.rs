@@ -55,7 +55,7 @@ pub enum EnvelopeError {
     Malformed,
     #[error("the message is not authentic")]
     NotAuthentic,
-    #[error("the suites offered hold none that is allowed")]
+    #[error("none of the offered cipher suites is allowed")]
     Downgrade,
     #[error(transparent)]
     Ticket(#[from] TicketError),

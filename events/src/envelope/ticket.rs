@@ -34,9 +34,9 @@ pub struct Ticket {
 pub enum TicketError {
     #[error("the ticket was not issued by this cluster")]
     Forged,
-    #[error("the ticket is older than 60 s of log time; say hello again")]
+    #[error("the ticket is older than 60 s of log time; send a new hello")]
     Expired,
-    #[error("the ticket is of another generation; say hello again")]
+    #[error("the ticket is from another generation; send a new hello")]
     Generation,
 }
 

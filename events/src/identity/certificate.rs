@@ -38,9 +38,9 @@ pub enum CertificateError {
     Length(usize),
     #[error("a station certificate of version {0} is not known to this program")]
     Version(u8),
-    #[error("the station key in the certificate is no P-384 point")]
+    #[error("the station key in the certificate is not a P-384 point")]
     Key,
-    #[error("the factory's signature on the station certificate does not hold")]
+    #[error("the factory's signature on the station certificate is invalid")]
     Signature,
 }
 

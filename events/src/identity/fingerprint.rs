@@ -50,7 +50,7 @@ pub enum FingerprintError {
     Empty(ComponentKind),
     #[error("component `{kind}` has {got} bytes, at most {max} are allowed", max = COMPONENT_VALUE_BYTES_MAX)]
     TooLong { kind: ComponentKind, got: usize },
-    #[error("component `{0}` is there twice")]
+    #[error("component `{0}` appears twice")]
     Twice(ComponentKind),
     #[error("a fingerprint needs at least one component")]
     None,

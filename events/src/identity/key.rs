@@ -42,7 +42,7 @@ pub enum KeyError {
 
 /// The signature does not hold: wrong key, wrong message, malformed, or not low-S.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the signature does not hold")]
+#[error("invalid signature")]
 pub struct BadSignature;
 
 impl PublicKey {

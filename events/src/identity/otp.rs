@@ -95,7 +95,7 @@ pub struct SealParams<'a> {
 /// Why a record cannot be sealed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    #[error("the lot asks for component `{0}`, which this terminal does not show")]
+    #[error("the lot requires component `{0}`, which this terminal does not report")]
     ComponentMissing(ComponentKind),
     #[error("a fuse secret belongs to the `seed` profile, and only to it")]
     FuseSecret,
@@ -104,7 +104,7 @@ pub enum SealError {
 /// Why a record does not open.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OtpError {
-    #[error("the OTP memory is blank: this terminal was never burned")]
+    #[error("the OTP memory is blank: this terminal was never provisioned")]
     Blank,
     #[error("an OTP record has 240 bytes, in a slot of at most 256 whose rest is blank; got {0}")]
     Length(usize),
@@ -114,17 +114,17 @@ pub enum OtpError {
     Version(u8),
     #[error("the header of the OTP record is malformed")]
     Header,
-    #[error("the record is of {got}, this firmware is of {expected}")]
+    #[error("the record is for {got}, but this firmware is for {expected}")]
     WrongLot { expected: LotId, got: LotId },
     #[error("this firmware has no certificate of station {0}, which signed the record")]
     UnknownStation(StationId),
-    #[error("the station's signature on the record does not hold")]
+    #[error("the station's signature on the record is invalid")]
     Signature,
-    #[error("the record was made for another component policy than that of its lot")]
+    #[error("the record was created with a component policy that differs from its lot's")]
     Policy,
     #[error("a record of the `seed` profile needs the fuse secret, and one of the `full` profile has none")]
     FuseSecret,
-    #[error("REQUIRED_HARDWARE: the record does not open with the required components of this board")]
+    #[error("REQUIRED_HARDWARE: the record cannot be decrypted with the required components of this board")]
     RequiredHardware,
 }
 

@@ -15,7 +15,7 @@ pub enum KeyringError {
     Malformed(#[from] JsonError),
     #[error("the keyring's format is {0}, this version reads format 1")]
     Format(u32),
-    #[error("the keyring's `{0}` is no key of the expected length in hexadecimal")]
+    #[error("the keyring's `{0}` is not a hexadecimal key of the expected length")]
     Key(&'static str),
     #[error("the keyring's `{0}` is empty; at least one key is needed")]
     Empty(&'static str),

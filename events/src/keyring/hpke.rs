@@ -32,7 +32,7 @@ pub struct HpkeSecretKey {
 
 /// The sealed bytes do not open, or the key is invalid. There is one error for both, so that it reveals nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the message was not sealed for this key and purpose, or was altered")]
+#[error("the message was not encrypted for this key and purpose, or was altered")]
 pub struct HpkeError;
 
 impl HpkeSecretKey {

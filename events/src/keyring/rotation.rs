@@ -32,9 +32,9 @@ pub enum RotationError {
     NothingStaged,
     #[error("the list has no key {0}")]
     Unknown(u32),
-    #[error("key {0} seals what is new; stage and promote another one first")]
+    #[error("key {0} encrypts new data; stage and promote another one first")]
     InUse(u32),
-    #[error("what was sealed under key {0} is history, and could not be read any more")]
+    #[error("key {0} encrypts log history, which would become unreadable")]
     History(u32),
     #[error("the list has no free number left")]
     Exhausted,

@@ -39,9 +39,9 @@ pub struct ActivationCode {
 pub enum CodeError {
     #[error("an activation code has 21 letters and digits, got {0}")]
     Length(usize),
-    #[error("letter {position} is none that a code can have (no U, no special characters)")]
+    #[error("letter {position} is not valid in a code (no U, no special characters)")]
     Symbol { position: usize },
-    #[error("the code does not add up: a letter is wrong, or two changed places")]
+    #[error("the code has a typo: a letter is wrong, or two are swapped")]
     Check,
 }
 

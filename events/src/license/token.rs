@@ -52,7 +52,7 @@ pub enum TokenError {
     Malformed(&'static str),
     #[error("the header of a license token is `{HEADER}` and nothing else")]
     Header,
-    #[error("the signature on the license token does not hold")]
+    #[error("the signature on the license token is invalid")]
     Signature,
     #[error("the license token expired at {0}")]
     Expired(Timestamp),
@@ -127,8 +127,8 @@ pub fn verify_with(
     if token.len() > LICENSE_TOKEN_BYTES_MAX {
         return Err(TokenError::TooLong(token.len()));
     }
-    let (signed, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed("it has no three parts"))?;
-    let (header, payload) = signed.split_once('.').ok_or(TokenError::Malformed("it has no three parts"))?;
+    let (signed, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed("expected three parts"))?;
+    let (header, payload) = signed.split_once('.').ok_or(TokenError::Malformed("expected three parts"))?;
     if header != encoded_header() {
         return Err(TokenError::Header);
     }

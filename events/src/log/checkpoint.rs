@@ -56,11 +56,11 @@ pub struct Checkpoint {
 /// Why a checkpoint is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
-    #[error("this is no checkpoint")]
+    #[error("this is not a checkpoint")]
     Malformed,
     #[error("the checkpoint is not signed by this key")]
     UnknownKey,
-    #[error("the checkpoint's signature does not hold")]
+    #[error("the checkpoint's signature is invalid")]
     Signature,
 }
 

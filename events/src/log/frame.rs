@@ -81,9 +81,9 @@ pub enum FrameDamage {
 /// Why an intact frame is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameRefusal {
-    #[error("the frame was forged or sealed under another key")]
+    #[error("the frame was forged or encrypted with another key")]
     Seal,
-    #[error("frame {got} stands where frame {expected} belongs")]
+    #[error("expected frame {expected}, got frame {got}")]
     Counter { expected: u32, got: u32 },
     #[error("the frame claims more durable bytes than there are before it")]
     Durable,

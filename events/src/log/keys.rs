@@ -33,7 +33,7 @@ pub struct SegmentKeys(Vec<KeyEncryptionKey>);
 pub enum SegmentKeysError {
     #[error("there is no key-encryption key for segments")]
     Empty,
-    #[error("key-encryption key {0} is there twice")]
+    #[error("key-encryption key {0} appears twice")]
     Twice(u32),
 }
 

@@ -58,15 +58,15 @@ pub enum ProofError {
     Malformed,
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    #[error("this leaf does not stand at this index")]
+    #[error("this leaf is not at this index")]
     NotInTheLog,
     #[error("this item is not in the batch of that entry")]
     NotInTheBatch,
     #[error("the item is in the log, and cannot be read: {0}")]
     Item(#[from] ItemError),
-    #[error("it is a proof of growth: give the older checkpoint")]
+    #[error("it is a consistency proof: give the older checkpoint")]
     NoOlder,
-    #[error("the log is not the one of the older checkpoint, grown")]
+    #[error("the log is not an extension of the log in the older checkpoint")]
     NotGrown,
 }
 

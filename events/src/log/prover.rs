@@ -25,17 +25,17 @@ pub enum ProofRequest {
 pub enum ProverError {
     #[error("the checkpoint covers {size} entries, and entry {index} is not among them")]
     NotCovered { index: LogIndex, size: u64 },
-    #[error("the older checkpoint is of {old} entries, the newer one of {size}")]
+    #[error("the older checkpoint covers {old} entries, but the newer one covers {size}")]
     NotOlder { old: u64, size: u64 },
-    #[error("entry {got} came where entry {expected} belongs")]
+    #[error("expected entry {expected}, got entry {got}")]
     OutOfOrder { expected: LogIndex, got: LogIndex },
     #[error("entry {index}: {source}")]
     Entry { index: LogIndex, source: BatchError },
     #[error("entry {index} has no item {number}: it carries {count}")]
     NoItem { index: LogIndex, number: u32, count: usize },
-    #[error("the log ends after {got} entries, the checkpoint is of {size}")]
+    #[error("the log ends after {got} entries, but the checkpoint covers {size}")]
     TooShort { got: u64, size: u64 },
-    #[error("these entries are not those that the checkpoint covers: their root is another")]
+    #[error("these entries are not those that the checkpoint covers: their root hash differs")]
     OtherRoot,
 }
 

@@ -78,7 +78,7 @@ pub struct SegmentCipher {
 pub enum HeaderError {
     #[error("the file ends within its header")]
     Short,
-    #[error("the header does not begin as a muster log segment")]
+    #[error("the header is not that of a muster log segment")]
     Magic,
     #[error("the header's checksum does not match")]
     Checksum,
@@ -91,9 +91,9 @@ pub enum HeaderError {
 /// Why a segment's key cannot be found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderKeyError {
-    #[error("it is sealed under key-encryption key {id}, which this keyring does not hold")]
+    #[error("it is encrypted with key-encryption key {id}, which is not in this keyring")]
     UnknownKey { id: u32 },
-    #[error("key-encryption key {id} of this keyring is not the one that sealed it")]
+    #[error("key-encryption key {id} of this keyring is not the one that encrypted it")]
     WrongKey { id: u32 },
 }
 

@@ -63,7 +63,7 @@ pub struct SnapshotCipher {
 
 /// A part that was changed, cut, or moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a part of the snapshot was changed or cut")]
+#[error("a part of the snapshot was modified or truncated")]
 pub struct PartError;
 
 impl SnapshotHeader {

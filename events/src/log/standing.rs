@@ -32,7 +32,7 @@ pub enum StandingError {
     TruncationMissing { keep: Option<(u64, u64)> },
     #[error("a truncation that removes entry {index}, which is committed or purged")]
     TruncationCommitted { index: u64 },
-    #[error("committed goes from {held:?} to {index}, with {last:?} as last entry")]
+    #[error("the commit index moves from {held:?} to {index}, with {last:?} as last entry")]
     Committed { index: u64, held: Option<u64>, last: Option<u64> },
     #[error("the purge floor goes from {held} to {index}")]
     Floor { index: u64, held: u64 },

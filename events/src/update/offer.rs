@@ -70,7 +70,7 @@ pub enum OfferError {
          with http:// or https:// before it"
     )]
     Urls,
-    #[error("the update key's signature on the offer does not hold")]
+    #[error("the update key's signature on the offer is invalid")]
     Signature,
 }
 

@@ -40,7 +40,7 @@ pub enum DeclarationError {
     Malformed,
     #[error("the lot declaration: {0}")]
     Policy(#[from] PolicyError),
-    #[error("the factory's signature on the lot declaration does not hold")]
+    #[error("the factory's signature on the lot declaration is invalid")]
     Signature,
 }
 

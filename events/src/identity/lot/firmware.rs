@@ -39,7 +39,7 @@ pub enum FirmwareError {
     Hex(&'static str),
     #[error(transparent)]
     Declaration(#[from] DeclarationError),
-    #[error("the file says {file}, the declaration in it is of {declared}")]
+    #[error("the file names {file}, but its declaration is for {declared}")]
     OtherDeclaration { file: LotId, declared: LotId },
     #[error("the lot secret is not the one that the factory declared for {0}")]
     LotSecret(LotId),
@@ -47,7 +47,7 @@ pub enum FirmwareError {
     Certificate { station: StationId, why: CertificateError },
     #[error("a station certificate does not parse: {0}")]
     CertificateForm(CertificateError),
-    #[error("station {station} is certified for {got}, this is {expected}")]
+    #[error("station {station} is certified for {got}, but this lot is {expected}")]
     OtherLot { station: StationId, expected: LotId, got: LotId },
 }
 

@@ -72,31 +72,31 @@ pub enum ManifestError {
     Declaration(#[from] DeclarationError),
     #[error(transparent)]
     Certificate(#[from] CertificateError),
-    #[error("the lot holds no certificate of station {0}: ask the factory for one")]
+    #[error("the lot has no certificate for station {0}: ask the factory for one")]
     NotCertified(StationId),
-    #[error("the station is certified for {certified}, the manifest is of {declared}")]
+    #[error("the station is certified for {certified}, but the manifest is for {declared}")]
     OtherLot { certified: LotId, declared: LotId },
-    #[error("the station's signature on the manifest does not hold")]
+    #[error("the station's signature on the manifest is invalid")]
     Signature,
-    #[error("{got} entries are more than the {quota} units that station {station} may burn")]
+    #[error("{got} entries exceed the quota of {quota} units for station {station}")]
     Quota { station: StationId, quota: u32, got: usize },
     #[error("unit {0} is in the manifest twice")]
     UnitTwice(u32),
     #[error("{0} is in the manifest twice")]
     DeviceTwice(DeviceId),
-    #[error("the manifest is for cluster {got}, this is {expected}")]
+    #[error("the manifest is for cluster {got}, but this cluster is {expected}")]
     OtherCluster { expected: ClusterId, got: ClusterId },
-    #[error("the manifest is sealed to import key {0}, which is not in this keyring")]
+    #[error("the manifest is encrypted for import key {0}, which is not in this keyring")]
     ImportKey(u32),
-    #[error("the tamper key does not open, or is not the one that the factory declared")]
+    #[error("the tamper key cannot be decrypted, or is not the one that the factory declared")]
     TamperKey,
-    #[error("the entry of unit {unit} does not open, or is malformed")]
+    #[error("the entry of unit {unit} cannot be decrypted, or is malformed")]
     Entry { unit: u32 },
     #[error("unit {unit} lacks a component that the lot's policy names")]
     Components { unit: u32 },
-    #[error("unit {unit} was burned at {burned_at}, after the station's term ended at {until}")]
+    #[error("unit {unit} was provisioned at {burned_at}, after the station's certificate expired at {until}")]
     Late { unit: u32, burned_at: Timestamp, until: Timestamp },
-    #[error("could not seal to the import key: it is no usable key")]
+    #[error("cannot encrypt for the import key: the key is invalid")]
     Seal,
 }
 
@@ -141,7 +141,7 @@ impl Manifest {
         let entries = parse_entries(&mut reader)?;
         reader.end().map_err(malformed("bytes after the last entry"))?;
         if version != version_of(&entries) {
-            return Err(ManifestError::Malformed("its version does not fit its entries"));
+            return Err(ManifestError::Malformed("its version does not match its entries"));
         }
         Ok(Manifest {
             cluster: ClusterId::from_bytes(cluster),
