@@ -1,12 +1,12 @@
-//! The text files in which muster hands on keys, certificates, manifests and update offers.
+//! Parses the ASCII-armored files that carry keys, certificates, manifests and update offers.
 //!
 //! ```text
-//! muster update offer v1                    the kind
-//! firmware 8 for lot_…. Public.             a note for people
+//! muster update offer v1                    document kind
+//! firmware 8 for lot_…. Public.             human-readable note
 //! -----BEGIN MUSTER UPDATE OFFER-----       base64 in lines (RFC 7468)
 //! ```
 //!
-//! Only the base64 counts, and whoever reads it verifies it. So the note may be in any encoding.
+//! Only the base64 payload matters, and the caller verifies it. The note may therefore be in any encoding.
 
 use crate::text::{TextError, decode_guessing, pem, trim};
 use data_encoding::BASE64;
@@ -31,8 +31,8 @@ pub enum ArmoredError {
     Base64,
 }
 
-/// The bytes in a document of the kind `first_line`, between the BEGIN and the END of `label`. Blanks, empty lines, other
-/// dashes and other line widths are accepted, because mail programs and editors change them.
+/// Decodes the payload between the BEGIN and END lines of `label`, in a document of the kind `first_line`. Tolerates
+/// whitespace, empty lines, other dashes and other line widths, because mail clients and editors change them.
 pub fn contents(
     file: &[u8],
     first_line: &'static str,

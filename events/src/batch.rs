@@ -1,11 +1,11 @@
-//! What one raft entry carries: events, and routine heartbeats in columns.
+//! The payload of one Raft entry: a batch of events, plus routine heartbeats in columnar form.
 //!
 //! ```text
-//! payload = stamp u64 LE ‖ batch            the leader stamps; the batch's bytes stay as the ingress node made them
+//! payload = stamp u64 LE ‖ batch            the leader adds its timestamp, and leaves the ingress node's bytes unchanged
 //! batch   = rkyv(Batch)                     little endian, unaligned: validated once at entry, read in place after
 //! ```
 //!
-//! A batch is identified by (node, boot, counter); the projector drops a repetition.
+//! A batch is identified by (node, boot, counter); the projector drops duplicates.
 
 use crate::ids::{NodeId, Sequence, Slot};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_HEARTBEATS_MAX};
@@ -13,7 +13,7 @@ use crate::time::Timestamp;
 use crate::vocabulary::{Event, EventError};
 use rkyv::{Archive, Archived, Deserialize, Serialize};
 
-/// Who made a batch, and which of its batches it is.
+/// Identifies a batch by the node that created it and that node's counter.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct BatchId {
@@ -44,14 +44,14 @@ impl EncodedEvent {
     }
 }
 
-/// Routine heartbeats, one column per field, all of one length: 20 bytes each.
+/// Routine heartbeats, with one equal-length column per field. A heartbeat takes 20 bytes.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatColumns {
     pub slot: Vec<u32>,
     /// Low 16 bits of the epoch. Routine means current epoch; the projector refuses a row whose low bits differ.
     pub epoch_low: Vec<u16>,
     pub sequence: Vec<u32>,
-    /// First 4 bytes of SHA-384 of the sealed message.
+    /// First 4 bytes of SHA-384 of the encrypted message.
     pub digest: Vec<u32>,
     /// Low 32 bits of `seen`.
     pub seen_low: Vec<u32>,
@@ -72,7 +72,7 @@ pub struct HeartbeatRow {
     pub condition: u8,
 }
 
-/// Why bytes are no batch.
+/// An error from encoding or decoding a batch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     #[error("a batch of {got} bytes is larger than the {max} allowed")]
@@ -219,7 +219,7 @@ impl Batch {
         self.events.is_empty() && self.heartbeats.is_empty()
     }
 
-    /// The batch's bytes; refuses what [`access`] would refuse.
+    /// Encodes the batch. Rejects anything that [`access`] would reject.
     pub fn encode(&self) -> Result<Vec<u8>, BatchError> {
         let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(self)
             .map_err(|e| BatchError::Malformed(e.to_string()))?
@@ -249,10 +249,10 @@ pub fn access(bytes: &[u8]) -> Result<&ArchivedBatch, BatchError> {
     Ok(batch)
 }
 
-/// Reads a batch and decodes each of its events. A leader calls this before it proposes, so that nothing is committed
-/// that the projector would refuse.
+/// Reads a batch and decodes each of its events. The leader calls this before it proposes, so that it never commits a
+/// batch that the projector would reject.
 ///
-/// Returns the level that must be in force before the batch is committed.
+/// Returns the feature level that must be in force before the batch is committed.
 pub fn validate(bytes: &[u8]) -> Result<u16, BatchError> {
     access(bytes)?.decode_events().try_fold(0, |level, event| match event? {
         Event::LevelRaised(_) => Ok(level),
@@ -260,7 +260,7 @@ pub fn validate(bytes: &[u8]) -> Result<u16, BatchError> {
     })
 }
 
-/// The payload of a raft entry: the leader's stamp before the batch's bytes.
+/// Builds the payload of a Raft entry: the leader's timestamp, followed by the batch's bytes.
 #[must_use]
 pub fn stamped(stamp: Timestamp, batch: &[u8]) -> Vec<u8> {
     let mut payload = Vec::with_capacity(8 + batch.len());
@@ -269,7 +269,7 @@ pub fn stamped(stamp: Timestamp, batch: &[u8]) -> Vec<u8> {
     payload
 }
 
-/// Takes a raft entry's payload apart; the batch is not validated yet (see [`access`]).
+/// Splits a Raft entry's payload into timestamp and batch. Does not validate the batch (see [`access`]).
 pub fn split_stamp(payload: &[u8]) -> Result<(Timestamp, &[u8]), BatchError> {
     let (stamp, batch) = payload.split_first_chunk::<8>().ok_or(BatchError::NoStamp)?;
     Ok((Timestamp::from_millis(u64::from_le_bytes(*stamp)), batch))

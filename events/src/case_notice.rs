@@ -1,22 +1,22 @@
-//! What the screen of a terminal shows while automation restricts it or its license: the case's number, the reason, and
-//! when it ends.
+//! The notice that a terminal displays while automation restricts it or its license: case number, reason and end time.
 //!
-//! It travels in a verdict that names no directive (operation 0), in the directive's place, which older agents read and ignore:
+//! The notice is sent in the directive fields of a verdict that has no directive (operation 0). Older agents ignore
+//! these fields:
 //!
 //! ```text
-//! generation u32: the case's number, 0 for none │ index u64: why, in its lowest byte │ ordinal u16: 0 │ expires u64: the end
+//! generation u32: case number, 0 for none │ index u64: flag kind, in the lowest byte │ ordinal u16: 0 │ expires u64: end time
 //! ```
 //!
-//! A reason in other words than those of its kind follows the verdict's body, for agents that show such words.
+//! A custom reason text follows the verdict's body, for agents that can display it.
 
 use crate::case_number::CaseNumber;
 use crate::time::Timestamp;
 use crate::vocabulary::shared::{DirectiveId, FlagKind};
 
-/// The most bytes of a reason in a rule's own words.
+/// The maximum length of a rule's custom reason text, in bytes.
 pub const WORDS_BYTES_MAX: usize = 240;
 
-/// Whether a screen can show this as it is: one line, without characters that change the direction of the text around it.
+/// Whether the text is safe to display: a single line without bidirectional control characters.
 #[must_use]
 pub fn is_plain_line(words: &str) -> bool {
     let is_special =
@@ -27,21 +27,22 @@ pub fn is_plain_line(words: &str) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct CaseNotice {
     pub case: CaseNumber,
-    /// The finding; none if this version does not know it, or if the sentence of its kind does not describe it.
+    /// The flag kind. `None` if this version does not know it, or if the kind's default sentence does not describe the
+    /// flag.
     pub kind: Option<FlagKind>,
-    /// When the rights come back by themselves; zero is without end.
+    /// When the restriction ends automatically; zero means never.
     pub until: Timestamp,
 }
 
 impl CaseNotice {
-    /// Encodes the notice in the fields of a directive's id and end.
+    /// Encodes the notice in a directive's id and expiry fields.
     #[must_use]
     pub fn encode(self) -> (DirectiveId, Timestamp) {
         let index = self.kind.map_or(0, |kind| u64::from(kind as u8));
         (DirectiveId { generation: self.case.number(), index, ordinal: 0 }, self.until)
     }
 
-    /// None if these fields hold no notice.
+    /// Returns `None` if these fields contain no notice.
     #[must_use]
     pub fn decode(id: DirectiveId, until: Timestamp) -> Option<Self> {
         let case = CaseNumber::from_number(id.generation)?;
@@ -49,14 +50,14 @@ impl CaseNotice {
         Some(CaseNotice { case, kind, until })
     }
 
-    /// The reason for the customer, in one sentence that names nobody else.
+    /// The customer-facing reason, in one sentence that names no other party.
     #[must_use]
     pub fn reason(&self) -> &'static str {
         self.kind.map_or("The operator restricted this terminal.", reason)
     }
 }
 
-/// The reason in one sentence for the customer. It names no evidence and nobody else.
+/// The customer-facing reason for a flag kind, in one sentence that reveals no evidence and names no other party.
 #[must_use]
 pub const fn reason(kind: FlagKind) -> &'static str {
     match kind {

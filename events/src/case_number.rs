@@ -1,16 +1,16 @@
-//! The number of a case: what a customer reads from a screen and says on the telephone.
+//! Case numbers, which a customer reads from the screen and quotes to support.
 //!
-//! Six digits for the first 90,000 cases, as `100-072`. The last digit is a check digit (Damm), so that one wrong
-//! digit or two swapped neighbours give an invalid number.
+//! The first 90,000 cases have six digits, such as `100-072`. The last digit is a Damm check digit, which detects any
+//! single wrong digit and any swap of adjacent digits.
 
 use std::str::FromStr;
 
-/// The first case has this number before its check digit, so that all have the same length for long.
+/// The first case's number without its check digit. The offset keeps numbers the same length for a long time.
 const FIRST: u32 = 10_000;
 /// Cases that can be numbered.
 const CASES_MAX: u32 = u32::MAX / 10 - FIRST;
 
-/// Of H. M. Damm: a quasigroup of order 10 in which x·x = 0.
+/// The Damm table: a quasigroup of order 10 in which x·x = 0.
 const DAMM: [[u8; 10]; 10] = [
     [0, 3, 1, 7, 5, 9, 8, 6, 4, 2],
     [7, 0, 9, 2, 1, 5, 4, 8, 6, 3],
@@ -28,7 +28,7 @@ const DAMM: [[u8; 10]; 10] = [
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CaseNumber(u32);
 
-/// Why a text is no number of a case.
+/// An error from parsing a case number.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CaseNumberError {
     #[error("a case has a number such as 100-072, got `{0}`")]
@@ -38,7 +38,7 @@ pub enum CaseNumberError {
 }
 
 impl CaseNumber {
-    /// Of the case that was opened as number `at`, counted from 0.
+    /// The number of the case with the zero-based index `at`.
     #[must_use]
     pub fn of(at: u32) -> Self {
         let serial = FIRST + at.min(CASES_MAX);
@@ -58,7 +58,7 @@ impl CaseNumber {
         self.0
     }
 
-    /// Its place in the order in which cases were opened, from 0.
+    /// The case's zero-based index, in the order in which cases were opened.
     #[must_use]
     pub const fn at(self) -> u32 {
         self.0 / 10 - FIRST
@@ -91,7 +91,7 @@ impl std::fmt::Debug for CaseNumber {
     }
 }
 
-/// Reads what people type and paste: with any dashes, blanks or points between the digits, or none.
+/// Accepts any dashes, whitespace or periods between the digits.
 impl FromStr for CaseNumber {
     type Err = CaseNumberError;
 

@@ -1,7 +1,7 @@
-//! Typed ids, parsed once. An id that exists is well formed.
+//! Typed ids. They are validated when parsed, so every value is well formed.
 //!
-//! Binary ids print as a prefix and Crockford base32 (lower case): `dev_…`, `lic_…`. Names are lower-case tokens
-//! that are safe in a NATS subject.
+//! Binary ids print as a prefix and Crockford base32 (lower case): `dev_…`, `lic_…`. Names are lower-case tokens that
+//! are safe in a NATS subject.
 
 use crate::limits::{APP_NAME_BYTES_MAX, REGION_NAME_BYTES_MAX, SOURCE_ID_BYTES_MAX, SOURCE_NAME_BYTES_MAX};
 use data_encoding::{Encoding, Specification};
@@ -10,18 +10,18 @@ use std::sync::LazyLock;
 
 /// Index of a committed raft entry. The first entry of a log has index 1.
 pub type LogIndex = u64;
-/// Member of the cluster; never used again after its member left.
+/// The id of a cluster member. It is never reused after the member leaves.
 pub type NodeId = u64;
-/// Count of the device's key ratchet; the first session of a device has epoch 1.
+/// The step of the device's key ratchet; the first session of a device has epoch 1.
 pub type Epoch = u32;
-/// Count of heartbeats within an epoch, from 1.
+/// The number of a heartbeat within its epoch, from 1.
 pub type Sequence = u32;
 /// Dense index of a device, assigned by the projector at import and never reused.
 pub type Slot = u32;
 /// Raised when a cluster is restored from a backup (protocol.md rule 7).
 pub type Generation = u32;
 
-/// Why a text is no id.
+/// An error from parsing an id or a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
     #[error("expected an id that starts with `{expected}`, got `{got}`")]
@@ -165,11 +165,11 @@ binary_id!(
     LicenseId, 16, "lic_"
 );
 binary_id!(
-    /// An activation code as the log knows it: a keyed digest, never the code.
+    /// The keyed digest that identifies an activation code in the log. The log never contains the code itself.
     CodeDigest, 16, "cod_"
 );
 binary_id!(
-    /// One issue of activation codes.
+    /// One batch of activation codes that were issued together.
     CodeBatchId, 8, "cba_"
 );
 binary_id!(
@@ -177,7 +177,7 @@ binary_id!(
     BootId, 16, "boo_"
 );
 binary_id!(
-    /// Digest of an OTP record as burned: the first 16 bytes of its SHA-384.
+    /// The digest of an OTP record as provisioned: the first 16 bytes of its SHA-384.
     RecordDigest, 16, "rec_"
 );
 binary_id!(
@@ -256,7 +256,7 @@ fn is_word(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
 }
 
-/// The source name that all terminals share that connected through a region's gate.
+/// The NATS user name shared by all terminals that connect through a region's NATS auth callout.
 pub const GATE: &str = "gate";
 
 fn is_source(text: &str) -> bool {
@@ -270,7 +270,8 @@ fn is_source(text: &str) -> bool {
     region.is_none_or(is_region) && is_word(name) && name.len() <= SOURCE_NAME_BYTES_MAX
 }
 
-/// `[<region>.]gate.<device or lot>`, taken apart. No name of a source has an underscore, and every id has.
+/// Splits `[<region>.]gate.<device or lot>`. This is unambiguous: every id contains an underscore, and no NATS user
+/// name does.
 fn split_at_gate(text: &str) -> Option<(Option<&str>, &str)> {
     let (before, who) = text.rsplit_once('.').filter(|(_, who)| who.contains('_'))?;
     match before.strip_suffix(GATE)? {
@@ -280,7 +281,7 @@ fn split_at_gate(text: &str) -> Option<(Option<&str>, &str)> {
 }
 
 impl SourceId {
-    /// The source id of a terminal that connected through the auth callout, in any region.
+    /// The connection identity of a terminal that connected through the auth callout, in any region.
     #[must_use]
     pub fn of_terminal(device: DeviceId) -> SourceId {
         SourceId(format!("{GATE}.{device}"))
@@ -292,7 +293,7 @@ impl SourceId {
         split_at_gate(&self.0).map(|(_, who)| who)
     }
 
-    /// Whether this id stands for all terminals that connected through a gate.
+    /// Whether this id stands for all terminals that connected through the auth callout.
     #[must_use]
     pub fn is_gate(&self) -> bool {
         self.0 == GATE || self.0.split_once('.').is_some_and(|(_, name)| name == GATE)
@@ -303,19 +304,19 @@ impl SourceId {
         SourceId(format!("{region}.{source}"))
     }
 
-    /// The first part of a source in the log; none of a name without a region.
+    /// The region prefix; `None` for a name without a region.
     #[must_use]
     pub fn region(&self) -> Option<&str> {
         self.0.split_once('.').map(|(region, _)| region)
     }
 
-    /// Whether this is the source of that name in that region.
+    /// Whether this is the NATS user `source` in `region`.
     #[must_use]
     pub fn is(&self, region: &str, source: &str) -> bool {
         self.0.strip_prefix(region).and_then(|rest| rest.strip_prefix('.')) == Some(source)
     }
 
-    /// Whether `asked` matches this source. A name without a region matches the sources of that name in all regions.
+    /// Whether `asked` matches this id. A name without a region matches the NATS users of that name in all regions.
     #[must_use]
     pub fn is_meant_by(&self, asked: &SourceId) -> bool {
         let name = self.0.split_once('.').map_or(self.0.as_str(), |(_, name)| name);
@@ -324,20 +325,21 @@ impl SourceId {
 }
 
 name!(
-    /// What the NATS server of a region confines a connection to: the `<source>` token of its subjects.
+    /// The name of a NATS user. A region's NATS server restricts the connection to subjects with this `<source>` token.
     SourceName, SOURCE_NAME_BYTES_MAX
 );
 name!(
-    /// A source among those of all regions: `<region>.<source>`. Two regions may use the same name for two shops,
-    /// which must not be confused. People may leave out the region to mean all of them. For a terminal that connected
-    /// through the auth callout it is `<region>.gate.<device>`, so that its offences count against no other terminal.
+    /// A connection identity that is unique across regions: `<region>.<source>`. Two regions may use the same NATS user
+    /// name for different shops. Omit the region to match that name in all regions. A terminal that connected through
+    /// the NATS auth callout has the identity `<region>.gate.<device>`, so that its violations do not count against
+    /// other terminals.
     SourceId, SOURCE_ID_BYTES_MAX, is_source,
     format!(
         "^([a-z0-9-]{{1,{REGION_NAME_BYTES_MAX}}}[.])?([a-z0-9-]{{1,{SOURCE_NAME_BYTES_MAX}}}|gate[.](dev|lot)_[0-9a-z]+)$"
     )
 );
 name!(
-    /// A place with its own NATS cluster and at least one node.
+    /// A region: a site with its own NATS cluster and at least one node.
     RegionName, REGION_NAME_BYTES_MAX
 );
 name!(

@@ -1,4 +1,5 @@
-//! Reads the JSON files that muster writes, which people open, save, cut off and mix up. Each holds an object or a list.
+//! Parses the JSON files that muster writes, with clear errors if a user edited, truncated or mixed them up. Each file
+//! contains an object or an array.
 
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
@@ -16,7 +17,7 @@ pub enum JsonError {
     Wrong(String),
 }
 
-/// The value in a text, as [`crate::text::decode`] gives it.
+/// Parses a text that [`crate::text::decode`] returned.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, JsonError> {
     match text.trim_start().chars().next() {
         None => return Err(JsonError::Empty),

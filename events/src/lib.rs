@@ -1,26 +1,26 @@
-//! The vocabulary, formats and cryptography that both ends of every connection share.
+//! Event types, formats and cryptography, shared by the cluster, the agent and the factory tools.
 //!
 //! ```text
-//!   bytes from a wire or a disk ──▶ parse ──▶ types that cannot be wrong ──▶ projector, nodes, agent, factory
-//!                                     │
-//!                  identity/   who a device is: OTP record, fingerprint, device key
-//!                  envelope/   how it speaks: ticket, activation, resume, heartbeat, verdict
-//!                  license/    what it paid for: activation codes, license tokens
-//!                  service.rs  why a device may not play, and what its customer can do
-//!                  update/     what is offered: signed updates
-//!                  vocabulary/ what happened: one file per family of events
-//!                  batch.rs    what one raft entry carries
-//!                  text.rs     what people and their programs saved, typed and pasted
-//!                  span.rs     spans of time, as people type and read them
-//!                  spread.rs   over how long terminals spread their logins after an outage
-//!                  armored.rs  keys, certificates, manifests and offers in text files
-//!                  json.rs     JSON files, with errors for people
-//!                  case_number.rs  what a customer says on the telephone
-//!                  log/        how the log lies on disk (formats only; the disk is in `nodes`)
+//!   bytes from network or disk ──▶ parse ──▶ validated types ──▶ projector, nodes, agent, factory
+//!
+//!   identity/       device identity: OTP record, fingerprint, device key
+//!   envelope/       wire messages: ticket, activation, resume, heartbeat, verdict
+//!   license/        activation codes and license tokens
+//!   service.rs      why a device may not play, and what its customer can do
+//!   update/         signed update offers
+//!   vocabulary/     event types, one file per family
+//!   batch.rs        the payload of a Raft entry
+//!   text.rs         tolerant decoding of user-supplied text
+//!   span.rs         parsing and formatting of durations
+//!   spread.rs       login jitter after an outage
+//!   armored.rs      keys, certificates, manifests and offers in text files
+//!   json.rs         JSON files, with readable errors
+//!   case_number.rs  case numbers that customers quote to support
+//!   log/            on-disk formats of the log (the I/O is in `nodes`)
 //! ```
 //!
-//! This crate is pure: it uses no clock, entropy, file or network. Time arrives as a [`time::Timestamp`], randomness
-//! as bytes or as an `rand_core::CryptoRng` of the caller.
+//! This crate is pure: it uses no clock, entropy, file or network. The caller passes time as a [`time::Timestamp`], and
+//! randomness as bytes or as a `rand_core::CryptoRng`.
 
 pub mod armored;
 pub mod batch;

@@ -15,12 +15,12 @@ pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A segment is closed once it is this large, in bytes.
 pub const SEGMENT_BYTES_TARGET: u64 = 64 * 1024 * 1024;
 
-/// A file that people give, in bytes: a configuration, a rule, a key, an offer.
+/// A user-supplied file, in bytes: a configuration, a rule, a key, an offer.
 pub const FILE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A file that grows with the fleet, in bytes: a list, a manifest, a proof.
 pub const LARGE_FILE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A source's name: what a NATS connection is confined to.
+/// The name of a NATS user, in bytes.
 pub const SOURCE_NAME_BYTES_MAX: usize = 32;
 /// The name of an app on a terminal, as its agent's configuration lists it.
 pub const APP_NAME_BYTES_MAX: usize = 32;
@@ -38,17 +38,17 @@ pub const SKU_BYTES_MAX: usize = 64;
 /// Entries of one manifest, about 7 MB; larger exports come in parts.
 pub const MANIFEST_ENTRIES_MAX: usize = 16_384;
 
-/// A license token, in bytes; it travels in sealed answers.
+/// A license token, in bytes; it is sent in encrypted replies.
 pub const LICENSE_TOKEN_BYTES_MAX: usize = 1536;
-/// A signed update offer, in bytes; it travels in unsealed answers.
+/// A signed update offer, in bytes; it is sent in unencrypted replies.
 pub const UPDATE_OFFER_BYTES_MAX: usize = 1536;
 /// Lots that one offer names.
 pub const UPDATE_LOTS_MAX: usize = 16;
-/// Name of what an artifact is, for the terminal's hook.
+/// The name of an artifact's kind, which is passed to the terminal's hook.
 pub const UPDATE_KIND_BYTES_MAX: usize = 32;
-/// Places of one artifact.
+/// Download URLs of one artifact.
 pub const UPDATE_URLS_MAX: usize = 4;
-/// One of them, in bytes.
+/// One download URL, in bytes.
 pub const UPDATE_URL_BYTES_MAX: usize = 255;
 /// Devices that a rollout begins with, and those of one group.
 pub const UPDATE_CHOSEN_MAX: usize = 10_000;
@@ -58,7 +58,7 @@ pub const GROUPS_MAX: usize = 256;
 pub const GROUP_NAME_BYTES_MAX: usize = 32;
 /// Windows of a rollout.
 pub const UPDATE_WINDOWS_MAX: usize = 8;
-/// The last words of an install hook, in bytes.
+/// The tail of an install hook's output, in bytes.
 pub const UPDATE_WORDS_BYTES_MAX: usize = 160;
 /// Phases of a rollout.
 pub const UPDATE_PHASES_MAX: usize = 8;
@@ -66,7 +66,7 @@ pub const UPDATE_PHASES_MAX: usize = 8;
 pub const CODES_PER_EVENT_MAX: usize = 4096;
 /// Codes of one `muster code issue`.
 pub const CODES_PER_ISSUE_MAX: usize = 100_000;
-/// What people call a unit, a code or a license, in characters.
+/// The label or reference of a unit, a code or a license, in characters.
 pub const NAMING_CHARS_MAX: usize = 64;
 /// Labels that one `UnitsLabelled` event carries.
 pub const LABELS_PER_EVENT_MAX: usize = 512;
@@ -79,16 +79,16 @@ pub const PENDING_SUCCESSORS_MAX: usize = 4;
 pub const CONTENT_DIGESTS_MAX: usize = 8;
 /// Width of the sequence window (RFC 6479 style).
 pub const WINDOW_WIDTH: u32 = 64;
-/// For this time after a re-key the cluster grants no further one without a reason, in milliseconds of log time. An
-/// agent waits an hour by its own clock; the difference allows for delays of the first one.
+/// The cooldown after a re-key, in milliseconds of log time, during which the cluster grants no other re-key without a
+/// reason. An agent waits an hour by its own clock; the difference allows for a delayed first request.
 pub const REKEY_REST_MILLIS: u64 = 45 * 60_000;
-/// How often within that time a device may present the code of its own license. It is fewer than the kept superseded
-/// epochs plus one, so that an epoch that another holder of the code superseded is still kept and can be resumed.
+/// How often a device may present the code of its own license during that cooldown. It is at most the number of
+/// superseded epochs that are kept, so an epoch that another holder of the code superseded can still be resumed.
 pub const REACTIVATIONS_MAX: usize = 2;
-/// How far ahead of what the cluster knows a re-key may claim its epoch (protocol.md rule 6).
+/// How far a re-key's claimed epoch may be ahead of the latest one known to the cluster (protocol.md rule 6).
 pub const EPOCH_CLAIM_JUMP_MAX: u32 = 1024;
 
-/// Bodies from a spool that one heartbeat brings: it then still fits into one packet of most networks.
+/// Spooled bodies in one heartbeat, chosen so that it still fits into one packet on most networks.
 pub const SPOOLED_BODIES_MAX: usize = 32;
 /// Heartbeat bodies that a terminal may keep during outages, and that a node accepts from it at once.
 pub const SPOOL_BODIES_MAX: usize = 512;
@@ -103,11 +103,11 @@ pub const USAGE_ENTRIES_MAX: usize = 512;
 pub const USAGE_WINDOW_SECONDS_MAX: u32 = 300;
 /// The longest lifetime of an access token, in seconds.
 pub const ACCESS_TOKEN_SECONDS_MAX: u64 = 3_600;
-/// The text of all scenarios that are in force, in bytes.
+/// The text of all detection rules in force, in bytes.
 pub const SCENARIOS_BYTES_MAX: usize = 48 * 1024;
-/// Exceptions from scenarios at the same time.
+/// Simultaneous exceptions from detection rules.
 pub const ALLOWANCES_MAX: usize = 1_024;
-/// A node closes its summary this often, in milliseconds.
+/// The length of a node's rejection summary window, in milliseconds.
 pub const REJECTION_WINDOW_MILLIS: u64 = 2_000;
 
 /// Nodes compare their state digests at multiples of this index; in large fleets at larger intervals, which are
@@ -125,7 +125,7 @@ const _: () = {
     assert!(MESSAGE_BYTES_MAX < EVENT_BYTES_MAX);
     assert!(SCENARIOS_BYTES_MAX < EVENT_BYTES_MAX);
     assert!(LICENSE_TOKEN_BYTES_MAX < MESSAGE_BYTES_MAX);
-    // Lengths that the formats hold in one and in two bytes.
+    // Lengths that the formats encode in one or two bytes.
     assert!(SKU_BYTES_MAX <= u8::MAX as usize && COMPONENT_VALUE_BYTES_MAX <= u16::MAX as usize);
     // The largest offer: fixed fields, a SKU, kind, URLs, signature.
     assert!(

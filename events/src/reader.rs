@@ -1,4 +1,4 @@
-//! Takes fixed-layout bytes apart, front to back. Integers are little endian.
+//! A cursor for parsing fixed-layout binary data. Integers are little endian.
 
 /// There are too few bytes, or too many. The error of each format converts from it.
 pub(crate) struct LengthError;
@@ -38,12 +38,12 @@ impl<'a> Reader<'a> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
-    /// Bytes after their length in one byte.
+    /// Reads bytes with a one-byte length prefix.
     pub(crate) fn counted_u8(&mut self) -> Result<&'a [u8], LengthError> {
         self.u8().and_then(|length| self.slice(usize::from(length)))
     }
 
-    /// Bytes after their length in two bytes.
+    /// Reads bytes with a two-byte length prefix.
     pub(crate) fn counted_u16(&mut self) -> Result<&'a [u8], LengthError> {
         self.u16().and_then(|length| self.slice(usize::from(length)))
     }
@@ -56,7 +56,7 @@ impl<'a> Reader<'a> {
         self.0
     }
 
-    /// Nothing may be left: a message has one length.
+    /// Fails if there are trailing bytes.
     pub(crate) fn end(self) -> Result<(), LengthError> {
         if self.0.is_empty() { Ok(()) } else { Err(LengthError) }
     }

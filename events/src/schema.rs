@@ -1,15 +1,15 @@
-//! Descriptions of our own spellings, for the OpenAPI document.
+//! OpenAPI schemas for types with a custom string representation.
 
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, SchemaType, Type};
 
-/// A text of one pattern.
+/// A string schema that matches `pattern`.
 #[must_use]
 pub fn text(pattern: String) -> RefOr<Schema> {
     ObjectBuilder::new().schema_type(SchemaType::Type(Type::String)).pattern(Some(pattern)).into()
 }
 
-/// One of these words.
+/// A string schema that allows only these values.
 #[must_use]
 pub fn one_of(words: &[&'static str]) -> RefOr<Schema> {
     let words = words.iter().copied();

@@ -55,7 +55,7 @@ macro_rules! secret_bytes {
 }
 pub(crate) use secret_bytes;
 
-/// Bytes of another length than the secret has.
+/// The input has the wrong length for this secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a secret of {expected} bytes was expected, got {got}")]
 pub struct WrongLength {

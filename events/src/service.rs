@@ -89,12 +89,12 @@ impl ServiceReason {
     }
 }
 
-/// What the cluster tells a terminal that may not play.
+/// The notice that the cluster sends to a terminal that may not play.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceNotice {
     pub reason: ServiceReason,
     pub action: CustomerAction,
-    /// When the service returns by itself; zero if it does not.
+    /// When service resumes automatically; zero if it does not.
     pub until: Timestamp,
 }
 

@@ -1,16 +1,17 @@
-//! Reads and prints spans of time: `90s`, `1h30m`, `12 months`. Flags, requests and configurations all use it.
+//! Parses and formats durations: `90s`, `1h30m`, `12 months`. Command-line flags, requests and configurations all use
+//! it.
 //!
-//! A span that can be read in two ways is refused. What [`in_words`] prints can be read again.
+//! An ambiguous duration is rejected. The output of [`in_words`] can be parsed again.
 
 use crate::text::trim;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _};
 use serde_json::Value;
 use std::time::Duration;
 
-/// How much of a wrong text an error repeats.
+/// The maximum number of input characters that an error quotes.
 const SHOWN_CHARS_MAX: usize = 40;
 
-/// Why a text is not a span.
+/// An error from parsing a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpanError {
     #[error("`{0}` is not a time span; expected a number with its unit, such as 90s, 15min, 2h, 3d or 1w")]
@@ -23,7 +24,7 @@ pub enum SpanError {
     Ambiguous { text: String, choices: String },
 }
 
-/// The unit of a number without one.
+/// The default unit for a bare number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     Millis,
@@ -54,12 +55,13 @@ impl std::fmt::Display for Unit {
     }
 }
 
-/// A span with its units, in capitals or not. `m` is minutes; `M` is refused, since it is a month for some programs.
+/// Parses a duration with units, in upper or lower case. `m` is minutes; `M` is rejected, since some programs read it
+/// as months.
 pub fn read(text: &str) -> Result<Duration, SpanError> {
     read_with(text, false)
 }
 
-/// As [`read`], of something that usually lasts for months, such as a license. There `12m` is ambiguous too.
+/// Like [`read`], for a term that usually lasts months, such as a license's. Here `12m` is ambiguous too.
 pub fn read_term(text: &str) -> Result<Duration, SpanError> {
     read_with(text, true)
 }
@@ -109,7 +111,7 @@ fn parts(mut text: &str) -> Option<Vec<(&str, &str)>> {
     Some(parts)
 }
 
-/// A number in `unit`, or a span with its own units, as a whole number of `counted`.
+/// Parses a bare number in `unit`, or a duration with its own units, and returns it as a whole number of `counted`.
 pub fn count(text: &str, unit: Unit, counted: Unit) -> Result<u64, SpanError> {
     let unknown = || SpanError::UnknownIn(shown(text), unit);
     let nanos = match trim(text) {

@@ -1,16 +1,16 @@
-//! Over how long the terminals of a region spread their logins after an outage (protocol.md 5.15).
+//! Computes the jitter window (`spread`) over which a region's terminals log in after an outage (protocol.md 5.15).
 
-/// No terminal waits longer for its turn, whatever it is told.
+/// The longest that a terminal waits, even if the cluster sends a larger value.
 pub const SPREAD_MILLIS_MAX: u32 = 20 * 60_000;
 
-/// The logins a second that a nats-server with two cores takes, and still passes on verdicts in time.
+/// The login rate that a two-core nats-server sustains while it still delivers verdicts in time.
 pub const LOGINS_PER_SECOND: u32 = 250;
 
-/// Terminals choose their moments at random, so some seconds get more logins than others. At this share of the
-/// servers' limit few seconds exceed it.
+/// Terminals pick their login times at random, so the rate varies from second to second. At this percentage of the
+/// servers' limit, it rarely exceeds the limit.
 const PERCENT_OF_LIMIT: u64 = 85;
 
-/// The spread for so many terminals, if their servers together take so many logins a second.
+/// The jitter window for `terminals`, if their servers together sustain `logins_per_second`.
 #[must_use]
 pub fn spread_millis(terminals: u64, logins_per_second: u32) -> u32 {
     let millis = terminals.saturating_mul(100_000) / (u64::from(logins_per_second.max(1)) * PERCENT_OF_LIMIT);

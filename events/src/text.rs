@@ -1,18 +1,18 @@
-//! Reads text as people and their programs save, paste and type it.
+//! Tolerant decoding of text that users save, paste or type.
 //!
 //! ```text
-//!   a file or pipe  ──▶ read_whole ──▶ its bytes, unless they are too many
-//!   bytes of a file ──▶ decode ──▶ UTF-8 without a byte-order mark, lines that end in a line feed
-//!   a value in it   ──▶ trim   ──▶ without blanks, and without marks that nobody sees, around it
+//!   a file or pipe  ──▶ read_whole ──▶ its bytes, up to a size limit
+//!   bytes of a file ──▶ decode ──▶ UTF-8 without a byte-order mark, with LF line endings
+//!   a value in it   ──▶ trim   ──▶ without surrounding whitespace or invisible characters
 //! ```
 //!
-//! All files that people write are read through this module, so that those from Windows, spreadsheets or mail
-//! programs are accepted too. Errors name the line, as an editor counts lines.
+//! All user-written files are read through this module, so that files from Windows, spreadsheets or mail clients are
+//! accepted too. Errors give the line number as an editor shows it.
 
 use std::io::{self, ErrorKind, Read};
 use zeroize::Zeroizing;
 
-/// Why a file holds no text, and what to do.
+/// An error from decoding a file as text, with advice on how to fix it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
     #[error("line {line} is not UTF-8: save the file as UTF-8 (a spreadsheet calls it \"CSV UTF-8\")")]
@@ -25,8 +25,8 @@ pub enum TextError {
     NoText,
 }
 
-/// All bytes of a file, a pipe or a device. More than `most` (whole MiB) are refused with [`ErrorKind::FileTooLarge`]: at once
-/// if `size`, which the file system tells, is larger.
+/// Reads all bytes of a file, a pipe or a device. Fails with [`ErrorKind::FileTooLarge`] if there are more than `most`
+/// (a whole number of MiB), and does so immediately if `size`, as reported by the file system, is larger.
 ///
 /// The bytes may be secret: they are wiped when dropped, and no other copy is left.
 pub fn read_whole(reader: &mut dyn Read, size: u64, most: usize) -> io::Result<Zeroizing<Vec<u8>>> {
@@ -66,15 +66,16 @@ pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
-        // Every format that people write begins with an ASCII character; without a mark its zero byte tells the order.
+        // Every user-written format begins with an ASCII character, so without a BOM its zero byte reveals the byte
+        // order.
         [1..=0x7f, 0, rest @ ..] if !rest.starts_with(&[0]) => utf16(bytes, u16::from_le_bytes),
         [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
         _ => utf8(bytes),
     }
 }
 
-/// As [`decode`]. A text that is not UTF-8 counts as Windows-1252, the code page of old editors. Only for documents that are
-/// verified afterwards, because in another code page some letters would be others.
+/// Like [`decode`], but falls back to Windows-1252, the code page of old editors. Use it only for documents that are
+/// verified afterward, because text in another code page would be decoded incorrectly.
 pub fn decode_guessing(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     match decode(bytes) {
         // A letter has at most three bytes in UTF-8.
@@ -85,7 +86,7 @@ pub fn decode_guessing(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     }
 }
 
-/// A letter of Windows-1252. Its five unused bytes are control characters, as browsers read them.
+/// Decodes a Windows-1252 byte. The five unused bytes become control characters, as in browsers.
 fn of_windows(byte: u8) -> char {
     const CHARACTERS: [char; 32] = [
         '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
@@ -105,7 +106,7 @@ fn utf8(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     Ok(with_line_feeds(text.chars(), text.len()))
 }
 
-/// Whether bytes that are not UTF-8 are a picture, an archive or the like. Zeros at the end may fill up a partition.
+/// Whether non-UTF-8 bytes are binary data, such as an image or an archive. Trailing zeros may be partition padding.
 fn is_binary(bytes: &[u8]) -> bool {
     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     bytes[..end].iter().any(|byte| matches!(byte, 0..=8))
@@ -140,15 +141,14 @@ fn with_line_feeds(chars: impl Iterator<Item = char>, bytes: usize) -> Zeroizing
         }
         after_return = read == '\r';
     }
-    // A fixed partition is filled up with zeros, and old programs end a text with Ctrl-Z.
+    // A fixed-size partition is zero-padded, and old programs end a text with Ctrl-Z.
     let end = text.trim_end_matches(['\0', '\u{1a}']).len();
     text.truncate(end);
     blank_fence(&mut text);
     text
 }
 
-/// Empties the lines of three backquotes around a text that was copied together with them from a Markdown page or a chat. Lines
-/// keep their numbers.
+/// Blanks out the code fences around text that was copied from a Markdown page or a chat. Line numbers are preserved.
 fn blank_fence(text: &mut String) {
     const FENCE: &str = "```";
     let begin = text.len() - text.trim_start_matches(is_blank).len();
@@ -163,7 +163,7 @@ fn blank_fence(text: &mut String) {
     }
 }
 
-/// The line on which what follows `before` stands, counted from 1.
+/// The one-based line number at the end of `before`.
 fn line_of(before: &[u8]) -> usize {
     let ends = before.iter().enumerate().filter(|(at, byte)| match byte {
         b'\n' => true,
@@ -173,8 +173,8 @@ fn line_of(before: &[u8]) -> usize {
     ends.count() + 1
 }
 
-/// A document of lines as it was written: without blanks at their ends, and without empty lines before and after it, which
-/// editors, mail programs and copying add.
+/// Removes the trailing whitespace on lines, and the leading and trailing empty lines, that editors, mail clients and
+/// copying add.
 #[must_use]
 pub fn tidy(text: &str) -> String {
     let lines: Vec<_> = text.lines().map(|line| line.trim_end_matches(is_blank)).collect();
@@ -184,8 +184,8 @@ pub fn tidy(text: &str) -> String {
     lines[first..end].iter().flat_map(|line| [*line, "\n"]).collect()
 }
 
-/// Replaces typographic blanks, quotation marks and, outside of quoted texts, dashes, as word processors and web pages
-/// insert them, by plain ones. For a configuration that could not be parsed as it is.
+/// Replaces typographic spaces, quotation marks and (outside quoted strings) dashes with their ASCII forms. Word
+/// processors and web pages insert them. This is a fallback for a configuration that fails to parse.
 #[must_use]
 pub fn with_plain_signs(text: &str) -> Zeroizing<String> {
     let mut plain = Zeroizing::new(String::with_capacity(text.len()));
@@ -211,20 +211,20 @@ pub fn with_plain_signs(text: &str) -> Zeroizing<String> {
     plain
 }
 
-/// The text without blanks and invisible marks around it.
+/// Trims whitespace and invisible characters.
 #[must_use]
 pub fn trim(text: &str) -> &str {
     text.trim_matches(is_blank)
 }
 
-/// The text without blanks and quotation marks around it: an id as a table or a web page shows it.
+/// Trims whitespace and quotation marks, for an id that was copied from a table or a web page.
 #[must_use]
 pub fn bare(text: &str) -> &str {
     text.trim_matches(|letter| is_blank(letter) || is_quote(letter))
 }
 
-/// A PEM text whose lines PEM readers know again: typographic dashes become hyphens, and blanks within the base64 and
-/// around lines are gone. Text outside of the sections stays as it is.
+/// Repairs PEM text so that PEM parsers accept it: replaces typographic dashes with hyphens, and removes whitespace
+/// within the base64 and around lines. Text outside the PEM sections is unchanged.
 #[must_use]
 pub fn pem(text: &str) -> Zeroizing<String> {
     const DASHES: &str = "-----";
@@ -248,7 +248,7 @@ pub fn pem(text: &str) -> Zeroizing<String> {
     plain
 }
 
-/// A blank of any width, a line end, or a mark without width.
+/// Whether this is a space of any width, a line ending, or a zero-width character.
 #[must_use]
 pub fn is_blank(letter: char) -> bool {
     let is_unseen = matches!(letter,
@@ -263,7 +263,7 @@ pub fn is_quote(letter: char) -> bool {
     matches!(letter, '"' | '\'' | '`' | '\u{ab}' | '\u{bb}' | '\u{2018}'..='\u{201f}')
 }
 
-/// A hyphen, a minus or a dash, as programs put one in another's place.
+/// Whether this is a hyphen, a minus sign or a dash. Programs often substitute one for another.
 #[must_use]
 pub fn is_dash(letter: char) -> bool {
     matches!(letter, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{fe58}' | '\u{fe63}' | '\u{ff0d}')

@@ -1,4 +1,4 @@
-//! Leader-stamped time. There is no `now` here: a stamp is a value that a leader committed.
+//! Log time. There is deliberately no `now` function: a timestamp is a value that a leader committed.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ pub const MINUTE_MILLIS: u64 = 60_000;
 pub const HOUR_MILLIS: u64 = 60 * MINUTE_MILLIS;
 pub const DAY_MILLIS: u64 = 24 * HOUR_MILLIS;
 
-/// Milliseconds since the Unix epoch, as stamped by a leader; never goes back along the log.
+/// Milliseconds since the Unix epoch, as assigned by the leader. Timestamps never decrease along the log.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]

@@ -1,4 +1,4 @@
-//! Activation and re-key, the device's side. The cluster's side is in `receive.rs`.
+//! The device's side of activation and re-key. The cluster's side is in `receive.rs`.
 //!
 //! ```text
 //! message  up header 40 │ cluster key u32 │ encapsulated key 97 │ ciphertext n+16 │ signature 96 │ ticket 52 │ mac 32
@@ -9,12 +9,13 @@
 //!          epoch claimed u32 │ count u8 │ count × (kind u8, digest 8), canonical, each kind once
 //! ```
 //!
-//! HPKE in PSK mode hides the body and proves the OTP seed; the signature over the transcript proves the device key to
-//! everybody; the mac lets the cluster refuse a stranger before any P-384 (protocol.md rules 15 and 17).
+//! HPKE in PSK mode encrypts the body and proves possession of the OTP seed. The signature over the transcript proves
+//! possession of the device key to any third party. The MAC lets the cluster reject an unknown sender before any P-384
+//! operation (protocol.md rules 15 and 17).
 //!
-//! The ticket is not part of the transcript. So a terminal that was cut off for longer than a ticket is valid can
-//! renew the ticket and keep the sealed message, since it has forgotten the code (rule 18), and the cluster
-//! recognises the activation (rule 17).
+//! The ticket is not part of the transcript. A terminal whose ticket expired while it was offline has already erased
+//! the code (rule 18), but it can attach a new ticket to the same encrypted message, and the cluster recognizes the
+//! activation (rule 17).
 
 use super::EnvelopeError;
 use super::header::{Header, MessageKind, SuiteSet};
@@ -41,12 +42,12 @@ pub(super) const KEY_ID_AT: usize = Header::BYTES;
 pub(super) const ENCAPSULATED_AT: usize = KEY_ID_AT + 4;
 pub(super) const CIPHERTEXT_AT: usize = ENCAPSULATED_AT + ENCAPSULATED_BYTES;
 pub(super) const MAC_BYTES: usize = 32;
-/// Ticket and mac: what [`PreparedActivation::with_ticket`] replaces.
+/// The length of the ticket and MAC, which [`PreparedActivation::with_ticket`] replaces.
 pub(super) const RENEWABLE_BYTES: usize = Ticket::BYTES + MAC_BYTES;
 pub(super) const CODE_BYTES: usize = crate::license::code::CODE_SYMBOLS;
 const BODY_FIXED_BYTES: usize = 1 + CODE_BYTES + 16 + 32 + 16 + 4 + 4 + 4 + 1;
 
-/// Nothing shorter can be an activation: no components, an AEAD tag, signature, ticket and mac.
+/// The length of the shortest activation: no components, plus AEAD tag, signature, ticket and MAC.
 pub const ACTIVATION_BYTES_MIN: usize =
     CIPHERTEXT_AT + BODY_FIXED_BYTES + 16 + Signature::BYTES + RENEWABLE_BYTES;
 
@@ -55,7 +56,7 @@ secret_bytes!(
     ExporterSecret, 48
 );
 
-/// The sealed body of an activation. Without a code it is a re-key (protocol.md rule 6).
+/// The encrypted body of an activation. Without a code it is a re-key (protocol.md rule 6).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActivationBody {
     pub code: Option<ActivationCode>,
@@ -70,15 +71,15 @@ pub struct ActivationBody {
     pub components: Vec<ComponentDigest>,
 }
 
-/// A sealed activation and what is needed to read its answer. The agent persists both before it sends, and retries
-/// the same bytes while their ticket is valid (protocol.md rule 18).
+/// An encrypted activation, and the secret needed to decrypt its reply. The agent persists both before sending, and
+/// retries the same bytes while their ticket is valid (protocol.md rule 18).
 #[derive(Clone, Debug)]
 pub struct PreparedActivation {
     pub message: Vec<u8>,
     pub exporter: ExporterSecret,
 }
 
-/// Seals an activation. The ticket must be fresh (protocol.md rule 1).
+/// Encrypts and signs an activation. The ticket must be fresh (protocol.md rule 1).
 pub fn seal_activation(
     mut rng: &mut dyn CryptoRng,
     device: &DeviceKey,
@@ -114,8 +115,8 @@ pub fn seal_activation(
 }
 
 impl ActivationBody {
-    /// The second half of the random bytes is a digest of the ticket that the activation is sealed with: which proves
-    /// that the device signed after the ticket was issued.
+    /// Builds the `random` field. Its second half is a digest of the ticket, which proves that the device signed after
+    /// the ticket was issued.
     #[must_use]
     pub fn random_over(ticket: &Ticket, random: [u8; 16]) -> [u8; 32] {
         let mut bytes = [0; 32];
@@ -137,7 +138,7 @@ fn ticket_digest(ticket: &Ticket) -> [u8; 16] {
 }
 
 impl PreparedActivation {
-    /// The same sealed and signed activation with a fresh ticket. None if the message is no activation.
+    /// The same encrypted and signed activation with a fresh ticket. `None` if the message is not an activation.
     #[must_use]
     pub fn with_ticket(&self, pre_shared: &PreSharedKey, device: DeviceId, ticket: &Ticket) -> Option<Self> {
         if self.message.len() < ACTIVATION_BYTES_MIN {
@@ -161,13 +162,14 @@ pub(super) fn hpke_info(cluster: ClusterId) -> Vec<u8> {
     [b"muster v1 activation", &cluster.as_bytes()[..]].concat()
 }
 
-/// What the device key signs: a label of this protocol, then the transcript. Third parties rebuild it from the log.
+/// The bytes that the device key signs: a protocol label, then the transcript. Third parties can rebuild them from the
+/// log.
 #[must_use]
 pub fn signed(transcript: &[u8]) -> Vec<u8> {
     [b"muster v1 activation signature\0", transcript].concat()
 }
 
-/// HMAC-SHA384 under a key from the pre-shared key, 32 bytes of it.
+/// HMAC-SHA384 under a key derived from the pre-shared key, truncated to 32 bytes.
 fn gate_mac(pre_shared: &PreSharedKey, device: DeviceId, message: &[u8]) -> [u8; MAC_BYTES] {
     use hmac::Mac;
     let mac = gate(pre_shared, device, message).finalize().into_bytes();

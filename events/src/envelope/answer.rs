@@ -1,4 +1,4 @@
-//! The sealed answer to an activation, a re-key or a resume.
+//! The encrypted reply to an activation, a re-key or a resume.
 //!
 //! ```text
 //! message  down header 22 │ ciphertext │ tag 16            associated data: down header ‖ SHA-384(request)
@@ -7,7 +7,7 @@
 //! refused  2 u8 │ reason u8
 //! ```
 //!
-//! A sealed refusal is authentic; `CODE_REFUSED` is sent this way (protocol.md rule 16).
+//! An encrypted refusal is authenticated; `CODE_REFUSED` is sent this way (protocol.md rule 16).
 
 use super::EnvelopeError;
 use super::activation::ExporterSecret;
@@ -25,7 +25,7 @@ use crate::vocabulary::rejection::RejectionReason;
 use crate::vocabulary::shared::{Legitimacy, Suite};
 use zeroize::Zeroizing;
 
-/// A new epoch, granted.
+/// The body of a reply that grants a new epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrantBody {
     pub epoch: Epoch,
@@ -39,7 +39,8 @@ pub struct GrantBody {
     pub lease: u32,
     /// JWT ES384; none if the device has no license, or nothing changed. An oversized token is left out.
     pub license_token: Option<String>,
-    /// See [`crate::spread`]. Only agents that say so can read a grant that has it. None changes nothing.
+    /// The login jitter window; see [`crate::spread`]. Only agents that announce support can parse it. `None` means
+    /// unchanged.
     pub spread_millis: Option<u32>,
 }
 
@@ -61,7 +62,7 @@ pub fn seal_activation_answer(
     seal(&activation_cipher(exporter), header, request, answer)
 }
 
-/// Returns the answer and the log index that it speaks of.
+/// Returns the reply and the log index that it refers to.
 pub fn open_activation_answer(
     exporter: &ExporterSecret,
     request: &[u8],
@@ -83,7 +84,7 @@ pub fn seal_resume_answer(
     seal(&exchange_cipher(secret, head, b"muster v1 resume answer"), header, request, answer)
 }
 
-/// Returns the answer and the log index that it speaks of.
+/// Returns the reply and the log index that it refers to.
 pub fn open_resume_answer(
     secret: &ResumptionSecret,
     head: &ResumeHead,

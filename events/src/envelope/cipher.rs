@@ -1,4 +1,4 @@
-//! The two AEADs, keys set up once, sealing and opening in place.
+//! The two AEAD ciphers. Keys are set up once, and messages are encrypted and decrypted in place.
 
 use super::EnvelopeError;
 use crate::vocabulary::shared::Suite;
@@ -55,7 +55,7 @@ impl Cipher {
         Ok(plain)
     }
 
-    /// Decrypts `sealed` into the beginning of `room`. If it is not authentic, `room` holds nothing of it.
+    /// Decrypts `sealed` into the start of `room`. If authentication fails, no plaintext is left in `room`.
     pub(super) fn open_into<'a>(
         &self,
         nonce: &[u8; 12],

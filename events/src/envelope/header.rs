@@ -1,4 +1,4 @@
-//! The 40 bytes at the beginning of every message of a device, and the 22 of every sealed answer.
+//! Message headers: 40 bytes on every message from a device (up), and 22 bytes on every encrypted reply (down).
 //!
 //! ```text
 //! up    version u8 │ kind u8 │ suite u8 │ flags u8 │ device 16 │ epoch u32 │ sequence u32 │ acked u32 │ seen u64
@@ -14,7 +14,7 @@ use crate::vocabulary::shared::{Suite, plain_enum};
 pub const PROTOCOL_VERSION: u8 = 1;
 
 plain_enum! {
-    /// What a message is.
+    /// The type of a message.
     MessageKind {
         Hello = 1 => "hello",
         Ticket = 2 => "ticket",
@@ -36,8 +36,9 @@ plain_enum! {
     }
 }
 
-/// The suites that a device offers: bit `n` set offers the suite of number `n`. Bits 4 to 7 contain the agent's
-/// abilities; older nodes ignore them. Bit 7 says that the header has 32 more of them in place of its sequence number.
+/// The cipher suites that a device offers: bit `n` offers suite number `n`. Bits 4 to 7 are the agent's capabilities
+/// (`abilities`), which older nodes ignore. If bit 7 is set, the header's sequence field carries 32 more capability
+/// bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct SuiteSet(u8, #[serde(skip)] u32);
@@ -82,7 +83,7 @@ impl SuiteSet {
         self.0 >> 4
     }
 
-    /// The abilities and the first four extensions, as the log keeps them.
+    /// The abilities and the first four extensions, as stored in the log.
     #[must_use]
     pub const fn logged_abilities(self) -> u8 {
         self.abilities() | (self.1 as u8) << 4
@@ -99,7 +100,7 @@ impl SuiteSet {
     }
 }
 
-/// The unencrypted part of a device's message, bound to the sealed part as associated data.
+/// The unencrypted part of a device's message, bound to the encrypted part as associated data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     pub kind: MessageKind,
@@ -129,7 +130,7 @@ impl Header {
         Header { suite: offered.bits(), sequence: offered.extensions(), ..Header::new(kind, device) }
     }
 
-    /// What a hello, an activation or a resume announces.
+    /// The suites and capabilities that a hello, an activation or a resume announces.
     #[must_use]
     pub const fn offered(&self) -> SuiteSet {
         let offered = SuiteSet::from_bits(self.suite);
@@ -174,11 +175,11 @@ impl Header {
     }
 }
 
-/// The header of a sealed answer. The nonce is random, since two nodes may answer one request differently.
+/// The header of an encrypted reply. The nonce is random, since two nodes may answer one request differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DownHeader {
     pub kind: MessageKind,
-    /// The log index that the answer speaks of; of two answers the newer index counts.
+    /// The log index that the reply refers to. Of two replies, the one with the higher index wins.
     pub index: LogIndex,
     pub nonce: [u8; 12],
 }

@@ -1,14 +1,15 @@
-//! The heartbeat: up header 40 │ sealed body, 27 bytes or more │ tag 16.
+//! The heartbeat message: up header 40 │ encrypted body, 27 bytes or more │ tag 16.
 //!
-//! The nonce is the sequence (8 zero bytes ‖ u32 LE), under a key of this device, epoch and direction; the header is
-//! the associated data. An agent never seals two different bodies under one sequence (protocol.md rule 8).
+//! The nonce is the sequence number (8 zero bytes ‖ u32 LE), under a key specific to the device, epoch and direction.
+//! The header is the associated data. An agent never encrypts two different bodies under one sequence number
+//! (protocol.md rule 8).
 //!
 //! ```text
 //! body 1  number u32 │ uptime, seconds u32 │ firmware u32 │ condition u8 │ obeyed: generation u32, index u64, ordinal u16
 //! body 2  body 1 │ 2 │ n u8, 1 to 32 │ n × (boot count u32 │ number u32 │ uptime u32 │ firmware u32 │ made u64 │ condition u8)
 //! ```
 //!
-//! Body 2 is for a heartbeat with bodies from the spool. Without them only body 1 is valid.
+//! Body 2 also carries bodies from the offline spool. Without them, only body 1 is valid.
 
 use super::EnvelopeError;
 use super::cipher::TAG_BYTES;
@@ -25,13 +26,13 @@ use sha2::{Digest, Sha384};
 pub const BODY_BYTES: usize = 27;
 /// The length of a heartbeat without spooled bodies.
 pub const HEARTBEAT_BYTES: usize = Header::BYTES + BODY_BYTES + TAG_BYTES;
-/// One body of a spool within a heartbeat.
+/// The length of one spooled body within a heartbeat.
 pub const SPOOLED_BODY_BYTES: usize = 25;
 
 /// The longest decrypted heartbeat.
 const PLAIN_BYTES_MAX: usize = heartbeat_bytes(SPOOLED_BODIES_MAX) - Header::BYTES - TAG_BYTES;
 
-/// The form of a body with spooled ones.
+/// The format marker of a body that carries spooled bodies.
 const BODY_WITH_SPOOL: u8 = 2;
 
 /// The length of a heartbeat with this many spooled bodies.
@@ -40,7 +41,7 @@ pub const fn heartbeat_bytes(spooled: usize) -> usize {
     if spooled == 0 { HEARTBEAT_BYTES } else { HEARTBEAT_BYTES + 2 + spooled * SPOOLED_BODY_BYTES }
 }
 
-/// SHA-384 of a whole request. Its answer is bound to it, and it distinguishes contents.
+/// SHA-384 of a whole request. It binds a reply to its request, and distinguishes requests with different content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestDigest([u8; 48]);
 
@@ -79,13 +80,13 @@ pub struct HeartbeatHead {
 }
 
 impl SessionKeys {
-    /// Seals one heartbeat. The caller never passes one (epoch, sequence) with two different bodies.
+    /// Encrypts one heartbeat. The caller must never reuse an (epoch, sequence) pair with a different body.
     #[must_use]
     pub fn seal_heartbeat(&self, head: &HeartbeatHead, body: &HeartbeatBody) -> Vec<u8> {
         self.seal_heartbeat_with_spool(head, body, &[])
     }
 
-    /// Seals a heartbeat with bodies from the spool: the first [`SPOOLED_BODIES_MAX`] of `spooled`.
+    /// Encrypts a heartbeat that also carries the first [`SPOOLED_BODIES_MAX`] bodies of `spooled`.
     #[must_use]
     pub fn seal_heartbeat_with_spool(
         &self,
@@ -112,7 +113,7 @@ impl SessionKeys {
         message
     }
 
-    /// Opens a heartbeat of this session's device and epoch. Returns its body and the spooled ones.
+    /// Decrypts a heartbeat of this session's device and epoch. Returns its body and the spooled bodies.
     pub fn open_heartbeat(
         &self,
         message: &[u8],
@@ -125,7 +126,7 @@ impl SessionKeys {
             return Err(EnvelopeError::NotAuthentic);
         }
         let (aad, sealed) = message.split_at(Header::BYTES);
-        // On the stack, since a node opens each heartbeat of the fleet, forged ones included.
+        // Avoids an allocation, since a node decrypts every heartbeat of the fleet, including forged ones.
         let mut room = [0; PLAIN_BYTES_MAX];
         let body = self.up.open_into(&nonce(header.sequence), &[aad], sealed, &mut room)?;
         let (body, rest) = body.split_at_checked(BODY_BYTES).ok_or(EnvelopeError::Malformed)?;
@@ -250,7 +251,7 @@ mod tests {
         }
     }
 
-    /// Seals any plain text as the body of a heartbeat.
+    /// Encrypts arbitrary plaintext as the body of a heartbeat.
     fn sealed(body: &[u8]) -> Vec<u8> {
         let keys = keys(Suite::Aes256Gcm);
         let mut message = keys.seal_heartbeat(&head(3), &HeartbeatBody::default())[..Header::BYTES].to_vec();

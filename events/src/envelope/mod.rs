@@ -1,14 +1,15 @@
-//! The messages between devices and the cluster. `docs/protocol.md` specifies the bytes; this is the code of both
-//! ends.
+//! The wire messages between devices and the cluster, for both ends. `docs/protocol.md` specifies the bytes.
+//!
+//! In identifiers, `seal` means authenticated encryption, and `open` means decryption with verification.
 //!
 //! ```text
-//!   hello ──▶ ticket                                    unsealed, stateless
+//!   hello ──▶ ticket                                    unencrypted, stateless
 //!   activation ──▶ answer     HPKE (PSK) + ECDSA        Received → Ticketed → Gated → Verified
 //!   resume ──▶ answer         symmetric ratchet         Received → Ticketed → Verified
 //!   signed request            an activation or a resume, with the signature of a hardware key
 //!   heartbeat ──▶ verdict     a key per device, epoch and direction
 //!   tamper report             a key of the lot
-//!   anything ──▶ refusal      unsealed: changes nothing but the sender's back-off
+//!   anything ──▶ refusal      unencrypted: affects only the sender's backoff
 //! ```
 
 pub mod activation;
@@ -47,8 +48,7 @@ pub use verdict::{Directive, HeartbeatStatus, UnknownDirective, VerdictBody, Ver
 
 use crate::reader::LengthError;
 
-/// Why a message is refused before or while it is opened. The reasons are few on purpose: see
-/// [`EnvelopeError::reason`].
+/// An error from parsing or decrypting a message. There are deliberately few variants: see [`EnvelopeError::reason`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
     #[error("the message is malformed")]
@@ -68,7 +68,7 @@ impl From<LengthError> for EnvelopeError {
 }
 
 impl EnvelopeError {
-    /// The coded reason that is counted, and sent back.
+    /// The reason code that the node counts and returns to the sender.
     #[must_use]
     pub const fn reason(self) -> crate::vocabulary::rejection::RejectionReason {
         use crate::vocabulary::rejection::RejectionReason as Reason;

@@ -1,11 +1,12 @@
-//! Activation and re-key, the cluster's side. Cheap checks come before expensive ones, each in a state of its own.
+//! The cluster's side of activation and re-key. Each check has its own typestate, and cheap checks run before expensive
+//! ones.
 //!
 //! ```text
 //! ReceivedActivation ──ticket──▶ TicketedActivation ──mac──▶ GatedActivation ──HPKE, signature──▶ VerifiedActivation
 //!      (a MAC)                       (a MAC)                      (P-384)
 //! ```
 //!
-//! Between the mac and P-384 the caller checks the device's rate (protocol.md rule 15).
+//! The caller applies the device's rate limit between the MAC check and the P-384 operations (protocol.md rule 15).
 
 use super::EnvelopeError;
 use super::activation::{
@@ -24,7 +25,7 @@ use crate::time::Timestamp;
 use hmac::Mac;
 use std::sync::Arc;
 
-/// Well formed, nothing checked.
+/// A well-formed activation that has not been authenticated.
 #[derive(Clone, Copy, Debug)]
 pub struct ReceivedActivation<'a> {
     message: &'a [u8],
@@ -33,18 +34,18 @@ pub struct ReceivedActivation<'a> {
     ticket: Ticket,
 }
 
-/// Its ticket is of this cluster, this generation and fresh.
+/// An activation whose ticket is fresh, and from this cluster and generation.
 #[derive(Clone, Copy, Debug)]
 pub struct TicketedActivation<'a>(ReceivedActivation<'a>);
 
-/// Its sender holds the device's pre-shared key.
+/// An activation whose MAC proves that the sender has the device's pre-shared key.
 #[derive(Clone, Debug)]
 pub struct GatedActivation<'a> {
     received: ReceivedActivation<'a>,
     pre_shared: PreSharedKey,
 }
 
-/// Opened, and signed by the device.
+/// A decrypted activation with a valid device signature.
 #[derive(Clone, Debug)]
 pub struct VerifiedActivation {
     pub device: DeviceId,
@@ -85,7 +86,7 @@ impl<'a> ReceivedActivation<'a> {
         &self.message[..self.message.len() - RENEWABLE_BYTES - Signature::BYTES]
     }
 
-    /// `now` is the log's time at this node.
+    /// `now` is the log time at this node.
     pub fn check_ticket(
         self,
         key: &TicketKey,
@@ -98,7 +99,8 @@ impl<'a> ReceivedActivation<'a> {
 }
 
 impl<'a> TicketedActivation<'a> {
-    /// For an unknown device pass any key, so that time and answer are the same (protocol.md rule 16).
+    /// For an unknown device, pass any key, so that timing and reply are the same as for a known one (protocol.md rule
+    /// 16).
     pub fn check_mac(self, pre_shared: &PreSharedKey) -> Result<GatedActivation<'a>, EnvelopeError> {
         let received = self.0;
         let (covered, tag) = received.message.split_at(received.message.len() - MAC_BYTES);
@@ -121,7 +123,7 @@ impl GatedActivation<'_> {
         self.open_with(&pure, keyring, device)
     }
 
-    /// The same with another engine's arithmetic.
+    /// Like `open`, but uses the given P-384 engine.
     pub fn open_with(
         &self,
         engine: &Arc<dyn P384Engine>,

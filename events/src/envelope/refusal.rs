@@ -1,6 +1,6 @@
-//! An unsealed refusal: version u8 │ kind u8 │ reason u8 │ retry after, milliseconds u32.
+//! An unencrypted refusal: version u8 │ kind u8 │ reason u8 │ retry after, milliseconds u32.
 //!
-//! Anybody can forge one, so an agent only changes its back-off (protocol.md rule 9).
+//! Anyone can forge one, so it affects only the agent's backoff (protocol.md rule 9).
 
 use super::EnvelopeError;
 use super::header::{MessageKind, PROTOCOL_VERSION};
@@ -41,8 +41,8 @@ impl Refusal {
     }
 }
 
-/// Ends a `NOT_AUTHENTIC` refusal of a resume, and proves that the cluster cannot open exactly this request. So the agent need not
-/// wait to see whether an attacker sends the refusals.
+/// Appends a proof to the `NOT_AUTHENTIC` refusal of a resume. It shows that the cluster cannot decrypt this exact
+/// request, so the agent need not wait to rule out forged refusals.
 #[must_use]
 pub fn append_proof(refusal: &[u8], pre_shared: &PreSharedKey, request: &[u8]) -> Vec<u8> {
     let tag = keyed_mac(pre_shared, PROOF_LABEL, &[refusal, request]).finalize().into_bytes();

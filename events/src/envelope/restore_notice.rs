@@ -5,8 +5,9 @@
 //! signed              "muster v1 restore notice\0" │ cluster id 16 │ generation u32
 //! ```
 //!
-//! Anybody can forge a refusal, so an agent waits long before refusals make it re-key. With this notice it need not wait. The
-//! notice is the same for all terminals, and a replay of it says only what is true.
+//! Anyone can forge a refusal, so an agent waits a long time before it re-keys because of refusals. This notice lets it
+//! re-key at once. The notice is the same for all terminals. Replaying it is harmless, because its statement stays
+//! true.
 
 use super::header::{Header, MessageKind, SuiteSet};
 use super::ticket::Ticket;

@@ -1,5 +1,5 @@
-//! Resume, both sides. It uses symmetric cryptography only and takes microseconds, so that all terminals of a region
-//! can return at once.
+//! Session resumption, for both ends. It uses only symmetric cryptography and takes microseconds, so that all terminals
+//! of a region can reconnect at once.
 //!
 //! ```text
 //! message  up header 40 (epoch: resumed from; suite: offered) │ client nonce 16 │ ticket 52 │ ciphertext 24 │ tag 16
@@ -7,8 +7,8 @@
 //! body     boot 16 │ boot count u32 │ firmware u32
 //! ```
 //!
-//! The key is fresh per client nonce, so the GCM nonce is zero. An agent draws a new client nonce for every attempt
-//! that differs in a single byte, and sends the very same bytes again otherwise.
+//! Each client nonce gives a fresh key, so the GCM nonce is zero. An agent generates a new client nonce whenever any
+//! byte of the request changes. Otherwise it resends the same bytes.
 
 use super::EnvelopeError;
 use super::cipher::{Cipher, TAG_BYTES};
@@ -46,7 +46,7 @@ pub struct ResumeHead {
     pub ticket: Ticket,
 }
 
-/// Seals a resume under the resumption secret of `head.from_epoch`.
+/// Encrypts a resume under the resumption secret of `head.from_epoch`.
 #[must_use]
 pub fn seal_resume(secret: &ResumptionSecret, head: &ResumeHead, body: &ResumeBody) -> Vec<u8> {
     let header =
@@ -71,18 +71,18 @@ pub(super) fn exchange_cipher(secret: &ResumptionSecret, head: &ResumeHead, labe
     Cipher::new(Suite::Aes256Gcm, &key)
 }
 
-/// Well formed, nothing checked.
+/// A well-formed resume that has not been authenticated.
 #[derive(Clone, Copy, Debug)]
 pub struct ReceivedResume<'a> {
     message: &'a [u8],
     head: ResumeHead,
 }
 
-/// Its ticket is of this cluster, this generation and fresh.
+/// A resume whose ticket is fresh, and from this cluster and generation.
 #[derive(Clone, Copy, Debug)]
 pub struct TicketedResume<'a>(ReceivedResume<'a>);
 
-/// Its sender holds the resumption secret of the epoch named.
+/// A resume whose sender proved that it has the resumption secret of the named epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedResume {
     pub head: ResumeHead,
@@ -128,7 +128,7 @@ impl TicketedResume<'_> {
         &self.0.head
     }
 
-    /// For an unknown device or epoch pass any secret, so that time and answer are the same (protocol.md rule 16).
+    /// For an unknown device or epoch, pass any secret, so that timing and reply reveal nothing (protocol.md rule 16).
     pub fn open(&self, secret: &ResumptionSecret) -> Result<VerifiedResume, EnvelopeError> {
         let ReceivedResume { message, head } = self.0;
         let (aad, sealed) = message.split_at(CIPHERTEXT_AT);

@@ -22,7 +22,7 @@ secret_bytes!(
     ResumptionSecret, 48
 );
 
-/// Ready-made ciphers of one epoch: no key set-up per message.
+/// The initialized ciphers of one epoch, so that messages need no key setup.
 #[derive(Clone)]
 pub struct SessionKeys {
     pub(super) suite: Suite,

@@ -1,4 +1,4 @@
-//! An activation or a resume with the signature of a hardware key, and the refusal of a request that lacks it.
+//! An activation or a resume signed by a hardware key, and the refusal of a request that lacks that signature.
 //!
 //! ```text
 //! signed request   version u8 │ kind u8 │ request │ public key 65 │ signature 64 │ mac 16
@@ -6,8 +6,9 @@
 //! key refusal      version u8 │ kind u8 │ cause u8 │ mac 16                the mac also covers the refused message
 //! ```
 //!
-//! The request is unchanged, and its ticket makes the signature fresh. Both macs use keys that are derived from the pre-shared
-//! key. So a stranger can neither put a key of their own around a request, nor tell a terminal that its chip has failed.
+//! The inner request is unchanged, and its ticket makes the signature fresh. Both MACs use keys derived from the
+//! pre-shared key. An attacker can therefore neither wrap a request with their own key, nor convince a terminal that
+//! its chip has failed.
 
 use super::header::{Header, MessageKind, PROTOCOL_VERSION};
 use super::ticket::Ticket;
@@ -24,10 +25,10 @@ const PREFIX: [u8; 2] = [PROTOCOL_VERSION, MessageKind::SignedRequest as u8];
 const MAC_BYTES: usize = 16;
 const REQUEST_MAC: &[u8] = b"muster v1 signed request mac";
 const REFUSAL_MAC: &[u8] = b"muster v1 key refusal mac";
-/// Ends the answer to a hello if the cluster reads signed requests.
+/// The last byte of the reply to a hello if the cluster supports signed requests.
 const ACCEPTED: u8 = MessageKind::SignedRequest as u8;
 
-/// Well formed, nothing checked.
+/// A well-formed signed request that has not been authenticated.
 #[derive(Clone, Copy, Debug)]
 pub struct SignedRequest<'a> {
     message: &'a [u8],
@@ -36,7 +37,7 @@ pub struct SignedRequest<'a> {
     pub signature: HardwareSignature,
 }
 
-/// What the hardware key signs.
+/// The bytes that the hardware key signs.
 #[must_use]
 pub fn statement(request: &[u8]) -> Vec<u8> {
     [b"muster v1 hardware key request\0", request].concat()
@@ -89,13 +90,13 @@ pub fn open_key_refusal(pre_shared: &PreSharedKey, sent: &[u8], message: &[u8]) 
     KeyFailure::from_number(head[2])
 }
 
-/// Whether this hello asks if the cluster reads signed requests. Older nodes would count them as malformed.
+/// Whether this hello asks if the cluster supports signed requests. Older nodes would count them as malformed.
 #[must_use]
 pub const fn is_support_requested(hello: &Header) -> bool {
     hello.offered().extensions() & HAS_HARDWARE_KEY != 0
 }
 
-/// The answer to such a hello.
+/// Appends the announcement of support to the reply to such a hello.
 #[must_use]
 pub fn announce_support(ticket_answer: &[u8]) -> Vec<u8> {
     [ticket_answer, &[ACCEPTED]].concat()

@@ -1,13 +1,13 @@
-//! The status request of a terminal that has no session. It learns whether support has moved a license to it, and why it may
-//! not play, without the P-384 operations of a re-key.
+//! The status request of a terminal that has no session. The terminal learns whether support has transferred a license
+//! to it, and why it may not play, without the P-384 operations of a re-key.
 //!
 //! ```text
 //! request   a hello with the extension `REQUESTS_STATUS`, and a random number in `seen`
-//! answer    version u8 │ kind u8 │ ticket 52 │ nonce 12 │ sealed body 15 │ tag 16        associated data: the request
+//! answer    version u8 │ kind u8 │ ticket 52 │ nonce 12 │ encrypted body 15 │ tag 16     associated data: the request
 //! body      may re-key u8 │ heartbeat interval, ms u32 │ service notice 10
 //! ```
 //!
-//! The key is derived from the device's pre-shared key. Older nodes answer with the ticket alone.
+//! The key is derived from the device's pre-shared key. Older nodes reply with only the ticket.
 
 use super::cipher::{Cipher, TAG_BYTES};
 use super::header::{Header, MessageKind, SuiteSet};

@@ -1,11 +1,11 @@
-//! A boot check that ended `Restricted`, reported by a terminal that may have no key of its own.
+//! The tamper report of a terminal whose boot check returned `Restricted`. The terminal may have no device key.
 //!
 //! ```text
 //! up header 40 (device field: lot 4 │ zero 12) │ record 16 │ reason u8 │ mismatched u16 │ random 16 │ mac 32
 //! ```
 //!
-//! The mac is the first 32 bytes of HMAC-SHA384 under the lot's tamper key: symmetric and weak, which is why it
-//! raises `tamper` on record, lot and source only (protocol.md rule 25).
+//! The MAC is the first 32 bytes of HMAC-SHA384 under the lot's tamper key. That shared key is weak evidence, so a
+//! report raises a `tamper` flag only on the record, the lot and the NATS user (protocol.md rule 25).
 
 use super::EnvelopeError;
 use super::header::{Header, MessageKind};
@@ -47,7 +47,7 @@ impl TamperReport {
         message
     }
 
-    /// Reads a report without checking it: the lot says which key must.
+    /// Parses a report without verifying it. The caller needs its lot to select the key.
     pub fn parse(message: &[u8]) -> Result<Self, EnvelopeError> {
         let header = Header::parse(message, MessageKind::Tamper)?;
         let mut reader = Reader::new(message);

@@ -1,4 +1,4 @@
-//! The ticket that a hello is answered with: proof of freshness without state (protocol.md rule 1).
+//! The ticket in the reply to a hello: a stateless proof of freshness (protocol.md rule 1).
 //!
 //! ```text
 //! hello   up header (kind hello)
@@ -6,8 +6,8 @@
 //! 52 =    generation u32 │ random 16 │ applied u64 │ stamp u64 │ mac 16
 //! ```
 //!
-//! The mac is the first 16 bytes of HMAC-SHA384 by the nodes' ticket key. A ticket is the same for everybody. It
-//! proves that its holder heard from the cluster after the log index `applied`.
+//! The MAC is the first 16 bytes of HMAC-SHA384 under the nodes' ticket key. A ticket is not bound to a device. It
+//! proves that its holder was in contact with the cluster after the log index `applied`.
 
 use super::EnvelopeError;
 use super::header::{Header, MessageKind, PROTOCOL_VERSION};
@@ -24,7 +24,7 @@ pub struct Ticket {
     pub random: [u8; 16],
     /// The applied index of the node that issued it.
     pub applied: LogIndex,
-    /// The log's stamp at that index.
+    /// The log time at that index.
     pub stamp: Timestamp,
     mac: [u8; 16],
 }
@@ -57,7 +57,8 @@ impl Ticket {
         ticket
     }
 
-    /// `now` is the log's time at the node that checks; a node that lags sees a younger ticket, never an older one.
+    /// `now` is the log time at the verifying node. A lagging node can underestimate a ticket's age, but never
+    /// overestimate it.
     pub fn verify(&self, key: &TicketKey, generation: Generation, now: Timestamp) -> Result<(), TicketError> {
         self.mac(key).verify_truncated_left(&self.mac).map_err(|_| TicketError::Forged)?;
         if self.generation != generation {
@@ -94,7 +95,7 @@ impl Ticket {
         [&[PROTOCOL_VERSION, MessageKind::Ticket as u8][..], &self.encode()].concat()
     }
 
-    /// Reads the answer at an agent. The agent cannot check the mac, but a false ticket costs it only one attempt.
+    /// Parses the reply in the agent. The agent cannot verify the MAC, but a forged ticket costs it only one attempt.
     pub fn parse_answer(message: &[u8]) -> Result<Self, EnvelopeError> {
         let mut reader = Reader::new(message);
         if (reader.u8()?, reader.u8()?) != (PROTOCOL_VERSION, MessageKind::Ticket as u8) {

@@ -1,7 +1,7 @@
-//! A terminal's report about an update: up header 40 │ nonce 12 │ sealed body, 19 bytes or more │ tag 16.
+//! A terminal's report about an update: up header 40 │ nonce 12 │ encrypted body, 19 bytes or more │ tag 16.
 //!
-//! It is sealed under a key of its own for each epoch, so that it uses no sequence number and only the device can
-//! send it. It is repeated until it is acknowledged; the cluster counts each report once.
+//! The report is encrypted under a separate per-epoch key, so it uses no sequence number and only the device can send
+//! it. The agent resends it until it is acknowledged, and the cluster counts each report once.
 //!
 //! ```text
 //! body  rollout 16 │ attempt u16 │ result u8 │ words: UTF-8, at most 160 bytes
@@ -24,7 +24,7 @@ const FIXED_BYTES: usize = 16 + 2 + 1;
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct UpdateReport {
     pub rollout: RolloutId,
-    /// As the offer's plan named it.
+    /// The attempt number from the offer's plan.
     pub attempt: u16,
     /// Number of the `UpdateFailure`; 0 for "not now".
     pub result: u8,
@@ -32,7 +32,7 @@ pub struct UpdateReport {
 }
 
 impl UpdateReport {
-    /// `words` are shortened to the limit of a report, at a character's boundary. The last part is kept.
+    /// Truncates `words` to the report's size limit at a character boundary, keeping the end of the text.
     #[must_use]
     pub fn new(rollout: RolloutId, attempt: u16, result: u8, words: &str) -> Self {
         let words = words.trim();
@@ -61,7 +61,7 @@ impl UpdateReport {
         message
     }
 
-    /// Opens a report of a device whose header named this epoch.
+    /// Decrypts a report with the secret of the device and epoch that its header names.
     pub fn open(message: &[u8], secret: &ResumptionSecret) -> Result<Self, EnvelopeError> {
         let header = Header::parse(message, MessageKind::UpdateReport)?;
         let length = BODY_AT + FIXED_BYTES + TAG_BYTES;

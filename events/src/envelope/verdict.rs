@@ -1,18 +1,18 @@
-//! The verdict: down header 22 │ sealed body 41 │ tag 16.
+//! The verdict, which is the reply to a heartbeat: down header 22 │ encrypted body 41 │ tag 16.
 //!
-//! Associated data is the down header and the digest of the request that it answers; of two verdicts the newer log
-//! index counts (protocol.md rule 11).
+//! The associated data is the down header and the digest of the request. Of two verdicts, the one with the higher log
+//! index wins (protocol.md rule 11).
 //!
 //! ```text
-//! body  status u8 │ legitimacy and what is to be proven u8 │ stamp u64 │ interval, ms u32 │ lease u32 │
+//! body  status u8 │ legitimacy and challenge factors u8 │ stamp u64 │ interval, ms u32 │ lease u32 │
 //!       directive: generation u32, index u64, ordinal u16 │ operation u8 (0: none) │ expires u64
 //! ```
 //!
-//! Bits 4 to 7 of the legitimacy's byte hold the factors of a challenge. Only agents with the ability to answer
-//! challenges get any.
+//! Bits 4 to 7 of the legitimacy byte are the factors of a challenge. They are set only for agents that support
+//! challenges.
 //!
-//! Without a directive its fields may hold a notice for the screen ([`crate::case_notice`]). For agents with the ability, the
-//! words of that notice may follow the body, filled up with zeros so that their length tells nothing. For agents with the
+//! If there is no directive, its fields may carry an on-screen notice ([`crate::case_notice`]). For agents that support
+//! it, the notice's text may follow the body, zero-padded to hide its length. For agents with the corresponding
 //! extension, a [`ServiceNotice`] comes last if the device may not play.
 
 use super::EnvelopeError;
@@ -35,23 +35,24 @@ const TRAILER_LENGTHS: [usize; 4] =
     [0, ServiceNotice::BYTES, WORDS_BYTES_MAX, WORDS_BYTES_MAX + ServiceNotice::BYTES];
 
 plain_enum! {
-    /// What became of the heartbeat.
+    /// The outcome of a heartbeat.
     HeartbeatStatus {
-        /// On the disks of a majority.
+        /// Durable on a majority of nodes.
         Committed = 1 => "committed",
-        /// It was committed before: these bytes were answered already.
+        /// A duplicate of a heartbeat that was already committed and answered.
         Retried = 2 => "retried",
         /// It is authentic, but its epoch was superseded: the device must resume.
         EpochStale = 3 => "epoch-stale",
     }
 }
 
-/// What a device must do. Obeyed only if its id is higher than every one obeyed before (protocol.md rule 12).
+/// A command to a device. The agent executes it only if its id is higher than all that it executed before (protocol.md
+/// rule 12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Directive {
     pub id: DirectiveId,
     pub kind: OperationKind,
-    /// Void after this; zero is without end.
+    /// The expiry time; zero means never.
     pub expires: Timestamp,
 }
 
@@ -62,18 +63,18 @@ pub struct VerdictBody {
     pub stamp: Timestamp,
     pub status: HeartbeatStatus,
     pub legitimacy: Legitimacy,
-    /// What the terminal must prove now; repeated until it did.
+    /// The challenge factors that the terminal must prove now. Repeated until it has done so.
     pub asks: Factors,
     pub interval_millis: u32,
     /// Counter of the license lease. A new value means that a new license token is available.
     pub lease: u32,
-    /// The highest unsettled one.
+    /// The pending command with the highest id.
     pub directive: Option<Directive>,
     /// What the screen shows while automation restricts the terminal or its license. Sent only if there is no directive.
     pub notice: Option<CaseNotice>,
 }
 
-/// What may follow the body. An agent gets only the parts that it has announced support for.
+/// Optional data after the body. An agent gets only the parts that it has announced support for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VerdictTrailer {
     /// The text of the case notice.
@@ -88,7 +89,7 @@ impl VerdictTrailer {
     }
 }
 
-/// A directive with an operation that this version does not know. It is ignored and reported to people.
+/// A directive with an operation that this version does not know. The agent reports it, but does not execute it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownDirective {
     pub id: DirectiveId,
@@ -96,7 +97,7 @@ pub struct UnknownDirective {
 }
 
 impl SessionKeys {
-    /// `nonce` must be random, since two nodes may seal different answers to the same request.
+    /// `nonce` must be random, since two nodes may encrypt different replies to the same request.
     #[must_use]
     pub fn seal_verdict(
         &self,
@@ -127,7 +128,7 @@ impl SessionKeys {
         [&header[..], &sealed, &tag].concat()
     }
 
-    /// The trailer of a verdict; empty if the verdict does not open. Words that a screen cannot show are left out.
+    /// The trailer of a verdict; empty if the verdict cannot be decrypted. Text that is unsafe to display is omitted.
     #[must_use]
     pub fn verdict_trailer(&self, request: &RequestDigest, message: &[u8]) -> VerdictTrailer {
         let opened = (message.len() > VERDICT_BYTES).then(|| self.open_body(request, message).ok()).flatten();
@@ -140,8 +141,7 @@ impl SessionKeys {
         }
     }
 
-    /// Seals a verdict as a later version might, whose directive has an operation of this number. For tests of
-    /// agents.
+    /// Encrypts a verdict with an arbitrary operation number, as a later version might send. For tests of agents.
     #[doc(hidden)]
     #[must_use]
     pub fn seal_later_verdict(

@@ -17,7 +17,7 @@ const VERSION: u8 = 1;
 const LABEL: &[u8] = b"muster v1 station certificate";
 const BODY_BYTES: usize = 114;
 
-/// What the factory says of a station. Trust it only after [`StationCertificate::verify`].
+/// The factory's claims about a station. Trust them only after [`StationCertificate::verify`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StationCertificate {
     lot: LotId,
@@ -27,7 +27,7 @@ pub struct StationCertificate {
     signature: Signature,
 }
 
-/// A station that the factory vouches for.
+/// A station whose certificate has been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertifiedStation(StationCertificate);
 
@@ -45,7 +45,7 @@ pub enum CertificateError {
 }
 
 impl StationCertificate {
-    /// Certifies a station for `quota` burned units of one lot, until a date (inclusive).
+    /// Certifies a station to provision `quota` units of one lot, until a date (inclusive).
     #[must_use]
     pub fn issue(
         factory: &FactoryKey,
@@ -137,7 +137,7 @@ impl CertifiedStation {
         self.0.lot
     }
 
-    /// Units that it may burn.
+    /// The number of units that the station may provision.
     #[must_use]
     pub fn quota(&self) -> u32 {
         self.0.quota

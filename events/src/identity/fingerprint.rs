@@ -1,7 +1,7 @@
-//! The hardware of a terminal: its components, their digests, which leave the terminal, and their comparison.
+//! The hardware fingerprint of a terminal: its components, their digests, and how they are compared.
 //!
-//! A component's value never leaves the terminal; the log holds HMAC-SHA384 of it under a key from the device seed,
-//! cut to 8 bytes (protocol.md rules 19 and 23). Canonical order is the order of `ComponentKind`.
+//! A component's value never leaves the terminal. The log stores its HMAC-SHA384 under a key derived from the device
+//! seed, truncated to 8 bytes (protocol.md rules 19 and 23). Canonical order is the order of `ComponentKind`.
 
 use super::key::DeviceSeed;
 use crate::limits::{COMPONENT_VALUE_BYTES_MAX, COMPONENTS_MAX};
@@ -12,7 +12,7 @@ use sha2::Sha384;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// One hardware component and its identifying value: 1 to 64 bytes, without blanks around them.
+/// One hardware component and its identifying value: 1 to 64 bytes, without surrounding whitespace.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Component {
     kind: ComponentKind,
@@ -25,7 +25,8 @@ pub struct Fingerprint(Vec<Component>);
 
 /// Which components a lot's records are bound to.
 ///
-/// `required` ones are part of the sealing key; of the `optional` ones at least `threshold` must match (k of n).
+/// The `required` components are inputs to the record's encryption key. Of the `optional` ones, at least `threshold`
+/// must match (k of n).
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(try_from = "PolicyText", into = "PolicyText")]
 pub struct ComponentPolicy {
@@ -34,7 +35,7 @@ pub struct ComponentPolicy {
     threshold: u8,
 }
 
-/// How components differ from those that were burned.
+/// How the current components differ from those at provisioning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Comparison {
     /// Components of the policy that differ or are missing: required ones first, each part in canonical order.
@@ -43,7 +44,7 @@ pub struct Comparison {
     pub passes: bool,
 }
 
-/// Why components are no fingerprint.
+/// An invalid component or set of components.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FingerprintError {
     #[error("component `{0}` is empty")]
@@ -56,7 +57,7 @@ pub enum FingerprintError {
     None,
 }
 
-/// Why a lot cannot ask for these components.
+/// An invalid component policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyError {
     #[error("a lot needs at least one required component: a record would open on any board")]
@@ -70,7 +71,7 @@ pub enum PolicyError {
 }
 
 impl Component {
-    /// Blanks, line ends and zero bytes around the value are cut, as sysfs and device tree add them.
+    /// Trims whitespace, line endings and zero bytes around the value, because sysfs and the device tree add them.
     pub fn new(kind: ComponentKind, value: &[u8]) -> Result<Self, FingerprintError> {
         let trimmed = trim(value);
         match trimmed.len() {
@@ -85,12 +86,12 @@ impl Component {
         self.kind
     }
 
-    /// kind u8 ‖ length u16 little endian ‖ value: what digests and sealing keys are made over.
+    /// kind u8 ‖ length u16 little endian ‖ value. This is the input to digests and record encryption keys.
     #[must_use]
     pub fn encode(&self) -> Zeroizing<Vec<u8>> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(3 + self.value.len()));
         bytes.push(self.kind as u8);
-        // At most 64: the constructor holds that.
+        // At most 64, which the constructor enforces.
         bytes.extend_from_slice(&(self.value.len() as u16).to_le_bytes());
         bytes.extend_from_slice(&self.value);
         bytes
@@ -133,7 +134,7 @@ impl Fingerprint {
         self.0.iter().find(|component| component.kind == kind)
     }
 
-    /// The digests of all components in canonical order: what an activation and a manifest entry carry.
+    /// The digests of all components in canonical order, as sent in an activation and a manifest entry.
     #[must_use]
     pub fn digests(&self, seed: &DeviceSeed) -> Vec<ComponentDigest> {
         let key = seed.component_key();
@@ -213,7 +214,7 @@ fn trim(value: &[u8]) -> &[u8] {
     &value[start..end]
 }
 
-/// The policy as it stands in files, before it is checked.
+/// The serialized form of a policy, before validation.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PolicyText {

@@ -21,7 +21,7 @@ pub struct HardwareKey([[u8; 32]; 2]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HardwareSignature([u8; HardwareSignature::BYTES]);
 
-/// What a chip signs: the SHA-256 of a message.
+/// The SHA-256 of a message, which is the input that a chip signs.
 pub type MessageDigest = [u8; 32];
 
 #[must_use]

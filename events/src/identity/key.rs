@@ -1,6 +1,7 @@
-//! ECDSA P-384 keys of devices, stations, factory and cluster, and the seed that a device's key follows from.
+//! ECDSA P-384 keys of devices, stations, the factory and the cluster, and the seed from which a device's key is
+//! derived.
 //!
-//! Signatures made here are deterministic (RFC 6979) with SHA-384, written r ‖ s in 96 bytes, and low-S only. `p384`
+//! Signatures made here are deterministic (RFC 6979) with SHA-384, encoded as r ‖ s in 96 bytes, and low-S only. `p384`
 //! accepts both forms, so a signature would otherwise have two encodings (protocol.md rule 17).
 
 use super::nkey::{NatsKey, NkeyKind, seed_text};
@@ -31,7 +32,7 @@ pub type DeviceKey = SigningKey;
 pub type StationKey = SigningKey;
 pub type FactoryKey = SigningKey;
 
-/// Why bytes are no key.
+/// An error from parsing a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error("not an uncompressed P-384 point of 97 bytes")]
@@ -40,7 +41,7 @@ pub enum KeyError {
     Private,
 }
 
-/// The signature does not hold: wrong key, wrong message, malformed, or not low-S.
+/// An invalid signature: wrong key, wrong message, malformed, or not low-S.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid signature")]
 pub struct BadSignature;
@@ -222,11 +223,11 @@ impl std::fmt::Debug for SigningKey {
 }
 
 secret_bytes!(
-    /// 32 random bytes that lie sealed in OTP memory and nowhere else (protocol.md rule 21).
+    /// 32 random bytes that are stored only in the encrypted OTP record (protocol.md rule 21).
     DeviceSeed, 32
 );
 secret_bytes!(
-    /// The secret that device and cluster share since the factory: the HPKE pre-shared key of activation.
+    /// The secret that device and cluster share from provisioning on: the HPKE pre-shared key for activation.
     PreSharedKey, 48
 );
 

@@ -18,13 +18,13 @@ pub enum NkeyKind {
     Server = 13 << 3,
     /// `U…`, logs in.
     User = 20 << 3,
-    /// `X…`, X25519, seals.
+    /// `X…`, X25519, encrypts.
     Curve = 23 << 3,
 }
 
 const SEED: u8 = 18 << 3;
 
-/// The spelling of a public key.
+/// Encodes a public key as nkey text.
 #[must_use]
 pub fn public_text(kind: NkeyKind, key: &[u8; 32]) -> String {
     text(&[kind as u8], key).to_string()
@@ -40,7 +40,7 @@ pub fn parse_public(kind: NkeyKind, text: &str) -> Option<[u8; 32]> {
     is_whole.then(|| key.try_into().ok())?
 }
 
-/// The spelling of a seed.
+/// Encodes a seed as nkey text.
 #[must_use]
 pub fn seed_text(kind: NkeyKind, seed: &[u8; 32]) -> Zeroizing<String> {
     let kind = kind as u8;
@@ -56,7 +56,7 @@ fn text(prefix: &[u8], key: &[u8; 32]) -> Zeroizing<String> {
     Zeroizing::new(data_encoding::BASE32_NOPAD.encode(&raw))
 }
 
-/// The key by which a terminal logs in to NATS; it follows from the device's seed.
+/// The key with which a terminal logs in to NATS. It is derived from the device's seed.
 #[derive(Clone)]
 pub struct NatsKey(SigningKey);
 
@@ -78,7 +78,7 @@ impl NatsKey {
         public_text(NkeyKind::User, &self.public())
     }
 
-    /// The proof for a server's nonce.
+    /// Signs a server's nonce.
     #[must_use]
     pub fn sign(&self, nonce: &[u8]) -> [u8; 64] {
         self.0.sign(nonce).to_bytes()

@@ -1,4 +1,4 @@
-//! The OTP record: what is burned into one-time-programmable memory (protocol.md rule 23).
+//! The OTP record: the device identity that is written to one-time programmable memory (protocol.md rule 23).
 //!
 //! ```text
 //!   0  version u8 = 1 ‖ profile u8 ‖ k u8 ‖ count u8           k: the threshold; count: components in use
@@ -10,11 +10,11 @@
 //! ```
 //!
 //! Key = HKDF-SHA384(salt; lot secret ‖ fuse secret (`seed` profile only), each with its length as u16, ‖ every
-//! required component as kind u8 ‖ length u16 ‖ value; info "muster v1 otp record"), 32 bytes. The nonce is zero:
-//! a key is used once, since every record has a random salt and a failed burn gets a new one.
+//! required component as kind u8 ‖ length u16 ‖ value; info "muster v1 otp record"), 32 bytes. The nonce is zero
+//! because each key is used once: every record has a random salt, and a retry after a failed write gets a new one.
 //!
-//! This binds the record to the hardware, but does not hide it: components have 20 to 40 bits of entropy, and every
-//! firmware of a lot contains its secret (rule 24).
+//! This binds the record to the hardware, but does not keep it confidential: components have 20 to 40 bits of entropy,
+//! and every firmware image of a lot contains the lot secret (rule 24).
 
 use super::fingerprint::{Comparison, ComponentPolicy, Fingerprint, compare};
 use super::key::{DeviceSeed, PublicKey, Signature, StationKey};
@@ -32,7 +32,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 /// Bytes of a record.
 pub const RECORD_BYTES: usize = 240;
-/// Bytes of the OTP slot that a record lies in; the rest is blank.
+/// The size of the OTP slot for a record, in bytes. The bytes after the record are blank.
 pub const SLOT_BYTES: usize = 256;
 
 const VERSION: u8 = 1;
@@ -45,9 +45,9 @@ const _: () = assert!(HEADER_BYTES + PLAIN_BYTES + 16 == SIGNED_BYTES);
 const _: () = assert!(SIGNED_BYTES + Signature::BYTES == RECORD_BYTES);
 
 plain_enum! {
-    /// Where a record lies.
+    /// Where a record is stored.
     OtpProfile {
-        /// All of it in OTP; secret by the OTP's read protection.
+        /// The whole record is in OTP memory, and relies on that memory's read protection.
         Full = 1 => "full",
         /// A 32-byte secret in fuses, the record in ordinary storage.
         Seed = 2 => "seed",
@@ -55,7 +55,7 @@ plain_enum! {
 }
 
 secret_bytes!(
-    /// What the `seed` profile burns into fuses; part of the sealing key.
+    /// The secret that the `seed` profile writes to fuses. It is an input to the record's encryption key.
     FuseSecret, 32
 );
 
@@ -72,27 +72,27 @@ pub struct VerifiedRecord(OtpRecord);
 #[derive(Debug)]
 pub struct OpenedRecord {
     pub seed: DeviceSeed,
-    /// The digests as burned: required components, then optional ones.
+    /// The digests from provisioning: required components, then optional ones.
     pub burned: Vec<ComponentDigest>,
     /// Whether this terminal passes its boot check, and which components differ from the record.
     pub comparison: Comparison,
 }
 
-/// What a station needs to know to seal a record.
+/// The inputs that a station needs to create a record.
 #[derive(Debug)]
 pub struct SealParams<'a> {
     pub profile: OtpProfile,
     pub lot: LotId,
     pub unit: u32,
-    /// Fresh and random for every attempt to burn.
+    /// Fresh and random for every provisioning attempt.
     pub salt: [u8; 16],
     pub policy: &'a ComponentPolicy,
     pub lot_secret: &'a LotSecret,
-    /// Given exactly in the `seed` profile.
+    /// Required in the `seed` profile, and not allowed in any other.
     pub fuse_secret: Option<&'a FuseSecret>,
 }
 
-/// Why a record cannot be sealed.
+/// An error from creating a record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
     #[error("the lot requires component `{0}`, which this terminal does not report")]
@@ -101,7 +101,7 @@ pub enum SealError {
     FuseSecret,
 }
 
-/// Why a record does not open.
+/// An error from parsing, verifying or decrypting a record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OtpError {
     #[error("the OTP memory is blank: this terminal was never provisioned")]
@@ -129,7 +129,7 @@ pub enum OtpError {
 }
 
 impl OtpError {
-    /// What a terminal reports to the cluster (protocol.md rule 25).
+    /// The reason that a terminal reports to the cluster (protocol.md rule 25).
     #[must_use]
     pub fn tamper_reason(&self) -> TamperReason {
         match self {
@@ -156,7 +156,7 @@ pub fn record_digest(bytes: &[u8]) -> RecordDigest {
 }
 
 impl OtpRecord {
-    /// Seals and signs the record of one unit. Every component that the policy names must be there.
+    /// Encrypts and signs the record of one unit. Every component that the policy names must be present.
     pub fn seal(
         params: &SealParams<'_>,
         seed: &DeviceSeed,
@@ -222,7 +222,7 @@ impl OtpRecord {
     pub fn profile(&self) -> OtpProfile {
         match self.0[1] {
             1 => OtpProfile::Full,
-            // `check_header` let only the two numbers in.
+            // `check_header` accepts only these two values.
             _ => OtpProfile::Seed,
         }
     }
@@ -270,8 +270,8 @@ impl VerifiedRecord {
         &self.0
     }
 
-    /// Opens it with the hardware of this board. A required component that differs or is missing is
-    /// [`OtpError::RequiredHardware`]; optional ones that differ are named in the comparison.
+    /// Decrypts the record with this board's hardware values. Fails with [`OtpError::RequiredHardware`] if a required
+    /// component differs or is missing. Optional components that differ are listed in the comparison.
     pub fn open(
         &self,
         policy: &ComponentPolicy,
@@ -311,7 +311,7 @@ fn opened(plain: &[u8], policy: &ComponentPolicy, fingerprint: &Fingerprint) -> 
 
 fn header(params: &SealParams<'_>, station: StationId) -> [u8; HEADER_BYTES] {
     let mut bytes = [0; HEADER_BYTES];
-    // At most eight components: the policy holds that.
+    // At most eight components, which the policy enforces.
     let count = params.policy.slots().count() as u8;
     bytes[..4].copy_from_slice(&[VERSION, params.profile as u8, params.policy.threshold(), count]);
     bytes[4..8].copy_from_slice(params.lot.as_bytes());
@@ -369,7 +369,7 @@ fn cipher(
     cipher
 }
 
-/// All zeros or all ones, as in unburned memory. Empty bytes are blank too.
+/// All zeros or all ones, as in unprogrammed memory. An empty slice is blank too.
 fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0) || bytes.iter().all(|byte| *byte == 0xff)
 }

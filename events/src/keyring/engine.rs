@@ -1,8 +1,8 @@
-//! The three P-384 operations that cost a cluster much, behind a trait, so that nodes can use faster arithmetic than
-//! the pure Rust of terminals. Formats, refusals and key derivation stay here.
+//! A trait for the three P-384 operations that are expensive for a cluster, so that nodes can use a faster
+//! implementation than the pure Rust one on terminals. Formats, validation and key derivation stay in this crate.
 //!
-//! Invariants, whatever the engine: a shared secret is the x coordinate, 48 bytes; a point that is compressed, at
-//! infinity or off the curve is refused; signatures are low-S, and one that is not is refused (protocol.md rule 17).
+//! Invariants for every engine: a shared secret is the 48-byte x coordinate; a point that is compressed, at infinity or
+//! off the curve is rejected; signatures are low-S, and any other is rejected (protocol.md rule 17).
 
 use crate::identity::hardware_key::{HardwareKey, HardwareSignature, digest_of};
 use crate::identity::key::{BadSignature, PublicKey, Signature, SigningKey};
@@ -19,10 +19,10 @@ use zeroize::Zeroizing;
 
 /// Arithmetic on P-384.
 pub trait P384Engine: Send + Sync {
-    /// As it appears in logs and measurements.
+    /// The engine's name in logs and benchmarks.
     fn name(&self) -> &'static str;
 
-    /// ECDH: the x coordinate of `secret` × `point`, which is an uncompressed SEC1 point from outside.
+    /// ECDH: the x coordinate of `secret` × `point`, where `point` is an untrusted, uncompressed SEC1 point.
     fn agree(
         &self,
         secret: &HpkeSecretKey,

@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// Why a file is no keyring. Errors never contain keys.
+/// An error from parsing a keyring file. Errors never contain keys.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
     #[error("the keyring is malformed: {0}; expected the file that `muster cluster init` wrote")]
@@ -92,7 +92,7 @@ impl Keyring {
         Zeroizing::new(String::from_utf8(text).expect("JSON is UTF-8"))
     }
 
-    /// The longest text of a keyring, since a buffer that grows would leave unwiped copies.
+    /// An upper bound on the JSON's length, for preallocation. A buffer that grows would leave unwiped copies.
     fn json_bytes_max(&self) -> usize {
         let pairs = self.cluster_keys.len() + self.import_keys.len();
         let numbered = self.device_keys.len() + self.session_keys.len() + self.segment_keys.len();

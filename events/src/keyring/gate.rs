@@ -1,4 +1,4 @@
-//! Secrets of the auth callout at NATS. They are derived from the ticket key, which every keyring has and which never
+//! Secrets of the NATS auth callout. They are derived from the ticket key, which every keyring has and which never
 //! rotates.
 
 use super::Keyring;
@@ -10,11 +10,11 @@ use zeroize::Zeroizing;
 pub enum GateSecret {
     /// Ed25519 seed: signs grants.
     Issuer,
-    /// X25519 key: opens requests of NATS servers.
+    /// X25519 key: decrypts requests from NATS servers.
     Sealing,
     /// Ed25519 seed: the login of all nodes.
     Nodes,
-    /// MAC key of sources' passwords.
+    /// MAC key for the passwords of NATS users.
     Passwords,
     /// MAC key of networks' digests.
     Networks,

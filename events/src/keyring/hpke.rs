@@ -30,7 +30,7 @@ pub struct HpkeSecretKey {
     public: HpkePublicKey,
 }
 
-/// The sealed bytes do not open, or the key is invalid. There is one error for both, so that it reveals nothing.
+/// Decryption failed, or the key is invalid. Both cases share one error, so that it reveals nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the message was not encrypted for this key and purpose, or was altered")]
 pub struct HpkeError;
@@ -82,13 +82,13 @@ pub(crate) struct PskMessage<'a> {
     pub ciphertext: &'a [u8],
 }
 
-/// An opened message.
+/// A decrypted message.
 pub(crate) struct OpenedPsk {
     pub plain: Zeroizing<Vec<u8>>,
     pub exported: Zeroizing<[u8; 48]>,
 }
 
-/// Opens a message of PSK mode with the engine's arithmetic, and exports 48 bytes under `label`.
+/// Decrypts a PSK-mode message with the given engine, and exports 48 bytes under `label`.
 pub(crate) fn hpke_open_psk(
     engine: &Arc<dyn P384Engine>,
     key: &HpkeSecretKey,
@@ -144,7 +144,7 @@ pub fn hpke_seal(
     Ok([&encapsulated.to_bytes()[..], &sealed].concat())
 }
 
-/// Opens what [`hpke_seal`] sealed.
+/// Decrypts the output of [`hpke_seal`].
 pub fn hpke_open(
     key: &HpkeSecretKey,
     info: &[u8],
@@ -154,7 +154,7 @@ pub fn hpke_open(
     hpke_open_with(&(Arc::new(PureEngine) as _), key, info, aad, sealed)
 }
 
-/// [`hpke_open`] with the engine's arithmetic.
+/// Like [`hpke_open`], but uses the given P-384 engine.
 pub(crate) fn hpke_open_with(
     engine: &Arc<dyn P384Engine>,
     key: &HpkeSecretKey,

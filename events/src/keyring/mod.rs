@@ -1,7 +1,7 @@
-//! The keys of a cluster's nodes, each with one purpose, and the wrapping of secrets.
+//! The keyring: the single-purpose keys of a cluster's nodes, and key wrapping for secrets.
 //!
-//! The keyring is one JSON file that lies beside, never in, the data directory (protocol.md rule 19). Its public
-//! part is what agents and stations pin.
+//! The keyring is one JSON file that is stored outside the data directory (protocol.md rule 19). Agents and stations
+//! pin its public part.
 
 mod authorizer;
 pub mod engine;
@@ -28,7 +28,7 @@ use sha2::Sha384;
 use zeroize::Zeroizing;
 
 secret_bytes!(
-    /// Wraps secrets inside events or at rest; never seals anything itself.
+    /// A key-encryption key for secrets in events or at rest. Only keys derived from it encrypt data.
     WrappingKey, 32
 );
 secret_bytes!(
@@ -36,7 +36,7 @@ secret_bytes!(
     TicketKey, 32
 );
 secret_bytes!(
-    /// Turns activation codes into the digests that the log knows.
+    /// The HMAC key for the digests of activation codes in the log.
     CodeKey, 32
 );
 
@@ -47,7 +47,7 @@ pub struct NumberedKey {
     pub key: WrappingKey,
 }
 
-/// Everything secret that a node needs. Lists are newest first: the newest seals, all of them open.
+/// All secrets that a node needs. Key lists are ordered newest first: the newest key encrypts, and any key can decrypt.
 #[derive(Clone, Debug)]
 pub struct Keyring {
     pub cluster: ClusterId,
@@ -62,7 +62,7 @@ pub struct Keyring {
     pub code_key: CodeKey,
 }
 
-/// What agents and stations pin of a cluster.
+/// The public information that agents and stations pin for a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterPublic {
@@ -84,7 +84,7 @@ pub enum Purpose {
     Resumption,
 }
 
-/// Why a wrapped secret does not open.
+/// An error from unwrapping a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UnwrapError {
     #[error("key-encryption key {0} is not in this keyring; give this node the keyring that wrapped it")]
@@ -132,7 +132,7 @@ impl Keyring {
         self.import_keys.iter().find(|key| key.id() == id)
     }
 
-    /// The keys that segments and snapshots are sealed under.
+    /// The keys that encrypt segments and snapshots.
     pub fn segment_keys(&self) -> Result<SegmentKeys, SegmentKeysError> {
         let keys = self.segment_keys.iter();
         SegmentKeys::new(

@@ -1,13 +1,13 @@
-//! Rotates key-encryption keys without rewriting sealed data.
+//! Rotates key-encryption keys without re-encrypting data.
 //!
 //! ```text
-//!   stage    a new key at the end of its list: every node that has the file can open with it, nobody seals with it
-//!   promote  it comes first: from now on it seals, the others open
-//!   retire   an old one is taken out and destroyed with its last copy
+//!   stage    appends a new key: every node that has the file can decrypt with it, but none encrypts with it
+//!   promote  moves it to the front: it now encrypts, and the others only decrypt
+//!   retire   removes an old key, which is destroyed once its last copy is deleted
 //! ```
 //!
-//! Between two steps every node must get the file and restart. Otherwise a node would seal data that another cannot
-//! open yet.
+//! Between two steps, every node must get the file and restart. Otherwise one node could encrypt data that another
+//! cannot decrypt yet.
 
 use super::{Keyring, NumberedKey, WrappingKey};
 use rand_core::CryptoRng;
@@ -23,7 +23,7 @@ pub enum KeyList {
     Segment,
 }
 
-/// Why a list stays as it is.
+/// Why a rotation step was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RotationError {
     #[error("key {0} is staged already: promote it first")]
@@ -54,14 +54,15 @@ impl KeyList {
 }
 
 impl Keyring {
-    /// The numbers of a list's keys, the one that seals first; and the one that is staged, if there is one.
+    /// Returns the numbers of a list's keys, with the active (encrypting) key first, and the number of the staged key,
+    /// if any.
     #[must_use]
     pub fn key_numbers(&self, list: KeyList) -> (Vec<u32>, Option<u32>) {
         let keys = self.list(list);
         (keys.iter().map(|key| key.id).collect(), staged(keys))
     }
 
-    /// Adds a key that opens and does not seal yet; its number.
+    /// Adds a decrypt-only key, and returns its number.
     pub fn stage(&mut self, list: KeyList, rng: &mut impl CryptoRng) -> Result<u32, RotationError> {
         let keys = self.list_mut(list);
         if let Some(id) = staged(keys) {
@@ -73,7 +74,7 @@ impl Keyring {
         Ok(id)
     }
 
-    /// Lets the staged key seal; its number.
+    /// Makes the staged key the active one, and returns its number.
     pub fn promote(&mut self, list: KeyList) -> Result<u32, RotationError> {
         let keys = self.list_mut(list);
         let id = staged(keys).ok_or(RotationError::NothingStaged)?;
@@ -81,7 +82,7 @@ impl Keyring {
         Ok(id)
     }
 
-    /// Takes a key out.
+    /// Removes a key.
     pub fn retire(&mut self, list: KeyList, id: u32) -> Result<(), RotationError> {
         let keys = self.list_mut(list);
         let at = keys.iter().position(|key| key.id == id).ok_or(RotationError::Unknown(id))?;
@@ -112,7 +113,7 @@ impl Keyring {
     }
 }
 
-/// A staged key stands last and is newer than the one that seals.
+/// A staged key is last in its list, and newer than the active key.
 fn staged(keys: &[NumberedKey]) -> Option<u32> {
     let (seals, last) = (keys.first()?, keys.last()?);
     (last.id > seals.id).then_some(last.id)

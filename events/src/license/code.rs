@@ -1,17 +1,18 @@
 //! Activation code: 100 random bits in 20 symbols of Crockford's base32, and one check symbol.
 //!
-//! Written `XXXXX-XXXXX-XXXXX-XXXXX-X`. Read without regard to case and width, and to everything that is no letter and no digit:
-//! dashes of any kind, blanks, quotation marks; `O` is read as 0, `I` and `L` as 1.
+//! A code is written `XXXXX-XXXXX-XXXXX-XXXXX-X`. The parser ignores case, character width, and everything except
+//! letters and digits, such as dashes, whitespace and quotation marks. It reads `O` as 0, and `I` and `L` as 1.
 //!
-//! The check symbol is one of the same 32 symbols, not of Crockford's mod-37 set, whose `*~$=U` cause trouble on
-//! phone keypads and in CSV files. Symbols are elements of GF(32) = GF(2)[x] / (x⁵ + x² + 1), and with a = x
+//! The check symbol is one of the same 32 symbols. Crockford's mod-37 set is not used, because its `*~$=U` cause
+//! problems on phone keypads and in CSV files. Symbols are elements of GF(32) = GF(2)[x] / (x⁵ + x² + 1), and with a =
+//! x
 //!
 //! ```text
 //! check = a¹·s₁ + a²·s₂ + … + a²⁰·s₂₀
 //! ```
 //!
-//! `a` generates all 31 non-zero elements, so the 21 weights (the check symbol's is a⁰) differ: one wrong symbol, and
-//! any two symbols that changed places, are always detected; other errors in 31 of 32 cases.
+//! `a` generates all 31 non-zero elements, so the 21 weights (the check symbol's is a⁰) differ. One wrong symbol and
+//! any swap of two symbols are always detected; other errors are detected in 31 of 32 cases.
 
 mod correction;
 
@@ -33,8 +34,7 @@ pub struct ActivationCode {
     symbols: [u8; CODE_SYMBOLS],
 }
 
-/// Why a text is no activation code. The text itself is not repeated, since it may be a real code with one wrong
-/// symbol.
+/// An error from parsing an activation code. It never quotes the input, which may be a real code with one wrong symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodeError {
     #[error("an activation code has 21 letters and digits, got {0}")]
@@ -54,13 +54,13 @@ impl ActivationCode {
         code
     }
 
-    /// A code from given random bytes, so that it can be made again.
+    /// Builds a code deterministically from the given random bytes.
     #[must_use]
     pub fn of_random(bytes: &[u8; CODE_SYMBOLS]) -> Self {
         ActivationCode { symbols: bytes.map(|byte| byte & 31) }
     }
 
-    /// The 20 symbols as upper-case ASCII, without check symbol and dashes: what is sealed and digested.
+    /// The 20 symbols as upper-case ASCII, without check symbol and dashes. This form is encrypted and hashed.
     #[must_use]
     pub fn to_bytes(&self) -> Zeroizing<[u8; CODE_SYMBOLS]> {
         Zeroizing::new(self.symbols.map(|symbol| ALPHABET[usize::from(symbol)]))
@@ -89,7 +89,7 @@ fn times_a(value: u8) -> u8 {
     if shifted & 0b10_0000 == 0 { shifted } else { shifted ^ 0b10_0101 }
 }
 
-/// East Asian keyboards may type Latin letters and digits as wide as their own.
+/// Maps the full-width letters and digits of East Asian keyboards to ASCII.
 fn of_usual_width(letter: char) -> char {
     match letter {
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(letter as u32 - 0xfee0).unwrap_or(letter),
@@ -97,7 +97,7 @@ fn of_usual_width(letter: char) -> char {
     }
 }
 
-/// The value of a symbol as a person may write it.
+/// The value of a typed symbol, accepting lower case and look-alikes.
 fn read_symbol(letter: char) -> Option<u8> {
     let letter = match letter.to_ascii_uppercase() {
         'O' => '0',

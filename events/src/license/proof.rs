@@ -15,7 +15,7 @@ use sha2::{Digest, Sha384};
 
 const LABEL: &[u8; 24] = b"muster v1 license proof\0";
 
-/// Bytes of the nonce that an app brings.
+/// The length of the nonce that an app supplies, in bytes.
 pub const NONCE_BYTES: usize = 32;
 
 /// The signed contents of a proof.
@@ -42,7 +42,7 @@ impl ProofStatement<'_> {
         self.verify_with(&PureEngine, device_key, proof)
     }
 
-    /// The same with another engine's arithmetic.
+    /// Like `verify`, but uses the given P-384 engine.
     pub fn verify_with(
         &self,
         engine: &dyn P384Engine,
@@ -52,7 +52,7 @@ impl ProofStatement<'_> {
         engine.verify(device_key, &self.encode(), proof)
     }
 
-    /// What the hardware key of a bound device signs besides.
+    /// The bytes that the hardware key of a bound device signs in addition.
     #[must_use]
     pub fn for_hardware_key(&self) -> Vec<u8> {
         [&b"muster v1 hardware key proof\0"[..], &self.encode()].concat()

@@ -5,15 +5,15 @@ use crate::vocabulary::shared::plain_enum;
 plain_enum! {
     /// The refusals that an app can get; `docs/protocol.md` 6.3 says what to do about each.
     LicenseRefusal {
-        /// Not a question of this protocol, or too long.
+        /// The request is malformed or too long.
         Malformed = 1 => "MALFORMED",
         /// The user id is not listed for this app, or the app is not listed at all.
         NotAllowed = 2 => "NOT_ALLOWED",
-        /// More than the agent answers to one user id.
+        /// The user id exceeded the agent's rate limit.
         RateExceeded = 3 => "RATE_EXCEEDED",
-        /// Software update only.
+        /// The terminal is restricted to software updates.
         Restricted = 4 => "RESTRICTED",
-        /// No token is held.
+        /// The agent has no token.
         NoLicense = 5 => "NO_LICENSE",
         /// The lease ended.
         Expired = 6 => "EXPIRED",

@@ -20,7 +20,7 @@ use data_encoding::BASE64URL_NOPAD;
 use sha2::{Digest, Sha256};
 
 const HEADER: &str = r#"{"alg":"ES384","typ":"JWT"}"#;
-/// Of SHA-256.
+/// The length of a SHA-256 digest.
 const THUMBPRINT_BYTES: usize = 32;
 
 /// RFC 7638: SHA-256 over the canonical JWK of a P-384 key, in base64url.
@@ -35,15 +35,15 @@ pub struct Claims {
     pub license: LicenseId,
     pub plan: String,
     pub entitlements: Vec<String>,
-    /// In whole seconds; fractions are cut.
+    /// Truncated to whole seconds.
     pub issued_at: Timestamp,
-    /// End of the lease; at this moment the token is void.
+    /// The end of the lease. The token is invalid from this moment on.
     pub expires: Timestamp,
     pub confirmation: KeyThumbprint,
     pub lease_counter: u64,
 }
 
-/// Why a token is not issued, or refused.
+/// An error from issuing or verifying a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error("a license token of {0} bytes is longer than the {LICENSE_TOKEN_BYTES_MAX} allowed")]
@@ -78,7 +78,7 @@ pub fn issue(license_key: &SigningKey, claims: &Claims) -> Result<String, TokenE
     issue_with(&PureEngine, license_key, claims)
 }
 
-/// The same with another engine's arithmetic.
+/// Like `issue`, but uses the given P-384 engine.
 pub fn issue_with(
     engine: &dyn P384Engine,
     license_key: &SigningKey,
@@ -117,7 +117,7 @@ pub fn verify(license_key: &PublicKey, token: &str, now: Timestamp) -> Result<Cl
     verify_with(&PureEngine, license_key, token, now)
 }
 
-/// The same with another engine's arithmetic.
+/// Like `verify`, but uses the given P-384 engine.
 pub fn verify_with(
     engine: &dyn P384Engine,
     license_key: &PublicKey,

@@ -1,4 +1,4 @@
-//! A signed head of the log's Merkle tree, as C2SP's tlog-checkpoint and signed-note write it.
+//! A signed head of the log's Merkle tree, in the C2SP tlog-checkpoint and signed-note formats.
 //!
 //! ```text
 //! muster/<cluster id>
@@ -9,13 +9,13 @@
 //! — muster/<cluster id> <base64 of key id ‖ signature>
 //! ```
 //!
-//! Signature type 0x02: ECDSA over the SHA-256 of the text with its last newline, in DER; here with the checkpoint
-//! key, on P-384. The key id is the first 4 bytes of the SHA-256 of the public key as SPKI in DER. The fourth line is
-//! an extension line: after a restore from a backup the log may continue differently, with another generation
-//! (protocol.md rule 7). Older checkpoints without that line are read too.
+//! The signature has type 0x02: DER-encoded ECDSA over the SHA-256 of the text, including its last newline. It is made
+//! with the P-384 checkpoint key. The key id is the first 4 bytes of the SHA-256 of the public key as SPKI in DER. The
+//! fourth line is an extension line: after a restore from a backup, the log may diverge under a new generation
+//! (protocol.md rule 7). Older checkpoints without that line are accepted too.
 //!
-//! One origin never signs two histories: from the first restore on it is `muster/<cluster id>/<generation>`.
-//! Signatures from before that rule have the first form at any generation, and stay valid.
+//! One origin must never sign two histories, so after the first restore the origin is `muster/<cluster
+//! id>/<generation>`. Signatures from older versions use the first form at any generation, and stay valid.
 
 use super::merkle::TreeHash;
 use crate::identity::key::{PublicKey, SigningKey};
@@ -29,14 +29,14 @@ const SPKI_PREFIX: [u8; 23] = [
     0x30, 0x76, 0x30, 0x10, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x05, 0x2b, 0x81,
     0x04, 0x00, 0x22, 0x03, 0x62, 0x00,
 ];
-/// A note is never longer, in bytes.
+/// The maximum length of a note, in bytes.
 const NOTE_BYTES_MAX: usize = 64 * 1024;
 const ORIGIN: &str = "muster/";
 const GENERATION: &str = "generation ";
 /// A signature with its key id, in bytes: two integers of 49 bytes in DER, at most.
 pub const CHECKPOINT_SIGNATURE_BYTES_MAX: usize = 4 + 9 + 2 * 49;
 
-/// The form in which a text names its log.
+/// The form of a checkpoint's origin line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     Cluster,
@@ -186,7 +186,8 @@ fn signature_in(line: &str) -> Option<(&str, Vec<u8>)> {
     BASE64.decode(signature.trim_start().as_bytes()).ok().map(|signature| (signer, signature))
 }
 
-/// Whether an ECDSA signature in DER, after its key id, is shorter than it says itself: its line was wrapped or cut.
+/// Whether the DER signature after the key id is shorter than its length field, because its line was wrapped or
+/// truncated.
 fn is_cut(signature: &[u8]) -> bool {
     !matches!(signature, [_, _, _, _, 0x30, length, rest @ ..] if rest.len() >= usize::from(*length))
 }

@@ -1,12 +1,12 @@
-//! One record at one place of one segment.
+//! A frame: one encrypted, checksummed record, bound to its position in a segment.
 //!
 //! ```text
 //!   0  magic      4   f7 6d 66 72
 //!   4  length     4   of the whole frame
 //!   8  checksum   4   CRC-32C of place ‖ length ‖ bytes 12..length, where place = identity ‖ offset u32
-//!  12  kind       1   what the record is (record.rs)
+//!  12  kind       1   the record type (record.rs)
 //!  13  schema     1   version of the body's layout
-//!  14  form       1   what an entry carries
+//!  14  form       1   the payload type of an entry
 //!  15  (zero)     1
 //!  16  counter    4   the frame's number in its segment, from 0
 //!  20  durable    4   the offset up to which this segment was known durable when the frame was written
@@ -16,11 +16,11 @@
 //!      tag       16
 //! ```
 //!
-//! Identity is (cluster, node, segment, generation), so a frame is valid only where it was written. A nonce is never
-//! a raft index, since truncation rewrites indices.
+//! Identity is (cluster, node, segment, generation), so a frame is valid only where it was written. The nonce is not
+//! the Raft index, since indices are reused after a truncation.
 //!
-//! **Torn or corrupt.** Damage below the `durable` of a later intact frame is corruption: those bytes had reached the
-//! disk and may have been acknowledged. Any other damage is a torn tail ([`is_torn_tail`]).
+//! **Torn or corrupt.** Damage below the `durable` offset of a later intact frame is corruption: those bytes had
+//! reached the disk and may have been acknowledged. Any other damage is a torn tail ([`is_torn_tail`]).
 
 use super::record::{Record, RecordError, RecordFields, RecordPreview};
 use super::segment::{SegmentCipher, SegmentIdentity};
@@ -49,7 +49,7 @@ pub struct FramePlace {
     pub durable: u32,
 }
 
-/// An intact frame, its body still sealed.
+/// An intact frame whose body is still encrypted.
 #[derive(Clone, Copy, Debug)]
 pub struct Frame<'a> {
     bytes: &'a [u8],
@@ -65,7 +65,7 @@ pub struct DetachedFrame {
     place: FramePlace,
 }
 
-/// Why the bytes at a place are no intact frame: torn by a crash, or flipped.
+/// Why the bytes at an offset are not an intact frame, after a torn write or a bit flip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameDamage {
     #[error("the file ends within a frame")]
@@ -136,13 +136,13 @@ impl SegmentCipher {
         out[start + 8..start + 12].copy_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Opens an intact frame's record.
+    /// Decrypts an intact frame's record.
     pub fn open(&self, frame: &Frame<'_>) -> Result<Record, FrameRefusal> {
         let mut bytes = frame.bytes.to_vec();
         Ok(self.open_in_place(&frame.detach(), &mut bytes)?.map_body(<[u8]>::to_vec))
     }
 
-    /// Opens the record of the frame in `bytes`, in place: the body is plain text at [`FRAME_BODY_AT`] afterwards.
+    /// Decrypts the frame in `bytes` in place. Afterward, the plaintext body starts at [`FRAME_BODY_AT`].
     pub fn open_in_place<'b>(
         &self,
         frame: &DetachedFrame,
@@ -168,7 +168,8 @@ impl SegmentCipher {
 }
 
 impl<'a> Frame<'a> {
-    /// Reads the frame at `offset` of a segment. `bytes` are the file's from there on, and may go on after the frame.
+    /// Reads the frame at `offset` of a segment. `bytes` is the file's content from that offset, and may extend past
+    /// the frame.
     pub fn read(identity: &SegmentIdentity, offset: u32, bytes: &'a [u8]) -> Result<Frame<'a>, FrameDamage> {
         let header: &[u8; FRAME_HEADER_BYTES] = bytes.first_chunk().ok_or(FrameDamage::Short)?;
         if header[..4] != MAGIC {
@@ -215,7 +216,7 @@ impl<'a> Frame<'a> {
         self.detach().in_order(expected)
     }
 
-    /// What the frame reveals without a key. Its checksum is right, but it is not authenticated.
+    /// The fields that can be read without a key. They are checksummed, but not authenticated.
     #[must_use]
     pub fn preview(&self) -> RecordPreview {
         self.parts.preview()

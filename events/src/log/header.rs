@@ -1,13 +1,13 @@
-//! The protection of a file's header: its last 20 bytes are a tag and a checksum.
+//! Integrity protection for file headers: the last 20 bytes of a header are a tag and a checksum.
 //!
 //! ```text
-//!   …    what the header says
-//!   tag       16   AES-256-GCM of nothing under the file's key, nonce 12 × 0xff, associated data = all before it
+//!   …    the header's fields
+//!   tag       16   AES-256-GCM of an empty message under the file's key, nonce 12 × 0xff, associated data = all before it
 //!   checksum   4   CRC-32C of all before it
 //! ```
 //!
-//! The checksum distinguishes a damaged header from a wrong key. The tag reveals a wrong key before anything else is
-//! opened. No other seal under a file's key uses that nonce: their nonces begin with zero bytes.
+//! The checksum distinguishes a damaged header from a wrong key. The tag detects a wrong key before anything else is
+//! decrypted. All other nonces under a file's key begin with zero bytes, so this nonce is never reused.
 
 use super::segment::HeaderError;
 use aes_gcm::Aes256Gcm;

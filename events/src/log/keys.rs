@@ -1,7 +1,7 @@
 //! Keys for data at rest: key-encryption keys from the keyring, and the keys that are derived from them.
 //!
-//! A key-encryption key seals nothing itself. Each segment generation and each snapshot has a key of its own:
-//! HKDF-SHA384 with a fresh random salt, and an info that names the purpose and the file.
+//! A key-encryption key never encrypts data directly. Each segment generation and each snapshot has its own key,
+//! derived with HKDF-SHA384 from a fresh random salt and an info string that names the purpose and the file.
 
 use crate::keyring::hmac_sha384_mac;
 use crate::secret::derive;
@@ -24,7 +24,7 @@ pub struct KeyEncryptionKey {
     bytes: Zeroizing<[u8; 32]>,
 }
 
-/// The key-encryption keys of a node, newest first: the newest seals, all of them open. Never empty.
+/// The key-encryption keys of a node, newest first. The newest encrypts, and any of them can decrypt. Never empty.
 #[derive(Clone, Debug)]
 pub struct SegmentKeys(Vec<KeyEncryptionKey>);
 
@@ -92,7 +92,7 @@ impl SegmentKeys {
         Ok(SegmentKeys(newest_first))
     }
 
-    /// The key that seals what is new.
+    /// The key that encrypts new data.
     #[must_use]
     pub fn newest(&self) -> &KeyEncryptionKey {
         &self.0[0]

@@ -123,7 +123,7 @@ pub enum Item {
     Heartbeat(HeartbeatRow),
 }
 
-/// Why bytes are no item.
+/// An error from parsing an item.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ItemError {
     #[error("these bytes are neither an event nor a heartbeat")]
@@ -133,7 +133,7 @@ pub enum ItemError {
 }
 
 impl BatchLeaf {
-    /// `None` if these bytes are no batch's leaf.
+    /// Returns `None` if these bytes are not the leaf of a batch.
     #[must_use]
     pub fn parse(leaf: &[u8]) -> Option<BatchLeaf> {
         let (form, rest) = leaf.split_first()?;

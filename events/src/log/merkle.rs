@@ -37,7 +37,7 @@ pub struct Frontier {
     pub(super) subtrees: Vec<TreeHash>,
 }
 
-/// Bytes that are no frontier.
+/// The bytes do not encode a frontier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed Merkle frontier")]
 pub struct FrontierError;

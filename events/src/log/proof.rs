@@ -109,7 +109,7 @@ pub fn root_by_inclusion(leaf: TreeHash, index: u64, size: u64, path: &[TreeHash
     (last == 0).then_some(hash)
 }
 
-/// Whether `path` proves that the tree of (size, root) `old` is the beginning of `new`.
+/// Whether `path` proves that the tree `old` is a prefix of the tree `new`. Both are given as (size, root).
 #[must_use]
 pub fn is_consistent(old: (u64, TreeHash), new: (u64, TreeHash), path: &[TreeHash]) -> bool {
     let ((old_size, old_root), (new_size, new_root)) = (old, new);

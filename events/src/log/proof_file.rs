@@ -1,8 +1,8 @@
-//! Proofs as text, for people who trust only the checkpoint key.
+//! The text format of proofs, for auditors who trust only the checkpoint key.
 //!
-//! A proof of an entry is a C2SP tlog-proof; its `extra` is the entry's leaf ([`super::leaf`]). It may be preceded by
-//! a proof of one item of that entry's batch, which contains only hashes of the other items. A proof of growth has a
-//! similar form.
+//! An inclusion proof of an entry is a C2SP tlog-proof; its `extra` is the entry's leaf ([`super::leaf`]). It may be
+//! preceded by a proof of one item of that entry's batch, which contains only hashes of the other items. A consistency
+//! proof (`log-growth`) has a similar form.
 //!
 //! ```text
 //! muster/log-item@v1                     c2sp.org/tlog-proof@v1              muster/log-growth@v1
@@ -43,7 +43,7 @@ pub struct EntryProof {
     pub note: String,
 }
 
-/// What a proof proves. `head` is the checkpoint that it was checked with.
+/// The claim that a verified proof establishes. `head` is the checkpoint that it was verified against.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProvenClaim {
     Entry { index: LogIndex, batch: Option<BatchLeaf>, head: Checkpoint },
@@ -86,7 +86,7 @@ impl ProofFile {
         }
     }
 
-    /// `None` if the text is no proof. A checkpoint alone is none.
+    /// Returns `None` if the text is not a proof. A bare checkpoint is not a proof.
     #[must_use]
     pub fn parse(text: &str) -> Option<ProofFile> {
         let (head, rest) = text.split_once("\n\n")?;
@@ -110,7 +110,7 @@ impl ProofFile {
         }
     }
 
-    /// Verifies the proof. A proof of growth needs the `older` checkpoint.
+    /// Verifies the proof. A consistency proof needs the `older` checkpoint.
     pub fn check(&self, key: &PublicKey, older: Option<&Checkpoint>) -> Result<ProvenClaim, ProofError> {
         match self {
             ProofFile::Entry(entry) => {
@@ -172,7 +172,8 @@ impl EntryProof {
     }
 }
 
-/// A proof that lost a line on its way is damaged, and not wrong. Without `ranges` there is no such proof.
+/// Checks the number of hashes, so that a proof that lost a line in transit is reported as damaged rather than false.
+/// `ranges` is `None` if no such proof can exist.
 fn has_hashes(path: &[TreeHash], ranges: Option<Vec<Range<u64>>>) -> Result<(), ProofError> {
     match ranges {
         Some(ranges) if ranges.len() != path.len() => Err(ProofError::Malformed),

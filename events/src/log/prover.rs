@@ -16,11 +16,11 @@ pub enum ProofRequest {
     Entry(LogIndex),
     /// One item of the entry's batch.
     Item(LogIndex, u32),
-    /// That the log only grew since it had this many entries.
+    /// A consistency proof: the log has only been appended to since it had this many entries.
     Growth(u64),
 }
 
-/// Why there is no proof.
+/// Why a proof could not be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProverError {
     #[error("the checkpoint covers {size} entries, and entry {index} is not among them")]
@@ -201,7 +201,7 @@ mod tests {
         for ask in [ProofRequest::Entry(7), ProofRequest::Item(7, 1), ProofRequest::Growth(11)] {
             let text = prove(ask, head(23)).unwrap().write();
             let lines: Vec<_> = text.lines().collect();
-            // The generation of a checkpoint may be missing, so its text is another one without it.
+            // The generation line is optional, so removing it gives a different checkpoint text.
             for at in (0..lines.len()).filter(|at| !lines[*at].starts_with("generation")) {
                 let short = [&lines[..at], &lines[at + 1..], &[""]].concat().join("\n");
                 let shown = ProofFile::parse(&short).map(|proof| proof.check(&key().public(), Some(&older)));

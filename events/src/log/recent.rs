@@ -1,4 +1,4 @@
-//! The tree of a growing log for its followers: its frontier, and the roots of its recent sizes.
+//! Tracks the Merkle tree of a growing log: its frontier, and the roots of its recent sizes.
 
 use super::merkle::{Frontier, TreeHash};
 use std::collections::VecDeque;

@@ -1,9 +1,9 @@
-//! The records in frames.
+//! The record types that frames contain.
 //!
 //! ```text
-//! record        raft (term, index) in the frame    body, sealed
+//! record        raft (term, index) in the frame    body, encrypted
 //! vote          term voted in, 0                   node voted for u64 ‖ committed u8
-//! entry         the entry's                        its payload; `form` in the frame says which kind
+//! entry         the entry's                        its payload; `form` in the frame gives the type
 //! truncation    last entry kept, or 0, 0           kept u8: 0 = every entry is removed
 //! committed     last entry known committed         (empty)
 //! purge floor   last entry hidden                  history u8 ‖ through u64: see PurgeFloor
@@ -12,7 +12,7 @@
 
 use crate::ids::{LogIndex, NodeId};
 
-/// Place of an entry in raft's log.
+/// The position of an entry in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     pub term: u64,
@@ -27,12 +27,12 @@ pub struct VoteRecord {
     pub committed: bool,
 }
 
-/// What an entry carries. `B` is whatever holds bytes.
+/// The payload of an entry. `B` is any container of bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EntryBody<B = Vec<u8>> {
     /// The first entry of a leader.
     Blank,
-    /// Stamp and batch ([`crate::batch::stamped`]).
+    /// Timestamp and batch ([`crate::batch::stamped`]).
     Batch(B),
     /// Raft's membership, in the encoding of `nodes`.
     Membership(B),
@@ -42,8 +42,8 @@ pub enum EntryBody<B = Vec<u8>> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PurgeFloor {
     pub floor: LogPosition,
-    /// The last index of this log's own entries that is history. The entries after it up to the floor came in a
-    /// snapshot. Local entries there, if any, were not known to be committed. They are a gap until they are fetched.
+    /// The last local entry that is valid history. Entries after it, up to the floor, arrived in a snapshot. Any local
+    /// entries in that range were not known to be committed, so the range is a gap until it is fetched.
     pub history_through: Option<LogIndex>,
 }
 
@@ -100,7 +100,7 @@ pub(super) struct RecordFields {
     pub(super) index: u64,
 }
 
-/// What a frame reveals of its record without a key.
+/// The parts of a record that can be read without a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordPreview {
     Entry(LogPosition),
@@ -110,7 +110,7 @@ pub enum RecordPreview {
     Vote {
         term: u64,
     },
-    /// A record that does not show how far the log had got.
+    /// A record that says nothing about the log's progress.
     Other,
 }
 
@@ -137,7 +137,7 @@ impl<B: AsRef<[u8]>> EntryBody<B> {
         }
     }
 
-    /// The byte that names what the body is.
+    /// The byte that identifies the payload type.
     #[must_use]
     pub fn form(&self) -> u8 {
         match self {
@@ -168,7 +168,7 @@ impl<B: AsRef<[u8]>> Record<B> {
         }
     }
 
-    /// Bytes of the body before sealing.
+    /// The length of the plaintext body.
     #[must_use]
     pub fn body_length(&self) -> usize {
         match self {
@@ -197,7 +197,7 @@ impl<B: AsRef<[u8]>> Record<B> {
 }
 
 impl<B> Record<B> {
-    /// The same record with its bytes held otherwise.
+    /// Converts the record's body to another byte container.
     pub fn map_body<C>(self, hold: impl FnOnce(B) -> C) -> Record<C> {
         match self {
             Record::Entry { at, body: EntryBody::Blank } => Record::Entry { at, body: EntryBody::Blank },
@@ -217,7 +217,7 @@ impl<B> Record<B> {
 }
 
 impl<B: AsRef<[u8]>> Record<B> {
-    /// Puts a record together from what a frame held.
+    /// Rebuilds a record from a frame's fields and body.
     pub(super) fn assemble(parts: RecordFields, body: B) -> Result<Self, RecordError> {
         let RecordFields { kind, schema, form, term, index } = parts;
         if !(KIND_VOTE..=KIND_CLOSED).contains(&kind) {

@@ -57,23 +57,24 @@ pub struct SegmentHeader {
     pub salt: [u8; SALT_BYTES],
     pub previous_length: u64,
     pub standing: Standing,
-    /// Digest of the birth that this log began with; the same in all of its segments.
+    /// A digest that identifies the incarnation of the node (`birth`) that created this log. It is the same in all
+    /// segments.
     pub birth: u64,
 }
 
-/// A header with a right checksum, which is not authenticated yet.
+/// A header with a valid checksum that is not authenticated yet.
 pub struct SealedHeader {
     header: SegmentHeader,
     bytes: [u8; HEADER_BYTES],
 }
 
-/// Seals and opens the frames of one segment.
+/// Encrypts and decrypts the frames of one segment.
 pub struct SegmentCipher {
     pub(super) identity: SegmentIdentity,
     pub(super) aead: Aes256Gcm,
 }
 
-/// Why bytes are no header.
+/// An error from parsing a header.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     #[error("the file ends within its header")]
@@ -109,7 +110,8 @@ impl SegmentIdentity {
 }
 
 impl SegmentHeader {
-    /// The header's bytes, sealed under `key` (whose id must be the header's), and the cipher for its frames.
+    /// Returns the header's bytes, authenticated with `key` (whose id must match the header's), and the cipher for its
+    /// frames.
     #[must_use]
     pub fn seal(&self, key: &KeyEncryptionKey) -> ([u8; HEADER_BYTES], SegmentCipher) {
         debug_assert_eq!(key.id(), self.key_id, "a header names the key that seals it");
@@ -157,7 +159,7 @@ impl SealedHeader {
         &self.header
     }
 
-    /// Finds the key that sealed this header.
+    /// Finds this header's key, and authenticates the header with it.
     pub fn unlock(self, keys: &SegmentKeys) -> Result<(SegmentHeader, SegmentCipher), HeaderKeyError> {
         let id = self.header.key_id;
         let key = keys.find(id).ok_or(HeaderKeyError::UnknownKey { id })?;

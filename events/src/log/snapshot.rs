@@ -49,25 +49,26 @@ pub struct SnapshotHeader {
     pub state_length: u64,
 }
 
-/// A header with a right checksum, which is not authenticated yet.
+/// A header with a valid checksum that is not authenticated yet.
 pub struct SealedSnapshotHeader {
     header: SnapshotHeader,
     bytes: [u8; SNAPSHOT_HEADER_BYTES],
 }
 
-/// Seals and opens the parts of one snapshot.
+/// Encrypts and decrypts the parts of one snapshot.
 pub struct SnapshotCipher {
     aead: Aes256Gcm,
     said: [u8; HEADER_FIELDS_BYTES],
 }
 
-/// A part that was changed, cut, or moved.
+/// A part was modified, truncated or moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a part of the snapshot was modified or truncated")]
 pub struct PartError;
 
 impl SnapshotHeader {
-    /// The header's bytes, sealed under `key` (whose id must be the header's), and the cipher for the parts.
+    /// Returns the header's bytes, authenticated with `key` (whose id must match the header's), and the cipher for the
+    /// parts.
     #[must_use]
     pub fn seal(&self, key: &KeyEncryptionKey) -> ([u8; SNAPSHOT_HEADER_BYTES], SnapshotCipher) {
         debug_assert_eq!(key.id(), self.key_id, "a header names the key that seals it");
@@ -92,7 +93,7 @@ impl SnapshotHeader {
         key.derive(&self.salt, &[KEY_LABEL, self.cluster.as_bytes(), &node, &index])
     }
 
-    /// Bytes of the whole file; `None` if there are more than can be.
+    /// The length of the whole file in bytes; `None` on overflow.
     #[must_use]
     pub fn file_length(&self) -> Option<u64> {
         let content = self.meta_length.checked_add(self.state_length)?;
@@ -115,7 +116,7 @@ impl SealedSnapshotHeader {
         &self.header
     }
 
-    /// Finds the key that sealed this header.
+    /// Finds this header's key, and authenticates the header with it.
     pub fn unlock(self, keys: &SegmentKeys) -> Result<(SnapshotHeader, SnapshotCipher), HeaderKeyError> {
         let id = self.header.key_id;
         let aead = self.header.derive(keys.find(id).ok_or(HeaderKeyError::UnknownKey { id })?);
@@ -127,7 +128,7 @@ impl SealedSnapshotHeader {
 }
 
 impl SnapshotCipher {
-    /// Seals part `number` in place: the tag is appended.
+    /// Encrypts part `number` in place, and appends the tag.
     pub fn seal_part(&self, number: u64, part: &mut Vec<u8>) {
         #[allow(clippy::expect_used, reason = "GCM seals any message below 64 GiB, and a part has 1 MiB")]
         let tag = self
@@ -137,7 +138,7 @@ impl SnapshotCipher {
         part.extend_from_slice(&tag);
     }
 
-    /// Opens part `number` in place: the tag is taken away.
+    /// Decrypts part `number` in place, and removes the tag.
     pub fn open_part(&self, number: u64, part: &mut Vec<u8>) -> Result<(), PartError> {
         let length = part.len().checked_sub(PART_OVERHEAD_BYTES).ok_or(PartError)?;
         let tag = Tag::<Aes256Gcm>::try_from(&part[length..]).map_err(|_| PartError)?;

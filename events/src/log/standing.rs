@@ -1,13 +1,13 @@
-//! The state of a log that results from its records, applied one by one.
+//! The Raft state of a log, computed by applying its records in order.
 //!
-//! Writer, recovery and readers apply the same rules. The writer refuses a record that breaks one, and a reader takes
-//! it for corruption:
+//! The writer, recovery and readers enforce the same rules. The writer rejects a record that breaks one, and a reader
+//! treats it as corruption:
 //!
-//! - A vote never goes back to a lower term. Within a term it is given once; it changes only from asked to committed,
-//!   when the node that the majority chose leads, whoever was voted for.
-//! - Entries have no holes, and their terms never go down.
-//! - What is committed or below the purge floor is never truncated.
-//! - Committed and purge floor never go back; nothing is committed that is not there.
+//! - A vote never returns to a lower term. A node votes once per term. The vote can only change from requested to
+//!   committed, when the node that the majority chose becomes leader, regardless of whom this node voted for.
+//! - Entries have no gaps, and their terms never decrease.
+//! - Entries that are committed or below the purge floor are never truncated.
+//! - The commit index and the purge floor never decrease, and only existing entries can be committed.
 
 use super::record::{LogPosition, PurgeFloor, Record, VoteRecord};
 
@@ -21,7 +21,7 @@ pub struct Standing {
     pub floor: Option<LogPosition>,
 }
 
-/// A record that may not follow.
+/// A record that is not allowed in the current state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StandingError {
     #[error("a vote for node {node} in term {term} after one for node {held_node} in term {held_term}")]
@@ -39,7 +39,7 @@ pub enum StandingError {
 }
 
 impl Standing {
-    /// Follows one record.
+    /// Validates and applies one record.
     pub fn follow<B>(&mut self, record: &Record<B>) -> Result<(), StandingError> {
         match record {
             Record::Vote(vote) => self.follow_vote(*vote),

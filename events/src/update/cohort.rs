@@ -1,13 +1,13 @@
-//! A terminal's place in a rollout.
+//! Assigns terminals to the cohorts of a phased rollout.
 
 use crate::ids::RolloutId;
 
-/// The number of parts of a rollout.
+/// The number of cohorts in a rollout.
 pub const PERMILLE: u16 = 1000;
 
-/// The part, 0 to 999, in which a terminal gets a rollout. It never changes, but differs between rollouts, so that
-/// not always the same terminals are first. `subject` is the device id, or the record digest of a terminal without a
-/// key; both are digests, so that a mix of 64 bits spreads them evenly.
+/// The terminal's cohort in a rollout, from 0 to 999. It is stable within a rollout, but differs between rollouts, so
+/// that the same terminals are not always first. `subject` is the device id, or the record digest of a terminal without
+/// a key. Both are digests, so a 64-bit mix distributes them evenly.
 #[must_use]
 pub fn cohort(rollout: &RolloutId, subject: &[u8; 16]) -> u16 {
     let half = |bytes: &[u8; 16], at: usize| u64::from_le_bytes(std::array::from_fn(|i| bytes[at + i]));

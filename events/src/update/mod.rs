@@ -1,17 +1,17 @@
-//! Software update: what is offered, to whom, and how a terminal asks for it.
+//! Software updates: signed offers, their targets, and how a terminal requests one.
 //!
 //! ```text
-//!   offer.rs     what the update key signs: version, floor, artifact; verified before anything of it is believed
-//!   scope.rs     which lots it is for
-//!   request.rs   a terminal asks a node for the offer of its lot: unsealed, since a terminal without a key asks too
-//!   cohort.rs    where a terminal stands in a rollout that goes out in phases
+//!   offer.rs     the signed offer: version, floor, artifact; verified before any field is trusted
+//!   scope.rs     the lots that an offer targets
+//!   request.rs   a terminal's request for its lot's offer; unencrypted, so that terminals without a key can send it
+//!   cohort.rs    a terminal's cohort in a phased rollout
 //!   window.rs    when terminals may install
-//!   text.rs      an offer in a file: bytes, or the text that people carry
-//!   result.rs    why an offer is refused, why an update failed, and how a heartbeat says so
+//!   text.rs      offer files, in binary or text form
+//!   result.rs    why an offer is refused or an update failed, and how a heartbeat reports the failure
 //! ```
 //!
-//! An offer is public. Its signature, its floor and its end protect it. Nodes send it in phases, but terminals do not
-//! rely on that.
+//! An offer is public. It is protected by its signature, its version floor and its expiry. Nodes release it in phases,
+//! but terminals do not rely on that.
 
 mod cohort;
 mod offer;

@@ -27,19 +27,20 @@ const SCOPE_SKU: u8 = 2;
 pub struct Offer {
     pub rollout: RolloutId,
     pub scope: UpdateScope,
-    /// As heartbeats name it.
+    /// The firmware version, as reported in heartbeats.
     pub firmware: u32,
-    /// After this version ran, a terminal accepts no version below this; at most `firmware`.
+    /// The anti-rollback floor. Once this firmware has run, a terminal accepts no version below the floor. At most
+    /// `firmware`.
     pub floor: u32,
-    /// The offer is void after this, which limits how long an attacker can delay it.
+    /// The offer's expiry, which limits how long an attacker can delay it.
     pub not_after: Timestamp,
-    /// Of the artifact, in bytes; above zero.
+    /// The size of the artifact in bytes; above zero.
     pub size: u64,
     /// SHA-384 of the artifact.
     pub digest: [u8; 48],
     /// What the artifact is, for the terminal's hook: 1 to 32 characters of a-z, 0-9 and `-`.
     pub kind: String,
-    /// 1 to 4 places that have the same artifact, tried in this order; `http://` or `https://`.
+    /// 1 to 4 mirrors of the artifact, tried in this order; `http://` or `https://`.
     pub urls: Vec<String>,
 }
 
@@ -50,7 +51,7 @@ pub struct SignedOffer {
     signature: Signature,
 }
 
-/// Why there is no such offer.
+/// An error from signing, parsing or verifying an offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OfferError {
     #[error("an update offer of version {0} is not known to this program")]

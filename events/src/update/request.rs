@@ -1,5 +1,5 @@
-//! A terminal asks for the offer of its lot; any node answers. Neither is sealed: a terminal without a key asks too,
-//! and the offer is signed and public.
+//! A terminal's request for its lot's offer, and the reply from any node. Neither is encrypted, because terminals
+//! without a key send requests too, and the offer is signed and public.
 //!
 //! ```text
 //! request  up header 40 (device field: the device, or lot 4 │ zero 12) │ lot 4 │ subject 16 │ firmware u32
@@ -7,7 +7,7 @@
 //! planned  version u8 │ kind u8 │ ask again after u32 │ attempt u16 │ n u8 │ n × (from u16 │ until u16 │ days u8) │ the offer
 //! ```
 //!
-//! The third form goes only to devices whose heartbeats say that they know it.
+//! The third form is sent only to devices whose heartbeats announce support for it.
 
 use crate::envelope::header::PROTOCOL_VERSION;
 use crate::envelope::{EnvelopeError, Header, MessageKind};
@@ -21,13 +21,13 @@ pub const ANSWER_BYTES_MAX: usize =
     ANSWER_HEAD + 3 + UPDATE_WINDOWS_MAX * WINDOW_BYTES + UPDATE_OFFER_BYTES_MAX;
 const ANSWER_HEAD: usize = 6;
 const WINDOW_BYTES: usize = 5;
-/// The answer to a report of an update. It is not sealed and says only that a node received it.
+/// The reply to an update report. It is unencrypted, and only confirms that a node received the report.
 pub const REPORT_ACKNOWLEDGEMENT: &[u8] = &[PROTOCOL_VERSION, MessageKind::UpdateReported as u8];
 
-/// A terminal's request. Nothing in it is proven; it only decides when the terminal gets an offer.
+/// A terminal's request. It is unauthenticated, and only determines when the terminal gets an offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpdateRequest {
-    /// None if its record does not open.
+    /// `None` if the terminal cannot decrypt its record.
     pub device: Option<DeviceId>,
     pub lot: LotId,
     /// The input of its cohort: the device id, or the record digest of a terminal without a key.
@@ -77,13 +77,13 @@ fn lot_as_speaker(lot: LotId) -> DeviceId {
     DeviceId::from_bytes(device)
 }
 
-/// A node's answer. Anybody can forge it, so only the signed offer counts.
+/// A node's reply. Anyone can forge it, so only the signed offer is trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpdateAnswer {
     pub ask_after_millis: u32,
-    /// A signed offer, unread; empty if there is none for this terminal now.
+    /// A signed offer, not yet parsed; empty if there is none for this terminal now.
     pub offer: Vec<u8>,
-    /// The operator's plan; for terminals that know plans.
+    /// The operator's plan, for terminals that support plans.
     pub plan: Option<TerminalPlan>,
 }
 
@@ -93,7 +93,7 @@ pub struct UpdateAnswer {
 pub struct TerminalPlan {
     /// The number of the attempt. A rollout that failed in a lower one is tried again.
     pub attempt: u16,
-    /// When it may be installed, by the terminal's own clock and time zone; none is always.
+    /// When the terminal may install, by its own clock and time zone. Empty means at any time.
     pub windows: Vec<UpdateWindow>,
 }
 

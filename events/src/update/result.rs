@@ -6,7 +6,7 @@
 use crate::vocabulary::shared::plain_enum;
 
 plain_enum! {
-    /// Why an offer is not taken. The terminal stays as it was.
+    /// Why a terminal rejected an offer. The terminal is unchanged.
     UpdateRefusal {
         Malformed = 1 => "MALFORMED",
         NotAuthentic = 2 => "NOT_AUTHENTIC",
@@ -21,8 +21,8 @@ plain_enum! {
 }
 
 plain_enum! {
-    /// Why an update that was taken did not end in the new version. The terminal stays as it was, or its boot loader
-    /// brought it back.
+    /// Why an accepted update did not result in the new version. The terminal is unchanged, or its boot loader rolled
+    /// it back.
     UpdateFailure {
         Download = 1 => "DOWNLOAD",
         Size = 2 => "SIZE",
@@ -37,9 +37,9 @@ plain_enum! {
     }
 }
 
-/// The first words of a report without a failure, in which a terminal says why its download does not get on.
+/// The text prefix of a non-failure report in which a terminal explains why its download is stalled.
 pub const CANNOT_DOWNLOAD: &str = "agent: cannot download";
-/// The words of the report that takes that back.
+/// The text of the report that the download has recovered.
 pub const DOWNLOAD_WORKS: &str = "agent: the download works again";
 
 /// The low bits of a condition are flags of their own.

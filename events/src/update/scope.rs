@@ -14,7 +14,7 @@ pub enum UpdateScope {
 }
 
 impl UpdateScope {
-    /// Of lots in any order.
+    /// Builds a scope from lots in any order.
     #[must_use]
     pub fn of_lots(mut lots: Vec<LotId>) -> Self {
         lots.sort_unstable();

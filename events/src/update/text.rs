@@ -1,10 +1,10 @@
-//! A signed offer as a file: its bytes, or the text that `muster update sign` writes for people and mail programs.
+//! Reads a signed offer from a file, in binary form or in the ASCII-armored form that `muster update sign` writes.
 
 use crate::armored::{self, ArmoredError};
 
-/// What the text begins with; bytes begin with their version, 1.
+/// The first line of the text form. The binary form begins with its version, 1.
 pub const OFFER_TEXT_FIRST_LINE: &str = "muster update offer v1";
-/// What stands between the dashes.
+/// The label in the BEGIN and END lines.
 pub const OFFER_TEXT_LABEL: &str = "MUSTER UPDATE OFFER";
 
 /// The bytes of a signed offer, to be parsed, from a file in either form and any usual encoding.

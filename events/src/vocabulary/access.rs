@@ -1,4 +1,4 @@
-//! Who made a change, and who may not use the API any more.
+//! Events for the audit log and for revoking API access.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct WriteAttributed {
     pub name: String,
-    /// The role of a token or a certificate, or the jobs of a person.
+    /// The role of a token or a certificate, or the roles of a user.
     pub role: String,
     pub is_person: bool,
 }

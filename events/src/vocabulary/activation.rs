@@ -1,4 +1,4 @@
-//! Activation and re-key: the asymmetric way into a session.
+//! Events for activation and re-key, which establish a session with public-key cryptography.
 
 use super::shared::{ComponentKind, Suite, Wrapped};
 use crate::ids::{BootId, CodeDigest, DeviceId, Epoch, Generation, LogIndex, SourceId};
@@ -33,7 +33,7 @@ pub struct DeviceActivated {
     pub source: SourceId,
 }
 
-/// After a restore, a device without a license signed that it had a session which the log does not know. It was activated
+/// After a restore, an unlicensed device made a signed claim to a session that is not in the log. It was activated
 /// after the backup, and its owner must enter the code again.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ActivationLost {

@@ -26,7 +26,7 @@ pub struct UsageEntry {
     pub lease: u32,
     /// The network that the requests came from, as in `ConnectionSeen`; zero if it is unknown.
     pub address: AddressDigest,
-    /// The device's heartbeats come, or came, from another place.
+    /// The device's heartbeats come, or came, from another location.
     pub elsewhere: bool,
 }
 

@@ -1,40 +1,41 @@
-//! Challenges: a terminal must prove more than the key of its session.
+//! Challenges, in which a terminal must prove more than possession of its session key, and agent capabilities.
 
 use super::shared::Factor;
 use crate::ids::{BootId, DeviceId};
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// What a node knows about the next resume or activation in the same batch, besides that event itself.
+/// Additional information about the next resume or activation in the same batch.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct AbilitiesSeen {
     pub device: DeviceId,
-    /// The start of the agent that asks.
+    /// The boot of the requesting agent.
     pub boot: BootId,
-    /// What this agent can do: `abilities` in bits 0 to 3, and the first `extensions` in bits 4 to 7.
+    /// The agent's capabilities: `abilities` in bits 0 to 3, and the first `extensions` in bits 4 to 7.
     pub abilities: u8,
     /// The device key signed after the ticket of the message was issued.
     pub signed_ticket: bool,
 }
 
-/// A person wants a device to prove these.
+/// An operator requires a device to prove these factors.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ChallengeOrdered {
     pub device: DeviceId,
     pub factors: Vec<Factor>,
-    /// A device that hears of it before this time has the same time again from then on.
+    /// The deadline. If the device receives the challenge before then, it gets the full duration again from that
+    /// moment.
     pub expires: Timestamp,
     pub by: String,
     pub reason: String,
 }
 
-/// Bits of what an agent can do: bits 4 to 7 of the suites that it offers.
+/// An agent's capability bits, sent as bits 4 to 7 of the suites that it offers.
 pub mod abilities {
-    /// It proves what verdicts ask for, and takes an activation code while it is restricted.
+    /// It answers challenges in verdicts, and accepts an activation code while it is restricted.
     pub const ANSWERS_CHALLENGES: u8 = 1;
-    /// It reads verdicts that have words for the screen behind their body.
+    /// It reads verdicts that have display text after their body.
     pub const SHOWS_WORDS: u8 = 2;
-    /// It reads grants that end with a spread, and waits for its turn to log in.
+    /// It reads grants that end with a login jitter window, and delays its login accordingly.
     pub const SPREADS_LOGINS: u8 = 4;
     /// Its header has [`extensions`](super::extensions). Agents set it from version 0.2.0 on.
     pub const HAS_EXTENSIONS: u8 = 8;

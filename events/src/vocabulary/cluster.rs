@@ -13,8 +13,8 @@ pub struct ClusterCreated {
     pub heartbeat_millis: u32,
 }
 
-/// Every member knows this level of the state. From this event on the projector follows the rules of that level. Entries
-/// before it keep their meaning.
+/// Every member supports this feature level. The projector uses that level's behavior from this event on. Earlier
+/// entries keep their meaning.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LevelRaised {
     pub level: u16,
@@ -36,7 +36,7 @@ pub struct CheckpointSigned {
     pub signature: Vec<u8>,
 }
 
-/// Where a member is and what it does there.
+/// A member's location and role.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct MemberPlace {
@@ -66,7 +66,7 @@ pub struct MemberRemoved {
     pub reason: String,
 }
 
-/// A person changes the heartbeat interval. Each terminal learns it from its next verdict.
+/// An operator changed the heartbeat interval. Each terminal learns it from its next verdict.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatIntervalSet {
     pub heartbeat_millis: u32,

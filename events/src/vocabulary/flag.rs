@@ -1,9 +1,9 @@
-//! The projector derives flags; only closing one by a person is an event.
+//! Operator decisions about flags. The projector derives the flags themselves, so raising one is not an event.
 
 use crate::ids::FlagId;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A person looked at a flag and closed it.
+/// An operator reviewed a flag and closed it.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct FlagCleared {
     pub flag: FlagId,
@@ -11,7 +11,7 @@ pub struct FlagCleared {
     pub reason: String,
 }
 
-/// A person takes back that a flag is right.
+/// An operator withdrew the confirmation of a flag.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ConfirmationWithdrawn {
     pub flag: FlagId,
@@ -19,7 +19,7 @@ pub struct ConfirmationWithdrawn {
     pub reason: String,
 }
 
-/// A person looked at a flag and found it right. It stays open, until its reaction ends or somebody closes it.
+/// An operator confirmed a flag as a true positive. It stays open until the response to it ends or someone closes it.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct FlagConfirmed {
     pub flag: FlagId,

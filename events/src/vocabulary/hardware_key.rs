@@ -17,7 +17,7 @@ plain_enum! {
 }
 
 impl KeyFailure {
-    /// What the request has, for a sentence.
+    /// Describes the request's signature, as a noun phrase for messages.
     #[must_use]
     pub const fn describe(self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ pub struct HardwareKeyRefused {
     pub cause: KeyFailure,
 }
 
-/// A person binds a device to the key that it has proven.
+/// An operator bound a device to the key that it has proven.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HardwareKeyBound {
     pub device: DeviceId,
@@ -72,7 +72,7 @@ pub struct HardwareKeyUnbound {
     pub reason: String,
 }
 
-/// Takes back the device's binding or unbinding in the entry `change`, if that is still its latest one.
+/// Undoes the device's binding or unbinding in the entry `change`, if that is still its latest one.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct BindingChangeUndone {
     pub device: DeviceId,

@@ -1,12 +1,12 @@
-//! A heartbeat that says more than "still here". Routine ones are stored in the batch's columns.
+//! Events for non-routine heartbeats. Routine ones are stored in the batch's columns.
 
 use super::shared::DirectiveId;
 use crate::ids::{DeviceId, Epoch, LogIndex, Sequence, SourceId};
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A heartbeat whose tag verified and which is not routine: the first of an epoch, a stale epoch, a sequence seen
-/// before with other content, another source, new firmware, a directive obeyed.
+/// An authenticated heartbeat that is not routine: the first of an epoch, or one with a stale epoch, a reused sequence
+/// number with different content, a different NATS user, new firmware, or a newly executed command.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatObserved {
     pub device: DeviceId,
@@ -16,13 +16,13 @@ pub struct HeartbeatObserved {
     pub seen: LogIndex,
     /// Every sequence up to this one was answered.
     pub acked: Sequence,
-    /// First 4 bytes of SHA-384 of the sealed message.
+    /// First 4 bytes of SHA-384 of the encrypted message.
     pub digest: u32,
     pub source: SourceId,
     pub body: HeartbeatBody,
 }
 
-/// The sealed body of a heartbeat.
+/// The encrypted part of a heartbeat.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct HeartbeatBody {
@@ -33,7 +33,7 @@ pub struct HeartbeatBody {
     pub firmware: u32,
     /// Bit set of `condition::*`.
     pub condition: u8,
-    /// The highest directive obeyed; zero if none was.
+    /// The highest command that the device has executed; zero if none.
     pub obeyed: DirectiveId,
 }
 
@@ -45,19 +45,19 @@ pub struct SpoolDrained {
     pub spooled: Vec<SpooledBody>,
 }
 
-/// A heartbeat that was made during an outage, and came with a later one.
+/// A heartbeat that was queued during an outage, and delivered with a later one.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct SpooledBody {
-    /// The number of the agent's start that made it.
+    /// The agent's boot count when it created this body.
     pub boot_count: u32,
     /// Its number within that boot. Boot and number identify a body, however often and under whatever epoch it is
     /// sent.
     pub number: u32,
     pub uptime_seconds: u32,
     pub firmware: u32,
-    /// It was made no earlier than this: the time floor of that boot and what its monotonic clock counted on from
-    /// there. This is the terminal's claim; it is only shown to people.
+    /// A lower bound on the creation time: that boot's time floor plus the elapsed monotonic time. This is the
+    /// terminal's claim, and is used only for display.
     pub made: Timestamp,
     /// Bit set of `condition::*`, as it was then.
     pub condition: u8,

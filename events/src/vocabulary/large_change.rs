@@ -1,11 +1,11 @@
-//! Writes that hit many terminals: who may make them alone, and what a second approver decided. A bulk change is named by
-//! the log index of its first entry.
+//! Bulk changes: writes that affect many terminals, and may need a second approver. A bulk change is identified by the
+//! log index of its first entry.
 
 use crate::ids::LogIndex;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Stands before the events of a write that may take something away. The projector counts whom they hit. It applies them, or
-/// declines them and keeps them for a second approver.
+/// Precedes the events of a write that may remove access. The projector counts the affected devices. It then either
+/// applies the events, or declines them and stores them for a second approver.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct WriteGuarded {
     /// How many of the following events belong to the write.
@@ -14,23 +14,23 @@ pub struct WriteGuarded {
     pub author: String,
     /// False for a program's token or certificate.
     pub is_person: bool,
-    /// The right that the write needed. Whoever confirms or undoes it needs the same.
+    /// The permission that the write required. Confirming or undoing it requires the same permission.
     pub right: String,
     /// The write in a few words, such as `ban eu.shop-7 for 1h`.
     pub what: String,
-    /// If the write adopts rules: from how many devices and sources automation takes something at once.
+    /// If the write adopts rules: the number of devices and NATS users that automation would act against immediately.
     pub hit_by_rules: u32,
-    /// The most that the author may hit within an hour without a second approver; none is no limit.
+    /// How many the author may affect within an hour without a second approver; `None` means no limit.
     pub alone_max: Option<u32>,
     pub by: String,
     pub reason: String,
 }
 
-/// A second approver confirms a change that waits. The events that were kept for it follow.
+/// A second approver confirmed a pending change. Its stored events follow.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LargeChangeConfirmed {
     pub large_change: LogIndex,
-    /// How many events follow. If the change has more by now, nobody has confirmed those.
+    /// The number of events that follow. Any that were added to the change since are not confirmed.
     pub guarded: u16,
     /// The authenticated name.
     pub confirmer: String,
@@ -39,7 +39,7 @@ pub struct LargeChangeConfirmed {
     pub reason: String,
 }
 
-/// A change that waits ends without effect.
+/// A pending change was rejected, and has no effect.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LargeChangeRejected {
     pub large_change: LogIndex,
@@ -47,7 +47,7 @@ pub struct LargeChangeRejected {
     pub reason: String,
 }
 
-/// The events after this one give back what a change took.
+/// The events after this one reverse a bulk change.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LargeChangeUndone {
     pub large_change: LogIndex,

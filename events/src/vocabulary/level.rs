@@ -1,5 +1,5 @@
-//! Which members can read an event. A member halts at a kind of event that it does not know, and also at a known event
-//! that names a hardware component that it does not know.
+//! The feature level that a member needs to read an event. A member halts at an unknown event kind, and also at a known
+//! event that names an unknown hardware component.
 
 use super::Event;
 use super::shared::ComponentKind;

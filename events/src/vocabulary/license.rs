@@ -14,17 +14,17 @@ pub struct CodesIssued {
     pub codes: Vec<CodeDigest>,
 }
 
-/// What a license grants.
+/// The terms that a license grants.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Plan {
     pub name: String,
     pub entitlements: Vec<String>,
-    /// Term in seconds from activation; 0 is without end.
+    /// The term in seconds from activation; 0 means perpetual.
     #[serde(deserialize_with = "span::term_seconds")]
     pub term_seconds: u64,
-    /// A license token lives this long, in seconds (protocol.md rule 20).
+    /// The lifetime of a license token, in seconds (protocol.md rule 20).
     #[serde(deserialize_with = "span::seconds")]
     pub lease_seconds: u32,
 }
@@ -36,7 +36,7 @@ pub struct CodeVoided {
     pub reason: String,
 }
 
-/// The card of an unused code is lost: that code is void, and `new` has its plan and its reference.
+/// An unused code was lost. It becomes void, and `new` inherits its plan and its reference.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct CodeReplaced {
     pub code: CodeDigest,
@@ -45,7 +45,7 @@ pub struct CodeReplaced {
     pub reason: String,
 }
 
-/// What was sold is taken back: unused codes are void, and the licenses of the others are cancelled at once.
+/// A sale was reversed: unused codes become void, and the licenses of redeemed codes are canceled immediately.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct SaleVoided {
     /// At most [`crate::limits::CODES_PER_EVENT_MAX`].
@@ -54,7 +54,7 @@ pub struct SaleVoided {
     pub reason: String,
 }
 
-/// A license moves to another device, after an exchange of hardware. The former device has none any more.
+/// A license moved to another device after a hardware replacement. The former device no longer has a license.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseTransferred {
     pub license: LicenseId,
@@ -65,11 +65,11 @@ pub struct LicenseTransferred {
     pub reason: String,
 }
 
-/// A license ends at another time. Absolute, so that the same event twice renews once.
+/// A license was renewed. The new expiry is absolute, so that the event is idempotent.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseRenewed {
     pub license: LicenseId,
-    /// The new end, not before the present one; zero is without end.
+    /// The new expiry, not before the current one; zero means never.
     pub expires: Timestamp,
     pub by: String,
     pub reason: String,
@@ -79,7 +79,7 @@ pub struct LicenseRenewed {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseCancelled {
     pub license: LicenseId,
-    /// Not after its present end. Zero, or a time that is past, is now.
+    /// Not after the current expiry. Zero or a time in the past means now.
     pub ends: Timestamp,
     pub by: String,
     pub reason: String,
@@ -101,8 +101,8 @@ pub struct LicenseResumed {
     pub reason: String,
 }
 
-/// The device lost its state and its owner the code: another code opens the same license on the same device, and the
-/// former code is void.
+/// The device lost its state, and its owner lost the code. A new code activates the same license on the same device,
+/// and the former code becomes void.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseReissued {
     pub license: LicenseId,

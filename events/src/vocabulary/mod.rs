@@ -1,11 +1,11 @@
-//! Every event that the log can hold, one file per family.
+//! All event types of the log, one file per family.
 //!
-//! An event is stored as (kind, rkyv bytes). The kind names the event *and* its version: a changed event gets a new
-//! number and its old shape an upcast, so that a reader knows from two bytes whether it understands what follows. Kinds are
-//! never reused. Golden bytes in `tests/golden/` hold every kind that ever shipped.
+//! An event is stored as (kind, rkyv bytes). The kind identifies both the event and its version: a changed event gets a
+//! new number, and its old shape gets an upcast. A reader therefore knows from two bytes whether it can decode the
+//! rest. Kinds are never reused. `tests/golden/` has golden bytes for every kind that was ever released.
 //!
-//! The node that proposes an event *attests* what needs keys (tags, signatures, HPKE, code derivation); the projector
-//! judges again whatever depends on state.
+//! The node that proposes an event *attests* to the checks that need keys (tags, signatures, HPKE, code derivation).
+//! The projector validates again everything that depends on state.
 
 pub mod access;
 pub mod activation;
@@ -73,7 +73,7 @@ pub use subscription::{
 };
 pub use update::{UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
 
-/// Why bytes are no event.
+/// An error from encoding or decoding an event.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EventError {
     #[error(
@@ -86,9 +86,9 @@ pub enum EventError {
     TooLarge { got: usize, max: usize },
 }
 
-/// `number => Event since level` for each kind that is written, with the feature level from which members know it. After
-/// `old:`, `number => shape it had => Event that it is read as` for each that was: the event implements `From` its old
-/// shape, which only [`Event::decode`] uses.
+/// Defines [`Event`]. Each current kind is listed as `number => Event since level`, with the feature level that
+/// introduced it. Superseded kinds follow `old:`, as `number => old shape => Event`. The event implements `From` for
+/// its old shape, which only [`Event::decode`] uses.
 macro_rules! vocabulary {
     (
         $($number:literal => $name:ident since $level:literal),+ $(,)?
@@ -105,7 +105,7 @@ macro_rules! vocabulary {
             /// The numbers of all kinds that this version writes.
             pub const KINDS: &'static [u16] = &[$($number),+];
 
-            /// The numbers of the kinds that it reads besides: versions of events that changed since.
+            /// The numbers of superseded kinds, which this version reads but does not write.
             pub const OLD_KINDS: &'static [u16] = &[$($old_number),*];
 
             /// The names of all events.
@@ -118,7 +118,7 @@ macro_rules! vocabulary {
                 match self { $(Event::$name(_) => $level),+ }
             }
 
-            /// The name of the event that a kind is read as, whatever its version; none of a kind that is not known.
+            /// The name of the event that a kind decodes to, whatever its version; `None` for an unknown kind.
             #[must_use]
             pub const fn name_of(kind: u16) -> Option<&'static str> {
                 match kind {

@@ -1,6 +1,6 @@
-//! Labels and references: free text for units and codes that people set, change and erase.
+//! Labels and references: free text that operators attach to units and codes.
 //!
-//! An empty text erases. The log keeps the former text, but the state and all answers do not.
+//! An empty text erases the value. The former text stays in the log, but not in the state or in any API response.
 
 use crate::ids::{CodeDigest, DeviceId};
 use rkyv::{Archive, Deserialize, Serialize};

@@ -1,11 +1,12 @@
-//! Operations: decided in the projector, proposed by the leader, dispatched once committed, settled.
+//! Commands to devices (operations). The projector decides on them, the leader proposes them, nodes dispatch them once
+//! committed, and a later event records their completion.
 
 use super::shared::{OperationKind, plain_enum};
 use crate::ids::{DeviceId, FlagId, LogIndex};
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Who wants an operation. Automation uses the same events as people.
+/// The origin of a command: a flag, for an automated command, or an operator.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -23,13 +24,13 @@ impl std::fmt::Display for Cause {
     }
 }
 
-/// A committed order; its log index fences it against older ones.
+/// A committed command. Its log index is a fencing token against older commands.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct OperationOrdered {
     pub kind: OperationKind,
     pub device: DeviceId,
     pub cause: Cause,
-    /// The directive is void after this; zero is without end.
+    /// When the command expires; zero means never.
     pub expires: Timestamp,
 }
 
@@ -42,22 +43,22 @@ plain_enum! {
     }
 }
 
-/// A person checked what automation restricted, and lets it continue: the blast-radius breaker's count is reset, and
-/// an open breaker is closed.
+/// An operator reviewed the automated restrictions and let automation continue. This resets the blast-radius circuit
+/// breaker's count, and closes the breaker if it is open.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct BreakerReset {
     pub by: String,
     pub reason: String,
 }
 
-/// A person stops automation: the breaker stays open until a person resets it.
+/// An operator stopped automation. The circuit breaker stays open until an operator resets it.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct BreakerTripped {
     pub by: String,
     pub reason: String,
 }
 
-/// The order at `ordered` is closed.
+/// The command at the log index `ordered` is complete.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct OperationSettled {
     pub device: DeviceId,

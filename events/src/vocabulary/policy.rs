@@ -1,10 +1,10 @@
-//! Policies and cases: which finding leads to which steps, and what people decided about them.
+//! Policies, which map flags to escalation steps, and operator decisions about cases and steps.
 
 use super::shared::plain_enum;
 use crate::ids::FlagId;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// The policies that apply from this entry on, as the text that a person wrote. They replace the former ones.
+/// Replaces all policies from this entry on. They are stored as the text that the operator wrote.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct PoliciesAdopted {
     pub text: String,
@@ -13,16 +13,16 @@ pub struct PoliciesAdopted {
 }
 
 plain_enum! {
-    /// What a person decided about a case.
+    /// An operator's decision about a case.
     Decision {
-        /// The reaction was right and continues until its end.
+        /// The response was justified, and continues until it ends.
         Upheld = 1 => "upheld",
-        /// It was wrong: the terminal gets its rights back.
+        /// The response was unjustified, and the terminal's access is restored.
         Reversed = 2 => "reversed",
     }
 }
 
-/// A person decided a case; `case` counts from 0 in the order in which cases were opened.
+/// An operator decided a case. `case` counts from 0 in the order in which cases were opened.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct CaseDecided {
     pub case: u32,
@@ -31,8 +31,8 @@ pub struct CaseDecided {
     pub reason: String,
 }
 
-/// A person lets automation take the step that it asked for. `approver` is the authenticated name. Two approvals of
-/// one name count as one, whatever `by` says.
+/// An operator approved a step that automation requested. `approver` is the authenticated name. Two approvals under one
+/// name count as one, regardless of `by`.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct StepApproved {
     pub case: u32,
@@ -41,17 +41,17 @@ pub struct StepApproved {
     pub reason: String,
 }
 
-/// A person lets automation take the step for this finding, although a breaker holds it.
+/// An operator allowed the step for this flag, although a circuit breaker blocks it.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HeldStepAllowed {
     pub flag: FlagId,
-    /// Only a step that this policy wants; none means whichever wants it.
+    /// Allows only a step of this policy; `None` means any policy.
     pub policy: Option<String>,
     pub by: String,
     pub reason: String,
 }
 
-/// A person closes this finding, so that automation does not take the step that a breaker holds.
+/// An operator closed this flag, so that automation drops the step that a circuit breaker blocks.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HeldStepDropped {
     pub flag: FlagId,
@@ -59,7 +59,7 @@ pub struct HeldStepDropped {
     pub reason: String,
 }
 
-/// A person does not let automation take the step that it asked for.
+/// An operator rejected a step that automation requested.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct StepRejected {
     pub case: u32,

@@ -10,12 +10,12 @@ use rkyv::{Archive, Deserialize, Serialize};
 pub struct LotCreated {
     pub lot: LotId,
     pub sku: String,
-    /// Components without which an OTP record of this lot does not open, in canonical order.
+    /// The components that are needed to decrypt an OTP record of this lot, in canonical order.
     pub required: Vec<ComponentKind>,
     /// The other components that a record carries, of which `threshold` must match.
     pub optional: Vec<ComponentKind>,
     pub threshold: u8,
-    /// Key under which terminals of the lot report a record that does not open (protocol.md rule 25).
+    /// The key with which terminals of the lot report a record that they cannot decrypt (protocol.md rule 25).
     pub tamper_key: Wrapped,
 }
 
@@ -39,7 +39,7 @@ pub struct StationRevoked {
     pub reason: String,
 }
 
-/// A terminal left the factory: one entry of a manifest, opened and checked by the importing node.
+/// A terminal was provisioned: one manifest entry, decrypted and verified by the importing node.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct DeviceProvisioned {
     pub device: DeviceId,
@@ -59,7 +59,7 @@ pub struct DeviceProvisioned {
     pub burned_at: Timestamp,
 }
 
-/// One hardware component as the log knows it: never its value (protocol.md rules 19 and 23).
+/// The keyed digest of one hardware component. The log never contains its value (protocol.md rules 19 and 23).
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct ComponentDigest {

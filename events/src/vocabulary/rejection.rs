@@ -8,7 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 plain_enum! {
     /// Why a message was refused.
     RejectionReason {
-        /// No known kind or version, wrong length, header and subject differ.
+        /// Unknown kind or version, wrong length, or a mismatch between header and subject.
         Malformed = 1 => "MALFORMED",
         /// Unknown device or bad tag. One reason for both, so that an attacker cannot distinguish them.
         NotAuthentic = 2 => "NOT_AUTHENTIC",
@@ -35,18 +35,18 @@ plain_enum! {
     }
 }
 
-/// What one node refused in one window, bounded by `limits::REJECTION_ENTRIES_MAX`.
+/// The messages that one node rejected in one window, bounded by `limits::REJECTION_ENTRIES_MAX`.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct RejectionSummary {
     pub node: NodeId,
     pub from: Timestamp,
     pub until: Timestamp,
     pub entries: Vec<RejectionCount>,
-    /// Refusals of sources that did not fit into `entries`.
+    /// Rejections for NATS users that did not fit into `entries`.
     pub overflow: u64,
 }
 
-/// Refusals are charged to the source, never to the device named (protocol.md rule 3).
+/// Rejections count against the NATS user, never against the device that a message names (protocol.md rule 3).
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct RejectionCount {
     pub source: SourceId,
@@ -57,7 +57,7 @@ pub struct RejectionCount {
 }
 
 plain_enum! {
-    /// What a boot check found.
+    /// Why a boot check failed.
     TamperReason {
         RequiredHardware = 1 => "REQUIRED_HARDWARE",
         ComponentMismatch = 2 => "COMPONENT_MISMATCH",
@@ -66,8 +66,8 @@ plain_enum! {
     }
 }
 
-/// A terminal's boot check ended `Restricted`. Authenticated by a key of the lot only: raises `tamper` on record,
-/// lot and source, never on the device named (protocol.md rule 25).
+/// A terminal's boot check returned `Restricted`. Only a lot-wide key authenticates the report, so it raises `tamper`
+/// on the record, the lot and the NATS user, never on the named device (protocol.md rule 25).
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct TamperReported {
     pub lot: LotId,

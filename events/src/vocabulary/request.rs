@@ -1,4 +1,4 @@
-//! Events in front of a write: its idempotency key, so that it may be repeated through any node, and its condition.
+//! Events that precede a write: its idempotency key, which makes a retry through any node safe, and its precondition.
 
 use crate::ids::{LicenseId, LogIndex};
 use rkyv::{Archive, Deserialize, Serialize};
@@ -20,21 +20,22 @@ pub struct WriteKeyed {
     pub caller: [u8; 8],
     /// Digest of the caller's name and its key.
     pub key: [u8; 16],
-    /// Digest of what the request means, however it is spelled.
+    /// A digest of the request's meaning, independent of its formatting.
     pub content: [u8; 16],
-    /// Digest of its bytes: what [`RequestKeyed::content`] was of the same request.
+    /// A digest of the raw request, equal to [`RequestKeyed::content`] for the same request.
     pub bytes: [u8; 16],
 }
 
-/// The events after this one in its batch were computed from a state that somebody read. They are declined if their
-/// subject was changed by a later entry. It follows the key, so that a repetition is not declined because of its own change.
+/// An optimistic concurrency check. The following events in the batch were computed from an earlier read, and are
+/// declined if their subject has changed since. It comes after the idempotency key, so that a retry does not conflict
+/// with its own change.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct WriteConditioned {
     pub subject: WriteSubject,
     pub unchanged_since: LogIndex,
 }
 
-/// What people read, compute from, and write again.
+/// The subject of a read-modify-write operation.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
 pub enum WriteSubject {

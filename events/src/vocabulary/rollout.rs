@@ -1,12 +1,12 @@
-//! Steered rollouts: with which devices one begins, when terminals may install, the result on each of them, and
-//! retries. None of it needs a new signature on the offer.
+//! Rollout plans and their events: the first devices, installation windows, per-device results and retries. None of
+//! them needs a new signature on the offer.
 
 use super::update::RolloutRules;
 use crate::ids::{DeviceId, RolloutId};
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A signed offer goes out as planned. The node that proposes it checked its signature.
+/// Starts the rollout of a signed offer with a plan. The proposing node verified the signature.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UpdatePlanned {
     /// As `events::update::SignedOffer` encodes it.
@@ -17,8 +17,8 @@ pub struct UpdatePlanned {
     pub reason: String,
 }
 
-/// An operator's plan besides phases and limits. The state holds it in a format without names, so no field may be
-/// left out.
+/// The parts of an operator's plan other than phases and limits. The state stores it in a positional format, so
+/// serialization must not skip any field.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -26,30 +26,30 @@ pub struct UpdatePlanned {
 pub struct RolloutPlan {
     /// Chosen devices that get the offer before any part of the fleet.
     pub first: Option<FirstPhase>,
-    /// The rollout begins then; zero is at once.
+    /// When the rollout begins; zero means immediately.
     pub not_before: Timestamp,
-    /// When terminals may install, by their own clocks and time zones; none is always. At most 8.
+    /// When terminals may install, by their own clocks and time zones. At most 8 windows; empty means at any time.
     pub windows: Vec<UpdateWindow>,
-    /// For terminals whose agent knows no windows: how far their clocks are ahead of UTC, in minutes. Without it they
-    /// do not get the offer of a rollout that has windows.
+    /// The UTC offset in minutes for terminals whose agent does not support windows. Without it, they do not get the
+    /// offer of a rollout that has windows.
     pub utc_offset_minutes: Option<i16>,
 }
 
-/// Chosen devices.
+/// The selected devices that receive the offer first.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct FirstPhase {
     /// 1 to 10000, ascending, each once; all within the offer's scope.
     pub devices: Vec<DeviceId>,
-    /// The group that they were taken from, if it was one.
+    /// The device group that they were taken from, if any.
     #[serde(default)]
     pub group: Option<String>,
     /// The next phase begins after this many seconds at the earliest.
     pub seconds: u32,
 }
 
-/// A part of the day, in minutes since midnight. One that ends before it begins passes midnight.
+/// A daily time window, in minutes since midnight. If its end is before its start, it spans midnight.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -63,7 +63,7 @@ pub struct UpdateWindow {
     pub days: u8,
 }
 
-/// A terminal's sealed report about an update.
+/// A terminal's authenticated report about an update.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UpdateReported {
     pub device: DeviceId,
@@ -72,7 +72,7 @@ pub struct UpdateReported {
     pub attempt: u16,
     /// Number of the `UpdateFailure`; 0 if the terminal's hook said "not now" and is asked again.
     pub result: u8,
-    /// The last words of the install hook, or what the agent knows of it.
+    /// The tail of the install hook's output, or the agent's own description.
     pub words: String,
 }
 

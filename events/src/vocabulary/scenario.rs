@@ -3,7 +3,7 @@
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// From this entry on exactly these scenarios apply; former ones are void.
+/// Replaces all detection rules (scenarios) from this entry on.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ScenariosAdopted {
     /// The canonical text of the whole set, at most `limits::SCENARIOS_BYTES_MAX`.
@@ -12,7 +12,7 @@ pub struct ScenariosAdopted {
     pub reason: String,
 }
 
-/// Scenarios ignore this subject until then. Findings that the protocol proves are still raised.
+/// Detection rules ignore this subject until the given time. Flags that the protocol itself proves are still raised.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct SubjectAllowed {
     /// As a flag names it: `source eu.shop-7`, `address adr_…`.
@@ -22,7 +22,7 @@ pub struct SubjectAllowed {
     pub reason: String,
 }
 
-/// An exception ended early, so scenarios apply to this subject again.
+/// An exception ended early, so detection rules apply to this subject again.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct AllowanceEnded {
     pub subject: String,

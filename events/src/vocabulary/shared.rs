@@ -3,9 +3,8 @@
 use crate::ids::{Generation, LogIndex};
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A secret that only a holder of the keyring can read: AES-256-GCM under HKDF(key-encryption key, salt), with
-/// cluster, device, epoch and purpose as associated data (protocol.md rule 19). The projector stores it without opening
-/// it.
+/// A secret that only a holder of the keyring can read: AES-256-GCM under HKDF(key-encryption key, salt), with cluster,
+/// device, epoch and purpose as associated data (protocol.md rule 19). The projector stores it without decrypting it.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct Wrapped {
@@ -96,7 +95,7 @@ plain_enum! {
 }
 
 plain_enum! {
-    /// Whether a device passes muster.
+    /// The cluster's assessment of whether a device is legitimate.
     Legitimacy {
         Provisioned = 1 => "provisioned",
         Legitimate = 2 => "legitimate",
@@ -108,7 +107,7 @@ plain_enum! {
 }
 
 plain_enum! {
-    /// Findings of an attack.
+    /// The kind of attack that a flag reports.
     FlagKind {
         Clone = 1 => "clone",
         Replay = 2 => "replay",
@@ -128,7 +127,7 @@ plain_enum! {
 }
 
 plain_enum! {
-    /// Acts that change what a device or source may do.
+    /// Commands that change what a device or a NATS user may do.
     OperationKind {
         Challenge = 1 => "challenge",
         Throttle = 2 => "throttle",
@@ -144,7 +143,7 @@ plain_enum! {
 }
 
 plain_enum! {
-    /// What a challenge wants proven.
+    /// A factor that a challenge requires the terminal to prove.
     Factor {
         /// The secret of the OTP record.
         Otp = 1 => "otp",
@@ -157,7 +156,7 @@ plain_enum! {
     }
 }
 
-/// Any combination of factors: bit `n - 1` set holds the factor of number `n`.
+/// A set of factors: bit `n - 1` represents factor number `n`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
@@ -208,7 +207,7 @@ impl FromIterator<Factor> for Factors {
     }
 }
 
-/// Identifies one directive, and orders all directives (protocol.md rule 12).
+/// Identifies a command to a device (a directive), and defines the order of all commands (protocol.md rule 12).
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

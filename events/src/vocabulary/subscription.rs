@@ -11,7 +11,7 @@ pub struct PlanChanged {
     pub license: LicenseId,
     pub name: String,
     pub entitlements: Vec<String>,
-    /// Zero, or a time that is past, is now.
+    /// Zero or a time in the past means now.
     pub starts: Timestamp,
     pub by: String,
     pub reason: String,
@@ -35,7 +35,8 @@ pub struct LicenseToppedUp {
     pub reason: String,
 }
 
-/// A license is suspended until a time, and ends that much later. Absolute, so that the same event twice pauses once.
+/// A license is suspended until a time, and its expiry is extended by the same amount. The times are absolute, so that
+/// the event is idempotent.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicensePaused {
     pub license: LicenseId,
@@ -53,7 +54,7 @@ pub struct LicenseConvertedToCode {
     pub reason: String,
 }
 
-/// Restores what one log entry changed in the end, the plan or the suspension of a license.
+/// Reverts the change that one log entry made to a license's expiry, plan or suspension.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseChangeUndone {
     pub license: LicenseId,

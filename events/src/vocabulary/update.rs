@@ -1,11 +1,11 @@
-//! Software update: a rollout and what people do with it. The result on each terminal needs no event of its own:
-//! heartbeats contain the firmware version and the failure.
+//! Events that create and control update rollouts. Per-terminal results need no event here, because heartbeats contain
+//! the firmware version and the failure.
 
 use crate::ids::RolloutId;
 use crate::span;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A signed offer goes out, phase by phase. The node that proposes it checked its signature.
+/// Starts the phased rollout of a signed offer. The proposing node verified the signature.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UpdateCreated {
     /// As `events::update::SignedOffer` encodes it.
@@ -21,19 +21,20 @@ pub struct UpdateCreated {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RolloutRules {
-    /// 1 to 8, growing, the last at most 1000 permille.
+    /// 1 to 8 phases with increasing shares; the last is at most 1000 permille.
     pub phases: Vec<RolloutPhase>,
     /// The next phase begins only if this share of the devices with the offer, in permille, runs the new version.
     pub success_permille: u16,
-    /// More failures than this, in permille of all results, abort the rollout ...
+    /// The rollout is aborted if failures exceed this share of all results, in permille, once there are `sample_min`
+    /// results.
     pub failure_permille: u16,
-    /// ... once there are this many results; at least 1.
+    /// The number of results that are needed before `failure_permille` applies; at least 1.
     pub sample_min: u32,
     /// The most terminals that get the offer within a minute; at least 1.
     pub per_minute_max: u32,
 }
 
-/// One phase.
+/// One phase of a rollout.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -41,7 +42,7 @@ pub struct RolloutRules {
 pub struct RolloutPhase {
     /// The share of the terminals in scope, earlier phases included; at least 1.
     pub permille: u16,
-    /// It lasts at least this long.
+    /// The minimum duration of the phase, in seconds.
     #[serde(deserialize_with = "span::seconds")]
     pub seconds: u32,
 }
@@ -62,7 +63,7 @@ pub struct UpdateResumed {
     pub reason: String,
 }
 
-/// The rollout ended for good.
+/// The rollout ended permanently.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UpdateAborted {
     pub rollout: RolloutId,

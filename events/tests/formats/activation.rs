@@ -1,4 +1,4 @@
-//! Activation from seal to verified, and what an attacker gains at each gate (protocol.md rules 1, 15, 16, 17).
+//! Activation from encryption to verification, and what each check rejects (protocol.md rules 1, 15, 16, 17).
 
 use events::envelope::session::EpochBinding;
 use events::envelope::ticket::TicketError;

@@ -1,8 +1,8 @@
-//! Test vectors of what the factory and the license desk make: `vectors/factory.json`, from inputs to bytes.
+//! Test vectors for the provisioning and license formats: `vectors/factory.json`, from inputs to bytes.
 //!
-//! They are what an agent in another language is checked against, and the golden bytes of these formats.
-//! `MUSTER_WRITE_VECTORS=1 cargo nextest run -p events factory_vectors` writes the file if it is missing and never
-//! touches one that is there: changed bytes mean a new version of the format.
+//! They are the golden bytes of these formats, and the conformance vectors for agents in other languages.
+//! `MUSTER_WRITE_VECTORS=1 cargo nextest run -p events factory_vectors` writes the file if it is missing, but never
+//! overwrites it: changed bytes need a new format version.
 
 use data_encoding::HEXLOWER;
 use events::identity::certificate::StationCertificate;
@@ -198,7 +198,7 @@ fn license_proof() -> Value {
     })
 }
 
-/// Sealed with fresh randomness: kept to be opened, never made again.
+/// Encrypted with fresh randomness, so the stored vector is only decrypted and never regenerated.
 fn fresh_manifest() -> Value {
     let import_key = HpkeSecretKey::from_bytes(3, &IMPORT).unwrap();
     let sealed = seal_entry(&mut rng(), cluster(), &import_key.public(), &entry()).unwrap();

@@ -1,7 +1,7 @@
-//! Golden bytes: every kind of event that ever shipped, and a batch, read the same for ever.
+//! Golden bytes: every released event kind, and a batch, must always decode to the same value.
 //!
-//! A file holds one sample in hexadecimal. `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p events golden` writes the files
-//! that are missing and never touches one that is there: changed bytes mean a new kind with a new number.
+//! Each file contains one sample in hexadecimal. `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p events golden` writes
+//! missing files, but never overwrites one: changed bytes need a new kind with a new number.
 
 #![allow(clippy::disallowed_methods, reason = "a test that keeps its bytes; the library touches no file")]
 

@@ -55,7 +55,7 @@ fn hpke_derives_the_same_key_pair_from_a_seed() {
     }
 }
 
-/// Writes what we seal to `$MUSTER_HPKE_SEALED`, if set, for the second implementation to open.
+/// Writes our ciphertexts to `$MUSTER_HPKE_SEALED`, if set, for the second implementation to decrypt.
 #[test]
 fn hpke_seals_what_the_second_implementation_opens() {
     let mut sealed_cases = Vec::new();

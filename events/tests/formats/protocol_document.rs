@@ -1,5 +1,5 @@
-//! `docs/protocol.md` says what the code does: its tables of numbers, sizes, limits and labels are compared with the code,
-//! so that neither can move alone.
+//! Compares the tables of numbers, sizes, limits and labels in `docs/protocol.md` with the code, so that the two cannot
+//! drift apart.
 
 #![allow(clippy::disallowed_methods, reason = "a test that reads sources; the library touches no file")]
 
@@ -175,7 +175,7 @@ fn labels(source: &str) -> Vec<String> {
     found.iter().filter_map(|rest| rest.split('"').next()).map(|rest| format!("muster v1 {rest}")).collect()
 }
 
-/// What speaks on a wire or is burned; the log's formats at rest are another matter.
+/// The source files of the wire and OTP formats. The log's on-disk formats are not included.
 fn sources() -> Vec<String> {
     let mut files = Vec::new();
     for room in ["envelope", "identity", "keyring", "license", "update"] {

@@ -1,4 +1,4 @@
-//! Published vectors (C2SP Wycheproof) run against the very crates that muster seals and signs with.
+//! Runs the published C2SP Wycheproof vectors against the crates that muster uses for encryption and signatures.
 
 use aes_gcm::aead::{Aead, KeyInit, Payload};
 use wycheproof::TestResult;

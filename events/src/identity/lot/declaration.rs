@@ -19,7 +19,7 @@ use subtle::ConstantTimeEq;
 const VERSION: u8 = 1;
 const LABEL: &[u8] = b"muster v1 lot declaration";
 
-/// What a lot is. The signature is checked by [`LotDeclaration::verify`]; parsing checks the form.
+/// The signed description of a lot. Parsing checks only the format; [`LotDeclaration::verify`] checks the signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LotDeclaration {
     lot: LotId,
@@ -29,7 +29,7 @@ pub struct LotDeclaration {
     signature: Signature,
 }
 
-/// Why there is no such declaration.
+/// An error from creating, parsing or verifying a declaration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DeclarationError {
     #[error("a SKU is 1 to {SKU_BYTES_MAX} bytes without control characters")]
@@ -127,11 +127,11 @@ impl LotDeclaration {
         body.extend_from_slice(&self.tamper_key_digest);
         body.push(self.policy.threshold());
         for kinds in [self.policy.required(), self.policy.optional()] {
-            // At most eight: the policy holds that.
+            // At most eight, which the policy enforces.
             body.push(kinds.len() as u8);
             body.extend(kinds.iter().map(|kind| *kind as u8));
         }
-        // At most 64: `checked_sku` holds that.
+        // At most 64, which `checked_sku` enforces.
         body.push(self.sku.len() as u8);
         body.extend_from_slice(self.sku.as_bytes());
         body

@@ -1,7 +1,7 @@
-//! `lot.firmware.json`: the lot's secrets and certificates, for its firmware and its stations. Secret, mode 0600.
+//! `lot.firmware.json`: the lot's secrets and certificates, for its firmware and its stations. The file is secret (mode
+//! 0600).
 //!
-//! It opens the records of its own lot, and of no other: lot, certificate and signature are checked before anything
-//! is opened.
+//! It decrypts only records of its own lot. Lot, certificate and signature are checked before any decryption.
 
 use super::{DeclarationError, LotDeclaration, LotSecret};
 use crate::identity::certificate::{CertificateError, CertifiedStation, StationCertificate};
@@ -24,11 +24,11 @@ pub struct LotFirmware {
     pub lot_secret: LotSecret,
     pub factory: PublicKey,
     pub declaration: LotDeclaration,
-    /// The stations whose records this firmware opens.
+    /// The stations whose records this firmware accepts.
     pub stations: Vec<CertifiedStation>,
 }
 
-/// Why there is no such lot.
+/// An error from creating or loading a lot's firmware file.
 #[derive(Debug, thiserror::Error)]
 pub enum FirmwareError {
     #[error("not a lot file: {0}")]
@@ -103,7 +103,7 @@ impl LotFirmware {
         self.stations.iter().find(|known| known.station() == station)
     }
 
-    /// Checks lot, certificate and signature of a record; opens nothing.
+    /// Checks a record's lot, certificate and signature without decrypting it.
     pub fn verify_record(&self, record: &OtpRecord) -> Result<VerifiedRecord, OtpError> {
         if record.lot() != self.lot {
             return Err(OtpError::WrongLot { expected: self.lot, got: record.lot() });
@@ -112,7 +112,7 @@ impl LotFirmware {
         record.verify(station.public_key())
     }
 
-    /// The boot check: verifies the record, opens it with this board's hardware, and compares component by component.
+    /// The boot check: verifies the record, decrypts it with this board's hardware values, and compares each component.
     pub fn open_record(
         &self,
         record: &OtpRecord,
@@ -122,7 +122,7 @@ impl LotFirmware {
         self.verify_record(record)?.open(&self.policy, &self.lot_secret, fuse_secret, fingerprint)
     }
 
-    /// Text of the file.
+    /// Serializes the file.
     #[must_use]
     pub fn to_json(&self) -> Zeroizing<String> {
         let text = FirmwareText {

@@ -1,7 +1,7 @@
-//! A lot: the batch of devices that share a SKU, a secret and the hardware they must have.
+//! A lot: a production batch of devices that share a SKU, a secret and a component policy.
 //!
-//! `declaration.rs` is what the factory signs about it and the cluster learns; `firmware.rs` is what ships, secretly,
-//! inside the firmware of its terminals.
+//! `declaration.rs` has the description that the factory signs and the cluster imports. `firmware.rs` has the secret
+//! file that ships inside the terminals' firmware.
 
 mod declaration;
 mod firmware;
@@ -16,12 +16,12 @@ use crate::secret::{derive, secret_bytes};
 use zeroize::Zeroizing;
 
 secret_bytes!(
-    /// Part of every OTP sealing key of the lot. Every firmware of the lot knows it, so it hides little
-    /// (protocol.md rule 24).
+    /// An input to the encryption key of every OTP record of the lot. Every firmware image of the lot contains it, so
+    /// it gives little confidentiality (protocol.md rule 24).
     LotSecret, 32
 );
 secret_bytes!(
-    /// The key under which terminals of the lot report a record that does not open (protocol.md rule 25).
+    /// The key with which terminals of the lot report a record that they cannot decrypt (protocol.md rule 25).
     TamperKey, 32
 );
 

@@ -1,5 +1,5 @@
-//! One unit in a manifest. It is sealed when the unit is burned, so that it can be stored on the station and sent
-//! anywhere.
+//! One unit in a manifest. The entry is encrypted when the unit is provisioned, so that it can be stored on the station
+//! and sent over any channel.
 //!
 //! ```text
 //! sealed:  unit u32 ‖ import key id u32 ‖ encapsulated key 97 ‖ ciphertext ‖ tag 16             little endian
@@ -8,7 +8,7 @@
 //!          ‖ burned at u64 (ms) ‖ count u8 ‖ count × (component kind u8 ‖ digest 8)
 //! ```
 //!
-//! The entry of a bound unit has version 2, and ends with its hardware key of 65 bytes.
+//! The entry of a unit that is bound to a hardware key has version 2, and ends with that key (65 bytes).
 
 use super::ManifestError;
 use crate::identity::fingerprint::Fingerprint;
@@ -35,7 +35,7 @@ const PLAIN_BYTES_MAX: usize = 203 + COMPONENTS_MAX * 9 + HardwareKey::BYTES;
 /// Unit and key id, encapsulated key, ciphertext, tag.
 pub(super) const SEALED_BYTES_MAX: usize = 8 + 97 + PLAIN_BYTES_MAX + 16;
 
-/// What the cluster learns of one unit. The device id follows from the public key.
+/// The plaintext of an entry. The device id is derived from the public key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryBody {
     pub lot: LotId,
@@ -48,7 +48,7 @@ pub struct EntryBody {
     /// In canonical order, each kind once.
     pub components: Vec<ComponentDigest>,
     pub record: RecordDigest,
-    /// The station's claim.
+    /// The provisioning time, as claimed by the station.
     pub burned_at: Timestamp,
     /// The key that the unit is bound to.
     pub hardware_key: Option<HardwareKey>,
@@ -136,7 +136,7 @@ fn decode_components(reader: &mut Reader<'_>) -> Option<Vec<ComponentDigest>> {
     Some(components)
 }
 
-/// Seals a unit's entry to the import key of one cluster (protocol.md rule 22). The result can be stored anywhere.
+/// Encrypts a unit's entry to the import key of one cluster (protocol.md rule 22). The result can be stored anywhere.
 pub fn seal_entry(
     rng: &mut impl CryptoRng,
     cluster: ClusterId,
@@ -149,13 +149,14 @@ pub fn seal_entry(
     Ok([&body.unit.to_le_bytes()[..], &import_key.id.to_le_bytes(), &sealed].concat())
 }
 
-/// Whether a sealed entry has a hardware key. Even with one component it is then longer than any entry without.
+/// Whether an encrypted entry has a hardware key. Even with one component, such an entry is longer than any entry
+/// without a key.
 pub(super) const fn has_hardware_key(sealed: &[u8]) -> bool {
     const _: () = assert!(9 + HardwareKey::BYTES > COMPONENTS_MAX * 9);
     sealed.len() > SEALED_BYTES_MAX - HardwareKey::BYTES
 }
 
-/// The unit that a sealed entry names.
+/// The unit number of an encrypted entry.
 pub(super) fn unit_of(sealed: &[u8]) -> Option<u32> {
     Reader::new(sealed).u32().ok()
 }

@@ -1,10 +1,10 @@
-//! Manifest: how a station's burned units reach the cluster (protocol.md rule 22).
+//! The manifest, which carries a station's provisioned units to the cluster (protocol.md rule 22).
 //!
 //! ```text
 //! version u8 = 1 or 2 ‖ cluster 16                                                        little endian
 //! ‖ length u16 ‖ lot declaration ‖ station certificate 210
-//! ‖ length u16 ‖ import key id u32 ‖ encapsulated key 97 ‖ tamper key, sealed 48
-//! ‖ count u32 ‖ count × (length u16 ‖ sealed entry)                                       see entry.rs
+//! ‖ length u16 ‖ import key id u32 ‖ encapsulated key 97 ‖ tamper key, encrypted 48
+//! ‖ count u32 ‖ count × (length u16 ‖ encrypted entry)                                    see entry.rs
 //! ‖ ECDSA P-384 signature 96 of the station, over "muster v1 manifest" ‖ all before it
 //! ```
 //!
@@ -31,7 +31,8 @@ use crate::time::Timestamp;
 use rand_core::CryptoRng;
 
 const VERSION: u8 = 1;
-/// Only for manifests with a bound unit, so that older clusters read all others, and say why they cannot read these.
+/// Used only if a unit has a hardware key. Older clusters can then import all other manifests, and reject these with a
+/// clear error.
 const VERSION_WITH_KEYS: u8 = 2;
 const LABEL: &[u8] = b"muster v1 manifest";
 const TAMPER_INFO: &[u8] = b"muster v1 manifest tamper key";
@@ -47,19 +48,19 @@ pub struct Manifest {
     signature: Signature,
 }
 
-/// What a station exports.
+/// The inputs to [`Manifest::export`].
 #[derive(Debug)]
 pub struct ExportParams<'a> {
     pub cluster: ClusterId,
     pub import_key: &'a HpkePublicKey,
-    /// Must hold the certificate of the exporting station.
+    /// Must contain the certificate of the exporting station.
     pub firmware: &'a LotFirmware,
     pub station_key: &'a StationKey,
-    /// What [`seal_entry`] returned, one per burned unit.
+    /// The results of [`seal_entry`], one per provisioned unit.
     pub entries: Vec<Vec<u8>>,
 }
 
-/// Why a manifest is not made, or refused.
+/// An error from exporting or importing a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
     #[error("the manifest is malformed: {0}")]
@@ -101,7 +102,7 @@ pub enum ManifestError {
 }
 
 impl Manifest {
-    /// Collects sealed entries and signs them as the station.
+    /// Collects encrypted entries and signs them with the station's key.
     pub fn export(rng: &mut impl CryptoRng, params: ExportParams<'_>) -> Result<Self, ManifestError> {
         let ExportParams { cluster, import_key, firmware, station_key, entries } = params;
         let station = station_key.public().station_id();

@@ -27,7 +27,7 @@ pub struct OpenedManifest {
     pub entries: Vec<EntryBody>,
 }
 
-/// Opens some of the sealed entries of a manifest.
+/// Decrypts a slice of a manifest's entries.
 pub type OpenEntries<'a> = dyn Fn(&[Vec<u8>]) -> Result<Vec<EntryBody>, ManifestError> + Sync + 'a;
 
 impl VerifiedManifest {
@@ -45,13 +45,13 @@ impl VerifiedManifest {
         &self.station
     }
 
-    /// Opens all entries or none. Costs one P-384 operation per entry, about a millisecond.
+    /// Decrypts all entries, or fails as a whole. Costs one P-384 operation per entry, about a millisecond.
     pub fn open(&self, keyring: &Keyring) -> Result<OpenedManifest, ManifestError> {
         self.open_with(&(Arc::new(PureEngine) as _), keyring, |sealed, open| open(sealed))
     }
 
-    /// [`VerifiedManifest::open`] with the engine's arithmetic. `open_all` opens all entries in their order, and may
-    /// use several threads for that.
+    /// Like [`VerifiedManifest::open`], but uses the given P-384 engine. `open_all` must return all entries in order,
+    /// and may use several threads.
     pub fn open_with(
         &self,
         engine: &Arc<dyn P384Engine>,

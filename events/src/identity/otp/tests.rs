@@ -54,7 +54,7 @@ proptest! {
     }
 }
 
-/// Seals and signs again what was changed, as a station could.
+/// Signs a modified record again, as a station could.
 fn signed_again(mut bytes: [u8; RECORD_BYTES]) -> OtpRecord {
     let signature = station().sign(&signed_message(&bytes));
     bytes[SIGNED_BYTES..].copy_from_slice(signature.as_bytes());
@@ -130,7 +130,7 @@ fn rule_21_a_record_of_a_station_that_is_not_certified_is_refused() {
     let record = OtpRecord::seal(&params, &seed(1), &honest_board(), &rogue).unwrap();
     let unknown = OtpError::UnknownStation(rogue.public().station_id());
     assert_eq!(open(&record, &honest_board()).unwrap_err(), unknown);
-    // It may write an honest station's name, but not its signature.
+    // It can claim a legitimate station's id, but cannot forge its signature.
     let mut bytes = *record.as_bytes();
     bytes[8..12].copy_from_slice(station().public().station_id().as_bytes());
     assert_eq!(open(&OtpRecord(bytes), &honest_board()).unwrap_err(), OtpError::Signature);

@@ -1,4 +1,4 @@
-//! Finds the codes that a person may have meant, if the typed one has one mistake.
+//! Suggests corrections for an activation code with a single typo.
 
 use super::{ActivationCode, CODE_SYMBOLS, of_usual_width, read_symbol};
 use zeroize::Zeroizing;
@@ -9,12 +9,12 @@ const ONE_MISSING: usize = SYMBOLS - 1;
 const ONE_TOO_MANY: usize = SYMBOLS + 1;
 /// Stands for a letter that no code has.
 const UNREADABLE: u8 = 32;
-/// More codes than are ever found, so that their list does not move in memory.
+/// More than the number of candidates can ever be, so that their list is never reallocated.
 const FOUND_MAX: usize = 64;
 
 impl ActivationCode {
-    /// The codes that differ from `text` by one wrong, missing or additional letter, or by two neighbours that changed
-    /// places. There are at most some dozens, and none of them needs to exist.
+    /// The codes that differ from `text` by one wrong, missing or extra letter, or by a swap of adjacent letters. There
+    /// are at most a few dozen, and they may never have been issued.
     #[must_use]
     pub fn corrections_of(text: &str) -> Vec<ActivationCode> {
         let (mut typed, mut count) = (Zeroizing::new([UNREADABLE; SYMBOLS + 1]), 0);
@@ -57,7 +57,7 @@ impl ActivationCode {
     }
 }
 
-/// None if they do not add up.
+/// `None` if the check symbol is wrong.
 fn of_symbols(symbols: &[u8; SYMBOLS]) -> Option<ActivationCode> {
     let code = ActivationCode { symbols: std::array::from_fn(|i| symbols[i]) };
     let adds_up =

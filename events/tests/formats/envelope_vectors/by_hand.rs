@@ -1,5 +1,5 @@
-//! The derivations and ciphers of `docs/protocol.md` from the bare crates, without the code under test: they give the
-//! values in between, and prove by opening the messages that these are the right ones.
+//! Reimplements the derivations and ciphers of `docs/protocol.md` on the underlying crates, without the code under
+//! test. It computes the intermediate values, and confirms them by decrypting the messages.
 
 use aes_gcm::aead::{Aead, KeyInit, Nonce, Payload};
 use events::vocabulary::shared::Suite;

@@ -1,8 +1,8 @@
-//! Test vectors of how device and cluster speak: `vectors/envelope.json`, from inputs to bytes.
+//! Test vectors for the wire protocol between device and cluster: `vectors/envelope.json`, from inputs to bytes.
 //!
-//! They are what an agent in another language is checked against, and the golden bytes of the wire.
-//! `MUSTER_WRITE_VECTORS=1 cargo nextest run -p events envelope_vectors` writes the file if it is missing and never
-//! touches one that is there: changed bytes mean a new version of the protocol.
+//! They are the protocol's golden bytes, and the conformance vectors for agents in other languages.
+//! `MUSTER_WRITE_VECTORS=1 cargo nextest run -p events envelope_vectors` writes the file if it is missing, but never
+//! overwrites it: changed bytes need a new protocol version.
 
 #![allow(clippy::disallowed_methods, reason = "a test that keeps its vectors; the library touches no file")]
 
@@ -31,7 +31,7 @@ fn bytes(value: &Value) -> Vec<u8> {
     HEXLOWER.decode(value.as_str().unwrap().as_bytes()).unwrap()
 }
 
-/// What an epoch's grant says, without a license.
+/// The grant for an epoch, without a license.
 fn grant(epoch: &Epoch) -> GrantBody {
     GrantBody {
         epoch: epoch.binding.epoch,

@@ -1,4 +1,4 @@
-//! Epochs and what is said in them: secrets, resume, heartbeats, verdicts.
+//! Vectors for sessions: secrets, resume, heartbeats and verdicts.
 
 use super::activation::{self, Sealed};
 use super::by_hand::{self, hkdf, sha384};
@@ -26,7 +26,7 @@ pub struct Epoch {
     pub secret: ResumptionSecret,
 }
 
-/// Of the boot that speaks and of an offline one before it, newest first.
+/// One body from the current boot and one from an earlier offline boot, newest first.
 fn spooled() -> [SpooledBody; 2] {
     let body = |boot_count, number, made| SpooledBody {
         boot_count,
@@ -135,7 +135,7 @@ impl Epoch {
     }
 }
 
-/// What a verdict may ask for.
+/// A sample command for a verdict.
 pub fn directive() -> Directive {
     let id = DirectiveId { generation: GENERATION, index: 5_000, ordinal: 2 };
     Directive { id, kind: OperationKind::Restrict, expires: Timestamp::from_millis(1_800_000_000_000) }
@@ -164,7 +164,7 @@ pub fn resume(sealed: &Sealed) -> Value {
     resume_vector(sealed, resume_head(), None)
 }
 
-/// Of an agent that reads the spread.
+/// A resume by an agent that supports the login jitter window.
 pub fn resume_with_spread(sealed: &Sealed) -> Value {
     let offered = SuiteSet::ALL.with_abilities(SPREADS_LOGINS);
     resume_vector(sealed, ResumeHead { offered, client_nonce: [0x68; 16], ..resume_head() }, Some(588_235))
@@ -200,7 +200,7 @@ fn resume_vector(sealed: &Sealed, head: ResumeHead, spread_millis: Option<u32>) 
     })
 }
 
-/// A sealed answer to `request`, opened by hand.
+/// An encrypted reply to `request`, decrypted by the independent implementation.
 pub fn answer_vector(
     key: &[u8],
     request: &[u8],

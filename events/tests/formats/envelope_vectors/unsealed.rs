@@ -1,4 +1,5 @@
-//! What no session is needed for: refusals, tamper report; and what only nodes compute: code digest, wrapping.
+//! Vectors that need no session (refusals, tamper report), and those that only nodes compute (code digest, key
+//! wrapping).
 
 use super::by_hand::{self, hkdf};
 use super::hex;

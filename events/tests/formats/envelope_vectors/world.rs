@@ -1,4 +1,4 @@
-//! The inputs of the vectors: constant bytes, each secret another one, so that a mix-up shows.
+//! The constant inputs of the vectors. Every secret is different, so that a mix-up changes the output.
 
 use events::envelope::Ticket;
 use events::identity::key::{DeviceSeed, SigningKey};
@@ -20,7 +20,7 @@ pub const CODE_KEY: [u8; 32] = [0x3a; 32];
 pub const LOT_SECRET: [u8; 32] = [0x52; 32];
 pub const GENERATION: u32 = 1;
 
-/// "Randomness" that is one byte, over and over: what is sealed with it is the same each time.
+/// A fake random number generator that repeats one byte, which makes encryption deterministic.
 pub struct Constant(pub u8);
 
 impl TryRng for Constant {
