@@ -1,4 +1,4 @@
-//! `muster authorizer`: a forward-auth sidecar that lets only terminals that may play reach a service.
+//! `muster authorizer`: a forward-auth sidecar that admits only authorized terminals to a service.
 //!
 //! ```text
 //!   config     the settings

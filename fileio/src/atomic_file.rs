@@ -1,7 +1,7 @@
-//! Writes a file so that a reader finds the old or the new contents, also after a power cut at any moment.
+//! Atomic file writes: a reader sees either the old or the new contents, even after a power cut at any moment.
 //!
 //! ```text
-//!   write a temporary file beside it ─▶ fsync it ─▶ give it the name ─▶ fsync the folder
+//!   write a temporary file in the same directory ─▶ fsync it ─▶ rename or link it ─▶ fsync the directory
 //! ```
 
 use std::ffi::OsString;
@@ -10,12 +10,12 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Replaces the file at `path`, which only one process writes at a time.
+/// Atomically replaces the file at `path`. Only one process may write it at a time.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     NewFile::beside(path, mode)?.with(bytes)?.replace()
 }
 
-/// A file that does not have its name yet. Dropping it deletes it.
+/// A temporary file that has not been moved to its final path yet. It is deleted when dropped.
 #[must_use]
 pub struct NewFile {
     file: File,
@@ -42,7 +42,7 @@ impl NewFile {
     fn open(path: &Path, suffix: &str, mode: u32) -> io::Result<Self> {
         let name = path.file_name().ok_or_else(|| io::Error::other("the path has no file name"))?;
         let temporary = path.with_file_name(OsString::from_iter([".".as_ref(), name, suffix.as_ref()]));
-        // What an earlier process left may have another mode, or be a link.
+        // A leftover from an earlier process may have another mode, or be a link.
         match fs::remove_file(&temporary) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -50,7 +50,7 @@ impl NewFile {
         let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
         let new = NewFile { file, temporary, path: path.to_owned(), is_renamed: false };
         crate::owner::preserve(&new.file, path);
-        // The umask may have removed rights that the file's readers need.
+        // The umask may have removed permissions that the file's readers need.
         if new.file.metadata()?.mode() & mode != mode {
             new.file.set_permissions(Permissions::from_mode(mode))?;
         }
@@ -79,7 +79,7 @@ impl NewFile {
         sync_folder_of(&self.path)
     }
 
-    /// Gives the file its name, or fails with [`ErrorKind::AlreadyExists`] if another file has it.
+    /// Moves the file to its final path, or fails with [`ErrorKind::AlreadyExists`] if that path exists.
     pub fn create(self) -> io::Result<()> {
         self.file.sync_all()?;
         match fs::hard_link(&self.temporary, &self.path) {
@@ -108,7 +108,7 @@ pub fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Makes the name of `path` durable.
+/// Makes the directory entry of `path` durable.
 pub fn sync_folder_of(path: &Path) -> io::Result<()> {
     File::open(folder_of(path))?.sync_all()
 }

@@ -1,13 +1,13 @@
-//! Small files, as nodes, agent, factory and commands all write and read them.
+//! Helpers for reading and writing small files, shared by nodes, the agent, the factory tools and the command line.
 //!
-//! | module | job |
+//! | Module | Purpose |
 //! |---|---|
 //! | [`atomic_file`] | writes a file so that it is complete or absent after a power cut |
-//! | [`text_file`] | reads a text that a person saved, in any usual encoding |
-//! | [`toml_text`] | parses a configuration, and says where its mistake is |
+//! | [`text_file`] | reads a user-written text file in any common encoding |
+//! | [`toml_text`] | parses a configuration, and reports the location of an error |
 //!
-//! A node's data directory and the agent's state are not written here. They go through `Disk` and `Flash`, whose
-//! tests cut the power between any two steps.
+//! A node's data directory and the agent's state are not written here. They go through `Disk` and `Flash`, whose tests
+//! simulate a power cut between any two steps.
 
 pub mod atomic_file;
 pub mod owner;

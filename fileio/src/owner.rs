@@ -5,7 +5,8 @@ use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::Path;
 
-/// Gives a file that root has just created at `path` to the owner of its directory. Files of other users stay as they are.
+/// Changes the owner of a file that root has just created at `path` to the owner of its directory. Files of other users
+/// are unchanged.
 pub fn inherit(file: &File, path: &Path) {
     if let (Ok(own), Ok(folder)) = (file.metadata(), fs::metadata(folder_of(path)))
         && own.uid() == 0

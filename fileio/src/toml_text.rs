@@ -1,10 +1,10 @@
-//! Parses a configuration that a person wrote in TOML. An error names line, column and field. It does not repeat the
-//! line, which may hold a password.
+//! Parses a user-written TOML configuration. An error gives the line, column and field. It does not quote the line,
+//! which may contain a password.
 
 use events::text::with_plain_signs;
 use serde::de::DeserializeOwned;
 
-/// Where a text is wrong, and what was expected. Lines and columns count from 1.
+/// The location and cause of a parse error. Lines and columns count from 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TomlError {
     pub line: usize,
@@ -14,13 +14,13 @@ pub struct TomlError {
     pub why: String,
 }
 
-/// The value in `text`. Blanks and quotation marks of a web page or a word processor count as plain ones.
+/// Parses `text`. Typographic spaces and quotation marks from a web page or a word processor are treated as ASCII ones.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
     toml::from_str(text)
         .or_else(|error| toml::from_str(&with_plain_signs(text)).map_err(|_| TomlError::new(text, &error)))
 }
 
-/// The line of a field, of its table if the field is not written, or 1.
+/// The line number of a field. Falls back to the line of its table, and then to 1.
 pub fn line_of(text: &str, field: &str) -> usize {
     let mut table_line = 1;
     for (number, (table, line)) in (1..).zip(lines_in_tables(text)) {
@@ -97,7 +97,7 @@ fn key_of(line: &str) -> Option<&str> {
     bare_name(line.split_once('=')?.0)
 }
 
-/// A text is repeated only if it looks like a name: it may be a secret in the wrong place.
+/// Errors quote a text only if it looks like a name, because it may be a misplaced secret.
 fn bare_name(text: &str) -> Option<&str> {
     let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     Some(text.trim()).filter(|name| !name.is_empty() && name.bytes().all(is_bare))

@@ -1,4 +1,4 @@
-//! The text files of this crate: a first line that names the kind of file, lines for people, then PEM (RFC 7468).
+//! ASCII-armored files: a first line that names the kind of file, a human-readable note, then PEM (RFC 7468).
 //!
 //! ```text
 //! muster station key v1
@@ -6,8 +6,8 @@
 //! -----BEGIN PRIVATE KEY-----
 //! ```
 //!
-//! Keys are PKCS #8 and SubjectPublicKeyInfo, so that other tools and an HSM can read them. The first line prevents
-//! that a key is used for another purpose.
+//! Keys are PKCS #8 and SubjectPublicKeyInfo, so that other tools and an HSM can read them. The first line prevents a
+//! key from being used for another purpose.
 
 use data_encoding::BASE64;
 use events::armored::{self, ArmoredError};
@@ -72,7 +72,7 @@ impl Kind {
     }
 }
 
-/// Text of a private key.
+/// Encodes a private key as armored text.
 #[must_use]
 pub fn signing_key_text(kind: Kind, note: &str, key: &SigningKey) -> Zeroizing<String> {
     #[allow(clippy::expect_used, reason = "a signing key is a scalar of the curve, which PKCS #8 can hold")]
@@ -91,7 +91,7 @@ pub fn signing_key(kind: Kind, path: &Path, text: &[u8]) -> Result<SigningKey, A
     SigningKey::from_bytes(&scalar).map_err(|_| damaged())
 }
 
-/// Text of a public key.
+/// Encodes a public key as armored text.
 #[must_use]
 pub fn public_key_text(kind: Kind, note: &str, key: &PublicKey) -> String {
     #[allow(clippy::expect_used, reason = "a public key is a point of the curve, which SPKI can hold")]
@@ -109,7 +109,7 @@ pub fn public_key(kind: Kind, path: &Path, text: &[u8]) -> Result<PublicKey, Arm
     PublicKey::from_bytes(point.to_sec1_point(false).as_bytes()).map_err(|_| damaged())
 }
 
-/// Text of other bytes.
+/// Encodes arbitrary bytes as armored text.
 #[must_use]
 pub fn encode_bytes(kind: Kind, note: &str, bytes: &[u8]) -> String {
     let label = kind.label();
@@ -123,7 +123,7 @@ pub fn encode_bytes(kind: Kind, note: &str, bytes: &[u8]) -> String {
     text
 }
 
-/// The bytes in a text that [`encode_bytes`] made.
+/// Decodes the output of [`encode_bytes`].
 pub fn decode_bytes(kind: Kind, path: &Path, text: &[u8]) -> Result<Vec<u8>, ArmorError> {
     contents(kind, path, text).map(|bytes| bytes.to_vec())
 }

@@ -26,7 +26,7 @@ pub const UPDATE_PUBLIC_FILE: &str = "update.pub";
 pub const KEYRING_FILE: &str = "keyring.json";
 pub const CLUSTER_PUBLIC_FILE: &str = "cluster.public.json";
 
-/// Why keys were not made or read, and what to do.
+/// An error from creating or loading keys.
 #[derive(Debug, thiserror::Error)]
 pub enum CeremonyError {
     #[error(transparent)]

@@ -1,8 +1,7 @@
 //! Activation codes: issues them into a file of mode 0600, and reads lists of codes to void.
 //!
-//! Plain codes are only in that file, on the sold product, and in the request to the cluster's API, which stores
-//! keyed digests. The file also has what each code grants, so that a cluster that gets the codes later gets the same
-//! terms.
+//! Plaintext codes exist only in that file, on the sold product, and in the request to the cluster's API, which stores
+//! keyed digests. The file also records each code's terms, so that a later import into a cluster uses the same terms.
 
 use crate::files::{self, FileError};
 use crate::table::{self, Row, TableError};
@@ -27,7 +26,7 @@ const ENTITLEMENTS_MAX: usize = 32;
 /// Separates entitlements in one cell.
 const ENTITLEMENT_SEPARATOR: &str = ",";
 
-/// Codes of one issue.
+/// One batch of issued codes.
 #[derive(Debug)]
 pub struct IssuedCodes {
     pub batch: CodeBatchId,
@@ -46,7 +45,7 @@ pub enum TopUpKind {
     SamePlan,
 }
 
-/// What each code of an issue grants, and who sells it.
+/// The plan that each code of a batch grants, and its reseller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaleTerms {
     pub plan: Plan,
@@ -62,7 +61,7 @@ pub struct VoidOrder {
     pub reason: String,
 }
 
-/// Why codes were not issued or read, and what to do. It never contains a part of a code.
+/// An error from issuing or reading codes. It never contains any part of a code.
 #[derive(Debug, thiserror::Error)]
 pub enum CodesError {
     #[error(transparent)]
@@ -185,7 +184,7 @@ fn sold_in(row: &Row) -> Result<SaleTerms, RowError> {
     })
 }
 
-/// A number as pandas writes it once a cell of its column was empty: `3600.0`.
+/// Strips the fraction that pandas adds to integers if their column has an empty cell: `3600.0`.
 fn whole(number: &str) -> &str {
     number.strip_suffix(".0").unwrap_or(number)
 }
@@ -251,7 +250,7 @@ impl IssuedCodes {
         Ok(files::create_secret(path, &bytes)?)
     }
 
-    /// Reads the file of one issue.
+    /// Reads the file of one batch.
     pub fn read_csv(path: &Path) -> Result<Self, CodesError> {
         let mut issued: Option<IssuedCodes> = None;
         let mut seen = UniqueCodeReader::default();

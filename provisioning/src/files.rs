@@ -20,7 +20,7 @@ const PUBLIC_FILE: u32 = 0o644;
 const SECRET_FOLDER: u32 = 0o700;
 const OTHERS: u32 = 0o077;
 
-/// Why a file could not be written or read, and what to do.
+/// An error from reading or writing a file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     #[error("{path} exists and is never overwritten: move it first, or choose another path")]
@@ -44,7 +44,7 @@ pub enum FileError {
     Io { doing: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// Makes a directory for secrets (mode 0700), or checks that an existing one is closed to others.
+/// Creates a directory for secrets (mode 0700), or checks that other users cannot access an existing one.
 pub fn secret_folder(path: &Path) -> Result<(), FileError> {
     match fs::metadata(path) {
         Ok(found) => {
@@ -98,8 +98,8 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     Ok(bytes)
 }
 
-/// Reads a file of secrets with `parse`, and then checks that nobody but its owner can. A public file in the place of a
-/// secret one is thus refused as the wrong file.
+/// Reads a secret file with `parse`, and then checks that only its owner can read it. In this order, a public file that
+/// is passed by mistake is reported as the wrong file.
 pub fn load_secret<T, E: From<FileError>>(
     path: &Path,
     parse: impl FnOnce(&[u8]) -> Result<T, E>,

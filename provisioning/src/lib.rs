@@ -1,15 +1,18 @@
-//! The tools of the factory and of sales: keys, lots, stations, OTP burning, manifests, activation codes.
+//! Factory and sales tools: keys, lots, stations, OTP provisioning, manifests and activation codes.
 //!
 //! ```text
 //!   ceremony ──▶ factory key ──▶ lot ──▶ lot.firmware.json ─────────────▶ the lot's firmware, its stations
 //!       │                         │
-//!       └──▶ keyring ──▶ nodes    └──▶ certificate ──▶ station ──▶ otp: terminals, burned once
+//!       └──▶ keyring ──▶ nodes    └──▶ certificate ──▶ station ──▶ otp: terminals, provisioned once
 //!       └──▶ cluster.public.json ─────────────────────────┘  └──▶ manifest ──▶ `muster manifest import`
 //!
 //!   codes ──▶ one CSV file ──▶ sold products, and the cluster's API
 //! ```
 //!
-//! A station is offline: it uses only its folder and the connected terminal. Callers pass in the randomness
+//! To *burn* is to write one-time programmable memory. Identifiers also use the word for provisioning a unit as a
+//! whole.
+//!
+//! A station is offline: it uses only its directory and the connected terminal. Callers pass in the randomness
 //! (`rand_core::CryptoRng`) and the time ([`events::time::Timestamp`]). Only `files` writes files.
 
 pub mod armor;

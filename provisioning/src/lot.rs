@@ -1,4 +1,4 @@
-//! Lots: the factory's decisions about a batch of devices, and the stations that may burn them.
+//! Creates lots (production batches), and certifies the stations that may provision them.
 //!
 //! ```text
 //!   <lots>/<lot id>/lot.firmware.json          secret: part of the lot's firmware, and for its stations
@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Everything about a lot is in its firmware file, which is replaced when a station is certified. Firmware that was
-//! built before a station was certified cannot open that station's records.
+//! built before a station was certified does not accept that station's records.
 
 use crate::armor::{self, ArmorError, Kind};
 use crate::files::{self, FileError};
@@ -29,7 +29,7 @@ pub struct Lot {
     firmware: LotFirmware,
 }
 
-/// Why a lot is not created, read or changed, and what to do.
+/// An error from creating, loading or changing a lot.
 #[derive(Debug, thiserror::Error)]
 pub enum LotError {
     #[error(transparent)]
@@ -77,8 +77,8 @@ impl Lot {
         Ok(Lot { folder, firmware })
     }
 
-    /// Certifies a station for `quota` units until `until`; a new certificate replaces an earlier one of the same
-    /// station, and its quota counts all units that the station ever burned.
+    /// Certifies a station for `quota` units until `until`. A new certificate replaces the station's earlier one, and
+    /// its quota includes all units that the station has ever provisioned.
     pub fn certify(
         &mut self,
         factory: &FactoryKey,

@@ -1,12 +1,12 @@
-//! Manifest files bring burned units from a station to a cluster. They are signed, and each entry is encrypted, so they
-//! need no further protection.
+//! Manifest files carry provisioned units from a station to a cluster. They are signed, and each entry is encrypted, so
+//! they need no further protection.
 
 use crate::armor::{self, ArmorError, Kind};
 use crate::files::{self, FileError};
 use events::identity::manifest::{Manifest, ManifestError};
 use std::path::{Path, PathBuf};
 
-/// Why a file is not a manifest, and what to do.
+/// An error from loading a manifest file.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestFileError {
     #[error(transparent)]

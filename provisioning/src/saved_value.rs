@@ -1,5 +1,5 @@
-//! Checks component values that somebody saved or copied, before anything is burned. If the terminal itself reads
-//! another value, the burned record is useless and cannot be corrected.
+//! Validates component values that a user saved or copied, before provisioning. If the terminal itself reads a
+//! different value, its OTP record is useless and cannot be corrected.
 
 use events::vocabulary::shared::ComponentKind;
 
@@ -27,11 +27,11 @@ pub enum UnlikelyValue {
 
 /// Words before a value, as programs and stickers print them.
 const LABELS: [&str; 9] = ["serial", "sn", "s/n", "no", "number", "address", "cid", "uid", "id"];
-/// What people put around a value.
+/// Pairs of characters that users put around a value.
 const QUOTE_PAIRS: [(char, char); 6] =
     [('"', '"'), ('\'', '\''), ('`', '`'), ('(', ')'), ('[', ']'), ('<', '>')];
 
-/// Refuses text that people and their programs add to a value. Bytes from a chip are accepted unchanged.
+/// Rejects artifacts that users and their tools add to a value. Raw bytes from a chip are accepted unchanged.
 pub fn check(kind: ComponentKind, value: &[u8]) -> Result<(), UnlikelyValue> {
     let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
     if marks.iter().any(|mark| value.starts_with(mark)) || is_wide(value) {
@@ -64,7 +64,7 @@ pub fn check(kind: ComponentKind, value: &[u8]) -> Result<(), UnlikelyValue> {
     rules.into_iter().find(|(broken, _)| *broken).map_or(Ok(()), |(_, why)| Err(why))
 }
 
-/// Names for all that is unusual in a value; none if [`check`] accepts it. Stations store these names.
+/// Names each formatting anomaly of a value; empty if [`check`] accepts it. Stations store these names.
 pub(crate) fn spelling(kind: ComponentKind, value: &[u8]) -> Vec<&'static str> {
     let Err(why) = check(kind, value) else { return Vec::new() };
     let name = match why {

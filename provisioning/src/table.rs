@@ -18,7 +18,8 @@ use events::text::{bare, is_blank, trim};
 use std::borrow::Cow;
 use zeroize::Zeroizing;
 
-/// Without it a spreadsheet reads UTF-8 in the code page of its system. Programs read it into the first column's name.
+/// Without a BOM, spreadsheets read UTF-8 in the system code page. Other programs may treat it as part of the first
+/// column's name.
 pub const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
@@ -32,7 +33,7 @@ pub struct Row {
     cells: Vec<Zeroizing<String>>,
 }
 
-/// Why a text is not a table, and what to do.
+/// An error from parsing a table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
     #[error(
@@ -74,7 +75,7 @@ impl Row {
         self.cells.get(column).map_or("", |cell| cell.as_str())
     }
 
-    /// The cell as one line, which is all that the log keeps of a text: a line break or a tab in it is a blank.
+    /// The cell as a single line, because the log stores only single-line text. Line breaks and tabs become spaces.
     #[must_use]
     pub fn one_line(&self, column: usize) -> String {
         self.cell(column).replace(['\n', '\t'], " ")
@@ -133,10 +134,10 @@ fn find_head(text: &str, columns: &[&str]) -> Result<Header, TableError> {
     Err(TableError::NoHead { columns: columns.iter().map(|column| (*column).to_owned()).collect() })
 }
 
-/// One line of a CSV text, or several if a quoted cell goes on.
+/// One CSV record. It spans several lines if a quoted cell contains line breaks.
 struct Record<'a> {
     line: usize,
-    /// As it is written.
+    /// The raw text.
     text: &'a str,
     cells: Vec<Zeroizing<String>>,
 }
@@ -209,7 +210,7 @@ fn is_comment(line: &str) -> bool {
     rest.is_some_and(|rest| rest.chars().next().is_none_or(is_blank))
 }
 
-/// `Term seconds` is `term_seconds`.
+/// Normalizes a column name: `Term seconds` becomes `term_seconds`.
 fn name_of(cell: &str) -> String {
     bare(cell).to_lowercase().replace([' ', '-'], "_")
 }
@@ -243,8 +244,8 @@ impl<'a> LineCounter<'a> {
     }
 }
 
-/// A text as a cell that a spreadsheet shows unchanged: a text that looks like a formula gets an apostrophe before
-/// it. [`read`] removes it again.
+/// Escapes a cell against formula injection: text that looks like a formula gets a leading apostrophe, which [`read`]
+/// removes again.
 #[must_use]
 pub fn shown(text: &str) -> Cow<'_, str> {
     if is_formula(text) { Cow::Owned(format!("'{text}")) } else { Cow::Borrowed(text) }

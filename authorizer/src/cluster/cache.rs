@@ -1,8 +1,8 @@
-//! The state on disk, so that an authorizer serves after a restart while the cluster is down.
+//! The on-disk cache, which lets an authorizer serve after a restart while the cluster is down.
 //!
-//! `keys.json` holds the keys. `devices.log` holds pages of the feed, one on each line after its CRC-32C. It begins with a
-//! listing of all devices, and is rewritten when it has grown to twice that size. Any prefix of it is a consistent state.
-//! A separate thread writes both files, so a slow disk does not delay a revocation.
+//! `keys.json` contains the keys. `devices.log` contains pages of the feed, one per line, each preceded by its CRC-32C.
+//! It begins with a full listing of devices, and is compacted when it has grown to twice that size. Any prefix of it is
+//! a consistent state. A separate thread writes both files, so a slow disk does not delay a revocation.
 
 use crate::decision::{Authorizer, KeySet};
 use anyhow::{Context as _, Result, bail};
@@ -54,7 +54,7 @@ struct Shared {
 }
 
 impl Cache {
-    /// Locks the folder, and loads what it holds into the authorizer. Damaged files are replaced from the cluster.
+    /// Locks the directory, and loads its contents into the authorizer. Damaged files are replaced from the cluster.
     pub fn open(dir: &Path, cluster: ClusterId, authorizer: Arc<Authorizer>) -> Result<Self> {
         let advice = || format!("cannot use {} for the cache; set `state_dir` or --state-dir", dir.display());
         DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(advice)?;
@@ -85,7 +85,7 @@ impl Cache {
         Ok(Cache { cluster, cursor, shared, writer: Some((sender, thread)) })
     }
 
-    /// Where the loaded state ends.
+    /// The feed cursor of the loaded state.
     #[must_use]
     pub fn cursor(&self) -> Option<String> {
         self.cursor.clone()
@@ -97,7 +97,7 @@ impl Cache {
         self.shared.failures.clone()
     }
 
-    /// They are written with the next page.
+    /// Queues the keys to be written with the next page.
     pub fn store_keys(&self, keys: AuthorizerKeys) {
         *self.shared.keys.lock() = Some(keys);
     }
@@ -167,7 +167,7 @@ struct Writer {
     shared: Arc<Shared>,
     /// None if the file must be rewritten first, as after each start.
     log: Option<Log>,
-    /// When the last page was received that was written, or that failed to be.
+    /// The receive time of the last page for which a write was attempted.
     written: Timestamp,
 }
 

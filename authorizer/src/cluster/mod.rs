@@ -38,7 +38,7 @@ impl Follower {
         cache: Option<Cache>,
     ) -> Self {
         let cursor = cache.as_ref().and_then(Cache::cursor);
-        // With the short timeouts of pages, a node that hangs delays a revocation less.
+        // Feed requests use short timeouts, so that a hung node delays a revocation less.
         Follower {
             api: api.clone().for_pages(),
             cluster,
@@ -95,7 +95,7 @@ pub async fn rotate_keys(api: &Api, request: &RotateAuthorizerKeys) -> Result<Do
     api.post("/v1/authorizer/keys/rotate", request).await.map_err(explain)
 }
 
-/// Sends a usage report. A report that fails is not sent again: an attack that goes on is in the next one.
+/// Sends a usage report. A failed report is not retried, because an ongoing attack appears in the next one.
 pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt> {
     api.post("/v1/authorizer/usage", report).await.map_err(explain).context("sending a usage report")
 }

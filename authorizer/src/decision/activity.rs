@@ -1,4 +1,5 @@
-//! What one device does at this authorizer: its sessions, its request rate, and the networks that it is used from.
+//! Tracks one device's activity at this authorizer: its sessions, its request rate, and the networks that it is used
+//! from.
 
 use super::network::Network;
 use super::rate::Bucket;
@@ -18,11 +19,11 @@ pub(super) struct Activity {
     pub requests: Bucket,
     pub sessions: Vec<Session>,
     networks: Vec<NetworkUse>,
-    /// Since when the device is in use without a long pause.
+    /// The start of the current period of use without a long pause.
     pub since: u32,
     /// Few devices have any, so this is allocated on demand.
     pub violations: Option<Box<Violations>>,
-    /// Of a bound device: the first and the last report window of its current violations.
+    /// For a device with a hardware key: the first and the last report window of its current violations.
     pub violating: Option<(u32, u32)>,
 }
 
@@ -33,7 +34,7 @@ pub(super) struct Session {
     pub app: u8,
     /// A keyed hash of the last access token whose signature was verified, so that it is verified only once.
     pub token: u64,
-    /// The same of the token before it, which a player goes on using for the URLs that it has already.
+    /// The hash of the previous token, which a player keeps using for URLs that it already has.
     pub previous_token: u64,
     pub lease: u32,
     /// When that token was issued.
@@ -62,8 +63,8 @@ impl Activity {
         self.sessions.iter().any(|session| session.token == token || session.previous_token == token)
     }
 
-    /// Records the use of a session. An unknown one needs a free place, or that of a session that is idle or whose license
-    /// token is superseded. Returns false if there is none.
+    /// Records the use of a session. A new session needs a free slot, or evicts a session that is idle or whose license
+    /// token is superseded. Returns false if no slot is available.
     pub(super) fn admit(&mut self, session: Session, limit: SessionLimit, min_lease: u32) -> bool {
         let now = session.used;
         if self.sessions.iter().all(|known| known.used.abs_diff(now) > PAUSE_SECONDS) {

@@ -1,4 +1,4 @@
-//! The check of one request to the service.
+//! Authorizes one request to the protected service.
 
 use super::activity::{Activity, Session};
 use super::devices::Licensed;
@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A request may pass.
+/// The result for an allowed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Allowed {
     pub device: DeviceId,
@@ -91,7 +91,7 @@ impl Authorizer {
         if activity.admit(session, limit, min_lease) {
             return Ok(());
         }
-        // A copy whose license token is superseded runs out by itself, and must not count against the owner.
+        // A clone with a superseded license token expires by itself, and must not count against the owner.
         if session.lease >= min_lease {
             let violations = activity.violations(&session);
             violations.sessions = violations.sessions.saturating_add(1);
@@ -100,7 +100,7 @@ impl Authorizer {
         enforce(limit.mode, Refusal::TooManySessions)
     }
 
-    /// Without a fixed list, a copy could get more sessions by inventing apps.
+    /// Without a fixed list, a clone could get more sessions by inventing apps.
     pub(super) fn app_number(&self, app: &AppName) -> Result<u8, Refusal> {
         (0..)
             .zip(&self.config.apps)

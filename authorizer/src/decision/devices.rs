@@ -1,4 +1,4 @@
-//! The authorizer's copy of who may play.
+//! The authorizer's local replica of the device table, which says which devices may play.
 
 use super::activity::Activity;
 use super::refusal::Refusal;
@@ -40,7 +40,7 @@ pub(super) struct Device {
     plan: u32,
     min_lease_to_open: u32,
     min_lease_to_continue: u32,
-    /// The listing in progress has not contained it yet.
+    /// The listing in progress has not included this device yet.
     is_unlisted: bool,
     pub hardware_key: Option<Box<HardwareKey>>,
     pub activity: Option<Box<Activity>>,
@@ -64,7 +64,7 @@ impl Default for Device {
     }
 }
 
-/// What a verified token says: the device had this license at this log time.
+/// The claim of a verified token: the device had this license at this log time.
 #[derive(Clone, Copy)]
 pub(super) struct Licensed {
     pub license: LicenseId,
@@ -72,13 +72,13 @@ pub(super) struct Licensed {
     pub as_of: Timestamp,
 }
 
-/// A device may play.
+/// The authorization of a device that may play.
 pub(super) struct Standing {
-    /// None if the token is newer than the table, so that its own plan counts.
+    /// `None` if the token is newer than the table, in which case the token's plan applies.
     pub plan: Option<Arc<AuthorizedPlan>>,
     pub may_open: bool,
     pub may_continue: bool,
-    /// Sessions with a lower lease give way to others.
+    /// Sessions with a lower lease counter can be evicted.
     pub min_lease: u32,
 }
 
@@ -99,7 +99,7 @@ impl DeviceTable {
         self.shards[usize::from(device.as_bytes()[0])].lock()
     }
 
-    /// Locks one after the other.
+    /// Locks the shards one at a time.
     pub(super) fn shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
         self.shards.iter().map(Mutex::lock)
     }
@@ -116,7 +116,7 @@ impl DeviceTable {
         Timestamp::from_millis(self.as_of.load(Ordering::Acquire))
     }
 
-    /// During a listing of all devices, the earlier state still answers for those that it has not reached.
+    /// Applies a page. During a full listing, devices that it has not reached yet keep their earlier state.
     pub(super) fn apply(&self, page: &AuthorizationPage) {
         let mut is_listing = self.is_listing.lock();
         self.lost_periods.write().clone_from(&page.lost_periods);
@@ -197,14 +197,15 @@ impl DeviceTable {
 
     /// Decides whether a device may play with this token.
     ///
-    /// The cluster issues a license token only for an active license. So a token that is newer than the table overrules what
-    /// the table says about the license, and a terminal that was activated a moment ago is served at once. It never overrules
-    /// a restriction of the device itself. A token from a period that a restore has lost proves an activation or a renewal.
+    /// The cluster issues a license token only for an active license. A token that is newer than the table therefore
+    /// overrides the table's license state, so a newly activated terminal is served at once. A token never overrides a
+    /// restriction of the device itself. A token from a period that was lost in a restore proves an activation or a
+    /// renewal.
     pub(super) fn standing(&self, device: Option<&Device>, token: Licensed) -> Result<Standing, Refusal> {
         let unknown = Device::default();
         let device = device.unwrap_or(&unknown);
         let is_same_license = device.license == token.license;
-        // A license token has whole seconds. If the table has never seen the license, doubt favors the customer.
+        // Token times have whole seconds. If the table has never seen the license, round in the customer's favor.
         let is_newer = token.as_of.plus_millis(if is_same_license { 0 } else { 999 }) > self.as_of();
         match device.refusal {
             None if is_same_license || !is_newer => {

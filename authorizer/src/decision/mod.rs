@@ -1,8 +1,8 @@
-//! The decisions of an authorizer. Time and randomness are arguments, and nothing here uses a file or the network.
+//! The authorizer's decision logic. It is pure: time and randomness are arguments, and it uses no files or network.
 //!
 //! Invariants:
-//! - Nothing is charged to a device before its proof or its access token was verified.
-//! - Memory is bounded by the fleet and by constants, whatever clients send.
+//! - Nothing counts against a device until its proof or its access token has been verified.
+//! - Memory use is bounded by the fleet size and by constants, regardless of what clients send.
 
 mod activity;
 mod attempts;
@@ -52,7 +52,7 @@ pub struct Authorizer {
     pub counters: Counters,
 }
 
-/// Figures for metrics. Violations are counted in both modes.
+/// Counters for metrics. Violations are counted in both modes.
 #[derive(Default)]
 pub struct Counters {
     pub request_violations: AtomicU64,

@@ -21,7 +21,8 @@ pub const NONCE_SECONDS: u32 = 60;
 pub const NONCE_RANDOM_BYTES: usize = 15;
 /// The clock of the issuing authorizer may be this far ahead.
 const CLOCK_SKEW_SECONDS: u32 = 60;
-/// An access token renews its session until this long after its expiry, so that a terminal keeps its session over a night.
+/// An access token can renew its session for this long after its expiry, so that a terminal keeps its session
+/// overnight.
 const RENEWABLE_SECONDS: u32 = 24 * 3_600;
 const MAC_BYTES: usize = 12;
 const BODY_BYTES: usize = NONCE_BYTES - MAC_BYTES;

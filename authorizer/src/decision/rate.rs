@@ -1,4 +1,4 @@
-//! A rate limit with a burst, as the generic cell rate algorithm: one number for each client.
+//! A rate limiter with bursts. It uses the generic cell rate algorithm (GCRA), which stores one number per client.
 
 use events::time::Timestamp;
 
@@ -34,7 +34,7 @@ impl Bucket {
         self.used(rate, now) == 0
     }
 
-    /// Takes one request, if there is room.
+    /// Consumes one request from the bucket. Returns false if the limit is reached.
     pub(super) fn take(&mut self, rate: Rate, now: Timestamp) -> bool {
         let has_room = !self.is_empty(rate, now);
         if has_room {

@@ -8,7 +8,7 @@ pub enum Refusal {
     NoToken,
     InvalidToken,
     TokenExpired,
-    /// The session ended because another terminal with the identity proved that it owns it.
+    /// The session ended because another terminal with the same identity proved that it is the owner.
     TokenSuperseded,
     InvalidNonce,
     NonceExpired,
@@ -40,13 +40,13 @@ impl Refusal {
         self.parts().0
     }
 
-    /// For programs and metrics.
+    /// The machine-readable reason, also used in metrics.
     #[must_use]
     pub const fn reason(self) -> &'static str {
         self.parts().1
     }
 
-    /// For people. It never contains anything that the client sent.
+    /// The human-readable message. It never contains client input.
     #[must_use]
     pub const fn message(self) -> &'static str {
         self.parts().2

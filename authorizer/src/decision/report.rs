@@ -91,8 +91,8 @@ impl Authorizer {
         }
     }
 
-    /// A copy of a bound terminal's memory has its access token, but cannot renew it. So only violations that last longer than
-    /// a token show that the terminal itself takes part.
+    /// A clone of a hardware-bound terminal's memory has its access token, but cannot renew it. Only violations that
+    /// outlast a token therefore show that the terminal itself is involved.
     fn outlasts_a_token(&self, activity: &mut Activity, now: u32) -> bool {
         let longest = self.config.token_lifetime + 2 * self.config.report_interval;
         let going_on = activity.violating.filter(|(_, last)| now.saturating_sub(*last) <= longest);
@@ -129,8 +129,9 @@ impl Authorizer {
         }
     }
 
-    /// Adds the sessions that were used in the window. If they do not fit, whole networks are drawn anew for each report, and
-    /// crowded networks get half of the room. The cluster looks for copies in them, so those of bound devices are left out.
+    /// Adds the sessions that were used in the window. If they do not fit, each report takes a new sample of whole
+    /// networks, and crowded networks get half of the space. The cluster uses the sessions to detect clones, so
+    /// hardware-bound devices are omitted.
     fn sample_sessions(&self, crowds: &Crowds, since: u32, now: u32, into: &mut Vec<ReportedSession>) {
         let room = (SESSIONS_MAX - SUPERSEDED_MAX) as u64;
         let [crowded, others] = crowds.totals();

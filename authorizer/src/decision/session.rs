@@ -24,7 +24,7 @@ use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 
-/// The body of a session request.
+/// The maximum size of a session request's body.
 pub const SESSION_BYTES_MAX: usize = 4_096;
 
 /// The agent's answer, with the app and the nonce that it is for. Binary values are hexadecimal.
@@ -102,7 +102,7 @@ impl Authorizer {
             enforce(self.config.limits.failed_attempts.mode, Refusal::TooManyAttempts)?;
         }
         let license = self.verify(pending, &keys, now).inspect_err(|refusal| {
-            // A failed chip must not use up the attempts of the neighbors at its address.
+            // A failed chip must not use up the attempts of other terminals at the same address.
             let lacks_key = *refusal == Refusal::Device(ServiceReason::HardwareKey);
             self.attempts
                 .charge(if lacks_key { self.uses_of_token(pending) } else { pending.failures() }, now);
@@ -142,7 +142,7 @@ impl Authorizer {
     }
 
     fn uses_of_token(&self, pending: &PendingSession) -> AttemptKey {
-        // A copy without the hardware key does not use up the attempts of an original at the same address.
+        // A clone without the hardware key must not use up the attempts of the original at the same address.
         let token = self.hasher.hash_one((&pending.request.token, pending.hardware_proof.is_some()));
         AttemptKey::new(pending.client, Scope::LicenseToken(token))
     }
@@ -182,7 +182,7 @@ impl Authorizer {
                 return Err(Refusal::Device(ServiceReason::HardwareKey));
             }
         }
-        // Only now, so that a forged request cannot use up somebody's nonce.
+        // Recorded only after verification, so that a forged request cannot use up another client's nonce.
         if self.used_nonces.insert(&pending.nonce, now) { Ok(claims) } else { Err(Refusal::NonceUsed) }
     }
 
@@ -196,7 +196,7 @@ impl Authorizer {
         let (device, network, issued) = (license.device, Network::of(pending.client), seconds(now));
         let lease = u32::try_from(license.lease_counter).unwrap_or(u32::MAX);
         let licensed = Licensed { license: license.license, lease, as_of: license.issued_at };
-        // Read first, so that the token never claims newer knowledge than the decision had.
+        // Read first, so that the token's time is never newer than the state that the decision used.
         let table_as_of = self.devices.as_of();
         let standing = self.devices.standing(self.devices.shard_of(&device).get(&device), licensed)?;
         if !standing.may_open {

@@ -78,7 +78,7 @@ impl Claims {
     }
 }
 
-/// A token with a valid MAC. Only `sub`, `sid`, `exp` and `aud` can be believed before the signature is verified.
+/// A token with a valid MAC. Only `sub`, `sid`, `exp` and `aud` can be trusted before the signature is verified.
 pub(super) struct ParsedToken<'a> {
     pub claims: Claims,
     key: &'a Key,

@@ -36,7 +36,7 @@ const CONNECTIONS_MAX: usize = 16_384;
 const BACKLOG: u32 = 4_096;
 /// Requests in progress may finish within this time after a stop.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
-/// While devices change all the time, their changes are collected for this long, to spare nodes and disk.
+/// Under continuous change, updates are batched for this long to reduce the load on nodes and disk.
 const GATHER_CHANGES: Duration = Duration::from_millis(20);
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
@@ -47,7 +47,7 @@ pub struct Server {
     tasks: JoinSet<()>,
 }
 
-/// What all requests and tasks share.
+/// The state shared by all requests and tasks.
 struct Shared {
     authorizer: Arc<Authorizer>,
     clock: Arc<dyn Clock>,
@@ -93,7 +93,7 @@ impl Server {
         anyhow::anyhow!("an authorizer task exited unexpectedly: {:?}", self.tasks.join_next().await)
     }
 
-    /// Answers the requests in progress, and writes the cache.
+    /// Drains the requests in progress, and flushes the cache.
     pub async fn stop(mut self) {
         self.stopping.cancel();
         while self.tasks.join_next().await.is_some() {}
@@ -110,7 +110,7 @@ fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
 async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: CancellationToken) {
     let mut pause = RETRY_FIRST;
     while let Some(mut stepped) = stopping.run_until_cancelled(follower.step()).await {
-        // A node cuts a waiting request short when its login is revoked. The next answer has the reason.
+        // A node aborts a long poll when its login is revoked. The next response gives the reason.
         if stepped.is_err() && shared.problem.lock().is_none() {
             let Some(again) = stopping.run_until_cancelled(follower.step()).await else { break };
             stepped = again;
@@ -151,7 +151,7 @@ async fn report(shared: Arc<Shared>, api: Api, stopping: CancellationToken) {
         else {
             return;
         };
-        // A late report would be taken for the present.
+        // The cluster would mistake a late report for a current one.
         let sent = timeout(window.max(Duration::from_secs(5)), send_report(&api, &report));
         let Some(sent) = stopping.run_until_cancelled(sent).await else { return };
         let sent = sent.context("sending a usage report").flatten();

@@ -44,8 +44,8 @@ fn value_of<'a>(name: &[u8], mut pairs: impl Iterator<Item = &'a [u8]>) -> Optio
     pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name).filter(|value| !value.is_empty()))
 }
 
-/// The last address that is not a trusted proxy. Each proxy appends its peer to `X-Forwarded-For`, so only what trusted
-/// proxies appended can be believed.
+/// The last address that is not a trusted proxy. Each proxy appends its peer to `X-Forwarded-For`, so only entries that
+/// trusted proxies appended are reliable.
 pub(super) fn client_address(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
     let lines = headers.get_all(FORWARDED_FOR).into_iter().rev();
     let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));

@@ -17,7 +17,7 @@ const SESSION: HeaderName = HeaderName::from_static("muster-session");
 const REASON: HeaderName = HeaderName::from_static("muster-reason");
 const STATUS: HeaderName = HeaderName::from_static("muster-status");
 
-/// Names of plans and entitlements are people's text, and must stay one value of one header.
+/// Plan and entitlement names are free text, so they are percent-encoded to stay a single header value.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':');
 
 pub(super) fn with_body(content_type: &'static str, body: impl Into<Bytes>) -> Response {

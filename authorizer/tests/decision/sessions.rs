@@ -1,4 +1,4 @@
-//! What somebody gains by forging, altering, delaying or replaying a session request or an access token.
+//! Tests that forged, altered, delayed or replayed session requests and access tokens gain nothing.
 
 use crate::support::{HOME, Terminal, World, network};
 use authorizer::Config;

@@ -74,12 +74,12 @@ impl World {
         nodes::api::authorizer_keys(&self.keyring, numbers).unwrap()
     }
 
-    /// One that has never reached the cluster.
+    /// An authorizer that has never reached the cluster.
     pub fn empty_authorizer(&self, config: Config) -> Arc<Authorizer> {
         Arc::new(Authorizer::new(config, self.engine.clone()))
     }
 
-    /// One whose state is newer than the terminals' license tokens.
+    /// An authorizer whose state is newer than the terminals' license tokens.
     pub fn authorizer(&self, config: Config, terminals: &[&Terminal]) -> Arc<Authorizer> {
         self.wait(2_000);
         let authorizer = self.empty_authorizer(config);
@@ -185,7 +185,7 @@ impl World {
         authorizer.check(Some(token), None, HOME, self.now())
     }
 
-    /// How many of so many requests at once are allowed.
+    /// Sends a burst of `requests`, and returns how many are allowed.
     pub fn allowed(&self, authorizer: &Authorizer, token: &str, requests: usize) -> usize {
         (0..requests).filter(|_| self.check(authorizer, token).is_ok()).count()
     }

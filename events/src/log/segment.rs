@@ -15,7 +15,7 @@
 //! 113  last             17   flag ‖ term ‖ index: the last entry before this segment
 //! 130  committed        17   the same: the last one known committed
 //! 147  floor            17   the same: the purge floor
-//! 164  birth            8   names the life of this node id that the log is; 0 in a log that nobody asked for one
+//! 164  birth            8   identifies the incarnation of this node id; 0 if none was requested
 //! 172  tag, checksum   20   (header.rs)
 //! ```
 //!

@@ -1,4 +1,4 @@
-//! A snapshot file: header, then meta ‖ state in sealed parts.
+//! A snapshot file: header, then meta ‖ state in encrypted parts.
 //!
 //! ```text
 //!   0  magic           8   "MUSTRSNP"

@@ -1,11 +1,12 @@
-//! A board on which the station has a shell, over SSH or any other link that loses no bytes. The board needs only `sh`, `dd`,
-//! `od` and a few other commands that every BusyBox has.
+//! Accesses a board through a remote shell, over SSH or any other lossless link. The board needs only `sh`, `dd`, `od`
+//! and a few other commands that every BusyBox has.
 //!
 //! Invariants:
-//! - The board gets the bytes of its own unit, and nothing else of the station. They travel on standard input, so no list of
-//!   processes shows them.
-//! - One shell serves the whole unit, so components and fuses are those of one board.
-//! - An answer is only data, and bounded in size and time. After one that is not, the shell is not used again.
+//! - The board receives only the data of its own unit. The data is sent on standard input, so it never appears in a
+//!   process list.
+//! - One shell serves the whole unit, so the components and the fuses belong to the same board.
+//! - A response is treated only as data, and is bounded in size and time. After a violation, the shell is not used
+//!   again.
 
 use super::OtpMemoryError;
 use super::host::{FUSE_WORD_BYTES, Host};
@@ -20,9 +21,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
-/// Long enough for a person to type the password of `ssh`.
+/// Long enough for an operator to type the `ssh` password.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// All that a board may say while one unit is burned.
+/// The limit on a board's total output while one unit is provisioned.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// The exit code by which a command says that its file does not exist.
 const NOT_FOUND: &str = "44";
@@ -164,7 +165,7 @@ impl Host for Board {
         Ok(was_writable)
     }
 
-    /// One command burns all words, so a link that fails meanwhile leaves no half record.
+    /// One command writes all words, so that a link failure cannot leave a partial record.
     fn burn(&self, file: &Path, offset: usize, bytes: &[u8]) -> Result<(), OtpMemoryError> {
         let seek = offset / FUSE_WORD_BYTES;
         let dd = format!("dd of=\"$1\" ibs=1 obs={FUSE_WORD_BYTES} seek={seek} conv=notrunc");
@@ -199,12 +200,12 @@ fn pass_lines(said: ChildStdout, lines: &Sender<ShellLine>) {
     }
 }
 
-/// A path as one word of a shell.
+/// Quotes a path as one shell word.
 fn quoted(path: &Path) -> String {
     format!("'{}'", path.to_string_lossy().replace('\'', "'\\''"))
 }
 
-/// Bytes as `printf` reads them.
+/// Encodes bytes as octal escapes for `printf`.
 fn octal(bytes: &[u8]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(bytes.len() * 4));
     for byte in bytes {
@@ -213,7 +214,7 @@ fn octal(bytes: &[u8]) -> Zeroizing<String> {
     text
 }
 
-/// Reads what `od -v -b` prints. Each line begins with its offset, which shows a lost or a foreign line.
+/// Parses the output of `od -v -b`. Each line begins with its offset, which reveals missing or unrelated lines.
 fn bytes_of(dump: &[ShellLine]) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(dump.len() * 16));
     for line in dump {

@@ -1,4 +1,4 @@
-//! A file that behaves like fuses, for development: it can be burned once and is read-only afterwards.
+//! A file that emulates fuses for development: it can be written once, and is read-only afterward.
 
 use super::{OtpMemory, OtpMemoryError, is_blank};
 use fileio::atomic_file::{folder_of, sync_folder_of};
@@ -60,7 +60,7 @@ impl OtpMemory for FileOtp {
         }
         let mut slot = Zeroizing::new(bytes.to_vec());
         slot.resize(self.size, BLANK);
-        // Writes in place, as fuses are burned: after a power cut the file has nothing, a part or all of it.
+        // Writes in place, like real fuses: after a power cut, the file may be empty, partial or complete.
         let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&self.path);
         let mut file = file.map_err(self.failed("open for writing"))?;
         file.write_all(&slot).map_err(self.failed("burn"))?;

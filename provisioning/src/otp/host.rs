@@ -1,4 +1,4 @@
-//! The machine whose kernel has the fuses: the station's own, or a board (`board.rs`).
+//! Abstracts the machine whose kernel exposes the fuses: the station itself, or a remote board (`board.rs`).
 
 use super::OtpMemoryError;
 use crate::files::{FileError, read_public, replace_secret};
@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 /// Fuse words are of this size or a divisor of it, in bytes.
 pub(super) const FUSE_WORD_BYTES: usize = 4;
 
-/// What a station does with the files of a machine.
+/// The file operations that a station needs on a machine.
 pub trait Host: Debug {
     /// The size of a file in bytes. If the kernel reports 0, this reads up to byte `end` to find out.
     fn size(&self, file: &Path, end: usize) -> io::Result<usize>;
@@ -23,10 +23,10 @@ pub trait Host: Debug {
     /// Writes a sysfs attribute in place. It cannot be created or renamed.
     fn set(&self, attribute: &Path, value: &[u8]) -> io::Result<()>;
 
-    /// Gives the owner of a file the right to write it, or takes it away. Returns whether the owner had it before.
+    /// Sets or clears the owner's write permission on a file. Returns the previous setting.
     fn set_writable(&self, file: &Path, is_writable: bool) -> io::Result<bool>;
 
-    /// Writes each word once, in order, with one call, and none after one that failed.
+    /// Writes each word once, in order, with one call per word. Stops at the first failure.
     fn burn(&self, file: &Path, offset: usize, bytes: &[u8]) -> Result<(), OtpMemoryError>;
 
     /// The names in a directory.

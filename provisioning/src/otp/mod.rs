@@ -22,7 +22,7 @@ use std::path::PathBuf;
 
 /// A slot of one-time-programmable memory.
 pub trait OtpMemory {
-    /// The error if there is no memory at this place, which [`OtpMemory::read`] may take for a blank slot.
+    /// Fails if the memory does not exist. [`OtpMemory::read`] may report missing memory as a blank slot.
     fn check_exists(&self) -> Result<(), OtpMemoryError> {
         Ok(())
     }
@@ -52,7 +52,7 @@ pub trait OtpMemory {
     fn place(&self) -> String;
 }
 
-/// Why memory could not be read or burned, and what to do.
+/// An error from reading or writing OTP memory.
 #[derive(Debug, thiserror::Error)]
 pub enum OtpMemoryError {
     #[error("{place} does not exist: check the path. `muster station burn` creates the file")]

@@ -1,15 +1,14 @@
-//! Burns one unit.
+//! Provisions one unit.
 //!
 //! ```text
-//!   allowed? ─▶ seed, record, sealed entry in memory
-//!            ─▶ journal: planned, burning     the entry is stored; from here on the OTP may hold anything
-//!            ─▶ burn, delete the seed
-//!            ─▶ settle (settle.rs): read back ─▶ burned, or voided
+//!   allowed? ─▶ seed, record, encrypted entry in memory
+//!            ─▶ journal: planned, burning     the entry is stored; from here on the OTP may contain anything
+//!            ─▶ write the OTP, delete the seed
+//!            ─▶ reconcile (settle.rs): read back ─▶ burned, or voided
 //! ```
 //!
-//! The order prevents losses: the manifest entry is on disk before the fuses are burned, so no burned unit can be
-//! lost. The journal has a digest of the record, so after a power cut at any moment the station can find out by
-//! reading the OTP what happened.
+//! The manifest entry is on disk before the fuses are written, so no provisioned unit can be lost. The journal has a
+//! digest of the record, so after a power cut at any moment the station can read the OTP to find out what happened.
 
 use super::Station;
 use super::journal::JournalError;
@@ -26,10 +25,10 @@ use events::ids::{DeviceId, RecordDigest};
 use events::time::Timestamp;
 use rand_core::CryptoRng;
 
-/// How often a burn is tried in all if the OTP stays blank. Each attempt has a new unit, salt and seed.
+/// The total number of attempts if the OTP stays blank. Each attempt has a new unit number, salt and seed.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// What the person at the station has agreed to.
+/// The kinds of memory that the station's operator has agreed to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BurnConsent {
     /// Only memory that can be changed again.
@@ -38,18 +37,18 @@ pub enum BurnConsent {
     Permanently,
 }
 
-/// A unit that exists.
+/// A successfully provisioned unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BurnedUnit {
     pub unit: UnitNumber,
     pub device: DeviceId,
     pub record: RecordDigest,
     pub at: Timestamp,
-    /// It was burned before a power cut or failure, and the station found out only now.
+    /// The unit was written before a power cut or failure, and the station has only now confirmed that.
     pub resumed: bool,
 }
 
-/// Why no unit was burned, and what to do.
+/// Why a unit was not provisioned.
 #[derive(Debug, thiserror::Error)]
 pub enum BurnError {
     #[error("{place} is permanent: burning it can never be undone. Pass --burn-permanently to proceed")]
@@ -86,7 +85,7 @@ pub enum BurnError {
     Journal(#[from] JournalError),
 }
 
-/// Why the last of several burns left the memory blank.
+/// Why the last of several attempts left the memory blank.
 #[derive(Debug, thiserror::Error)]
 enum BlankCause {
     #[error(transparent)]
@@ -96,12 +95,11 @@ enum BlankCause {
 }
 
 impl Station {
-    /// Burns the next unit into a blank terminal. It returns when the unit was read back, verified and written to the
-    /// journal.
+    /// Provisions a blank terminal as the next unit. Returns once the unit has been read back, verified and journaled.
     ///
-    /// First this settles a unit that a power cut left unfinished, and returns it if it was burned. `now` is the
-    /// station's clock, which gives the unit's date and is compared with the end date. It never goes back before the
-    /// journal's last line; an offline station cannot detect a clock that is wrong in another way.
+    /// If a power cut left a unit unfinished, this reconciles that unit first, and returns it if it was provisioned.
+    /// `now` is the station's clock, which dates the unit and is compared with the certificate's expiry. It is clamped
+    /// to the time of the journal's last line; an offline station cannot detect other clock errors.
     pub fn burn_unit(
         &mut self,
         terminal: &mut Terminal<'_>,
@@ -171,7 +169,7 @@ impl Station {
         }
     }
 
-    /// The error for a terminal that is not blank. It names the unit if this station burned it.
+    /// The error for a terminal that is not blank. It names the unit if this station provisioned it.
     fn not_blank(&self, terminal: &mut Terminal<'_>) -> BurnError {
         let known = terminal.memory.read_back().ok().and_then(|contents| {
             let record = OtpRecord::parse(&contents.record).ok()?;
@@ -182,7 +180,7 @@ impl Station {
         known.unwrap_or_else(|| TerminalError::from(OtpMemoryError::NotBlank { place }).into())
     }
 
-    /// Plans a unit and burns it once. The result of the burn is only a hint, because settling reads the OTP.
+    /// Plans a unit and writes it once. The write's result is only a hint, because reconciliation reads the OTP back.
     fn attempt(
         &mut self,
         terminal: &mut Terminal<'_>,
@@ -200,8 +198,9 @@ impl Station {
         Ok((unit, failed))
     }
 
-    /// Creates everything random about a unit. The seed exists only in this function: the record seals it for the
-    /// terminal, and the manifest entry has what the cluster needs. Both are made before the burn.
+    /// Generates a unit's random values. The seed exists only in this function: the record carries it to the terminal
+    /// in encrypted form, and the manifest entry has what the cluster needs. Both are created before the OTP is
+    /// written.
     fn plan(
         &self,
         terminal: &mut Terminal<'_>,

@@ -1,7 +1,7 @@
-//! Exports burned units in signed, numbered manifests (protocol.md rule 22).
+//! Exports provisioned units in signed, numbered manifests (protocol.md rule 22).
 //!
-//! The journal has the units of a manifest before the file is written. So a lost manifest can be exported again, with
-//! the same units and number. Importing a manifest twice changes nothing.
+//! The journal records a manifest's units before the file is written, so a lost manifest can be exported again with the
+//! same units and number. Importing a manifest is idempotent.
 
 use super::Station;
 use super::journal::JournalError;
@@ -22,11 +22,11 @@ pub struct ExportedUnits {
     /// When the units were first exported.
     pub at: Timestamp,
     pub manifest: Manifest,
-    /// Burned units that did not fit, and need another export.
+    /// The number of provisioned units that did not fit, and need another export.
     pub left: usize,
 }
 
-/// Why nothing is exported, and what to do.
+/// An error from exporting a manifest.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     #[error("no units have been provisioned yet: run `muster station burn` first")]
@@ -46,7 +46,8 @@ pub enum ExportError {
 }
 
 impl Station {
-    /// Exports the burned units that are in no manifest yet; if there are none, the last manifest again.
+    /// Exports the provisioned units that are not in a manifest yet. If there are none, exports the last manifest
+    /// again.
     pub fn export(&mut self, rng: &mut impl CryptoRng, now: Timestamp) -> Result<ExportedUnits, ExportError> {
         let mut units = self.ledger().unexported();
         if units.is_empty() {

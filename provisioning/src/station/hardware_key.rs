@@ -1,4 +1,4 @@
-//! Reads the hardware key of the connected terminal through a helper command, before its unit is burned.
+//! Reads the hardware key of the connected terminal through a helper command, before the terminal is provisioned.
 
 use super::Station;
 use crate::files::{FileError, read_public, replace_secret};
@@ -14,7 +14,7 @@ use std::str::FromStr;
 const KEYS_FILE: &str = "hardware-keys";
 const KEY_DIGITS_KEPT: usize = 26;
 
-/// Why a terminal is not bound. Nothing was burned.
+/// Why a terminal could not be bound to a hardware key. Nothing was written to its OTP memory.
 #[derive(Debug, thiserror::Error)]
 pub enum HardwareKeyError {
     #[error("the hardware key's command `{command}`: {why}")]

@@ -19,10 +19,10 @@ use events::time::Timestamp;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The number of lines after the last summary at which a new one is made.
+/// A new summary is written after this many lines.
 const LINES_UNSUMMED_MAX: u64 = 4_000;
 
-/// Why the journal could not be read or written, and what to do.
+/// An error from reading or writing the journal.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
     #[error(
@@ -41,7 +41,7 @@ pub enum JournalError {
     Io { doing: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// The journal and the ledger that its lines make.
+/// The journal, and the ledger that results from replaying it.
 pub struct Journal {
     medium: Box<dyn Medium>,
     ledger: Ledger,
@@ -232,7 +232,7 @@ mod tests {
         }
     }
 
-    /// Three units' worth of steps: one burned, one voided, one unfinished.
+    /// The steps of three units: one provisioned, one voided, one unfinished.
     fn steps() -> Vec<Step> {
         let opened = Step::Opened { station: StationId::from_bytes([1; 4]), lot: LotId::from_bytes([2; 4]) };
         let burn = |unit| vec![Step::Planned(planned(unit)), Step::Burning { unit }];
@@ -245,7 +245,7 @@ mod tests {
         steps
     }
 
-    /// A journal that holds all of them.
+    /// A journal that contains all of those steps.
     fn written() -> Vec<u8> {
         let paper = MemoryMedium::default();
         let mut journal = paper.open().unwrap();

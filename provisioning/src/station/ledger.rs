@@ -67,7 +67,7 @@ pub struct Ledger {
     manifests: BTreeMap<ManifestNumber, ExportedManifest>,
     burned: u32,
     unfinished: Option<UnitNumber>,
-    /// Terminals with a burned unit, by their hardware and by their record.
+    /// Provisioned units, indexed by hardware and by record.
     by_hardware: BTreeMap<Tag, UnitNumber>,
     by_record: BTreeMap<RecordDigest, UnitNumber>,
     last: Timestamp,
@@ -118,7 +118,7 @@ impl Ledger {
         &self.manifests
     }
 
-    /// How many units are burned.
+    /// The number of provisioned units.
     #[must_use]
     pub fn burned(&self) -> u32 {
         self.burned
@@ -129,13 +129,13 @@ impl Ledger {
         self.units.last_key_value().map_or(1, |(last, _)| last.saturating_add(1))
     }
 
-    /// The unit that is neither burned nor voided.
+    /// The unit that is neither provisioned nor voided.
     #[must_use]
     pub fn unfinished(&self) -> Option<(UnitNumber, &Unit)> {
         self.unfinished.and_then(|number| self.units.get(&number).map(|unit| (number, unit)))
     }
 
-    /// The unit that was burned on a terminal with this hardware.
+    /// The unit that was provisioned on a terminal with this hardware.
     #[must_use]
     pub fn burned_on(&self, hardware: &Tag) -> Option<UnitNumber> {
         self.by_hardware.get(hardware).copied()
@@ -148,7 +148,7 @@ impl Ledger {
         self.units.get(number).map(|unit| (*number, unit))
     }
 
-    /// Burned units that are in no manifest yet, in order.
+    /// Provisioned units that are not in a manifest yet, in order.
     #[must_use]
     pub fn unexported(&self) -> Vec<UnitNumber> {
         let waiting = |unit: &Unit| unit.state == UnitState::Burned && unit.manifest.is_none();

@@ -1,22 +1,21 @@
-//! A provisioning station: burns terminals of one lot, offline, each once, and loses none.
+//! An offline provisioning station. It provisions each terminal of one lot exactly once, and never loses a unit.
 //!
 //! ```text
 //!   setup.rs     station.key, station.pub ──▶ factory certifies ──▶ lot.firmware.json, cluster.public.json
-//!   open.rs      the folder, checked as a whole
-//!   burn.rs      plan ──▶ burn ──▶ settle.rs: the OTP's contents decide the unit's state
-//!   verify.rs    the check that a burned terminal makes at boot
-//!   export.rs    burned units, sealed to the cluster, in signed and numbered manifests
+//!   open.rs      opens the station's directory, and cross-checks its files
+//!   burn.rs      plan ──▶ write ──▶ settle.rs: the OTP's contents decide the unit's state
+//!   verify.rs    runs a provisioned terminal's boot check
+//!   export.rs    exports units, encrypted for the cluster, in signed and numbered manifests
 //!
-//!   journal.rs   one durable line per step (step.rs) on a medium.rs; ledger.rs has the units, summary.rs stores them
+//!   journal.rs   one durable line per step (step.rs) on a medium.rs; ledger.rs has the units, summary.rs caches them
 //!   terminal.rs  the connected terminal: components and memory
-//!   spellings.rs unusual spellings of components that were burned before
+//!   spellings.rs unusual formats of component values that were provisioned before
 //! ```
 //!
 //! Invariants:
-//! - Memory that is not blank is never burned.
-//! - A manifest entry is on disk before its unit is burned, so no burned unit is ever lost.
-//! - Seed, pre-shared key and fuse secret are in memory only while their unit is planned and burned. Then they are
-//!   wiped.
+//! - Memory that is not blank is never written.
+//! - A manifest entry is on disk before its unit's OTP is written, so no provisioned unit is ever lost.
+//! - The seed, pre-shared key and fuse secret are in memory only while their unit is provisioned. Then they are wiped.
 
 mod burn;
 mod export;
@@ -57,7 +56,7 @@ use journal::Journal;
 use sha2::Sha384;
 use zeroize::Zeroizing;
 
-/// A station that is ready to burn. It has the journal's lock until it is dropped.
+/// A station that is ready to provision. It holds the journal's lock until it is dropped.
 #[derive(Debug)]
 pub struct Station {
     key: StationKey,
@@ -89,13 +88,13 @@ impl Station {
         &self.cluster
     }
 
-    /// How many units it may burn in all.
+    /// The total number of units that the station may provision.
     #[must_use]
     pub fn quota(&self) -> u32 {
         self.certified.quota()
     }
 
-    /// The end date, after which it burns nothing.
+    /// The certificate's expiry, after which the station provisions nothing.
     #[must_use]
     pub fn until(&self) -> Timestamp {
         self.certified.until()

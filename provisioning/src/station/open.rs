@@ -26,7 +26,7 @@ pub struct StationParts {
     pub cluster: ClusterPublic,
 }
 
-/// Why a station does not open, and what to do.
+/// An error from opening a station.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error(transparent)]

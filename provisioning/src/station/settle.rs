@@ -1,9 +1,9 @@
-//! Settles a unit: the contents of the OTP decide the unit's state.
+//! Reconciles (settles) a unit: the contents of the OTP decide the unit's state.
 //!
-//! | the OTP has | the unit is |
+//! | OTP contents | State of the unit |
 //! |---|---|
-//! | the record, and it opens on this terminal | burned |
-//! | nothing | voided; the terminal can be burned as another unit |
+//! | the record, which decrypts on this terminal | provisioned (`Burned`) |
+//! | blank | voided; the terminal can be provisioned as another unit |
 //! | anything else | voided; the terminal is scrap |
 
 use super::Station;
@@ -15,14 +15,15 @@ use events::identity::otp::OtpRecord;
 use events::time::Timestamp;
 
 impl Station {
-    /// The unit that an earlier power cut or failure left unfinished. Only its terminal shows whether it was burned.
+    /// The unit that an earlier power cut or failure left unfinished. Only its terminal shows whether it was
+    /// provisioned.
     #[must_use]
     pub fn unfinished(&self) -> Option<(UnitNumber, &Unit)> {
         self.ledger().unfinished()
     }
 
-    /// Settles the unfinished unit, if there is one, with its terminal connected. `Some` if it is burned; `None` if
-    /// there is no such unit, or if it was voided because its terminal is still blank.
+    /// Reconciles the unfinished unit, whose terminal must be connected. Returns `Some` if it is provisioned, and
+    /// `None` if there is no such unit, or if it was voided because its terminal is still blank.
     pub fn settle_unfinished(
         &mut self,
         terminal: &mut Terminal<'_>,
@@ -95,7 +96,7 @@ impl Station {
         }
     }
 
-    /// Whether the record verifies, opens as at boot, and contains the planned device.
+    /// Whether the record verifies, decrypts as at boot, and contains the planned device.
     fn opens_on(&self, planned: &PlannedUnit, terminal: &mut Terminal<'_>) -> Result<bool, TerminalError> {
         let contents = terminal.memory.read_back()?;
         let opened = OtpRecord::parse(&contents.record).and_then(|record| {

@@ -25,7 +25,7 @@ pub const KEY_FILE: &str = "station.key";
 pub const PUBLIC_FILE: &str = "station.pub";
 pub const JOURNAL_FILE: &str = "journal";
 
-/// Why a station is not set up, and what to do.
+/// An error from setting up a station.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     #[error(transparent)]
@@ -79,7 +79,7 @@ pub fn load_public(path: &Path) -> Result<PublicKey, SetupError> {
     Ok(read.map_err(|e: ArmorError| OpenError::from(e))?)
 }
 
-/// Gives the station its lot and its cluster. It may be repeated with the same lot and cluster.
+/// Configures the station's lot and cluster. It may be repeated with the same lot and cluster.
 pub fn equip(folder: &Path, firmware: &LotFirmware, cluster: &ClusterPublic) -> Result<(), SetupError> {
     let station = load_key(folder)?.public().station_id();
     if firmware.station(station).is_none() {

@@ -1,8 +1,8 @@
-//! The unusual spellings of hardware values that a station burned, such as MAC addresses in capitals. Its terminals read their
-//! values in that form, so it goes on with them.
+//! Records the unusual formats (spellings) of hardware values that a station has provisioned, such as upper-case MAC
+//! addresses. Its terminals read their values in that format, so the station keeps accepting it.
 //!
-//! Earlier versions kept no spellings, and the journal has only digests of values. On a station with units of such a version,
-//! the next unit shows how each component is spelled.
+//! Earlier versions did not record formats, and the journal has only digests of values. On a station with units from
+//! such a version, the next unit determines each component's format.
 
 use super::Station;
 use crate::files::{self, FileError};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "spellings";
-/// In place of a spelling: the component may have been burned in any.
+/// A placeholder that means the component may have been provisioned in any format.
 const NOT_KNOWN: &str = "not-known";
 
 /// The lines of the file: `mac-address capitals`.
@@ -22,7 +22,7 @@ pub struct Spellings {
 }
 
 impl Spellings {
-    /// Those of the open station in `folder`. Call it before a burn.
+    /// Loads the formats of the open station in `folder`. Call it before provisioning a unit.
     pub fn open(folder: &Path, station: &Station) -> Result<Self, FileError> {
         let path = folder.join(FILE);
         match files::read_public_text(&path) {
@@ -38,7 +38,7 @@ impl Spellings {
         }
     }
 
-    /// Whether the station burned values that are spelled as this one.
+    /// Whether the station has provisioned values in the same format as this one.
     #[must_use]
     pub fn has(&self, kind: ComponentKind, value: &[u8]) -> bool {
         lines_of(kind, value).all(|line| self.lines.contains(&line))
@@ -51,7 +51,7 @@ impl Spellings {
         why != UnlikelyValue::Marked && self.lines.contains(&format!("{kind} {NOT_KNOWN}"))
     }
 
-    /// Keeps the spelling of a value that was burned.
+    /// Records the format of a provisioned value.
     pub fn note(&mut self, kind: ComponentKind, value: &[u8]) -> Result<(), FileError> {
         let before = self.lines.clone();
         self.lines.extend(lines_of(kind, value));

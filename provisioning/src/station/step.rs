@@ -31,7 +31,7 @@ pub enum Step {
     Burning { unit: UnitNumber },
     /// The OTP was read and has the right contents.
     ReadBack { unit: UnitNumber },
-    /// The record was verified and opened as at boot.
+    /// The record was verified and decrypted as at boot.
     Burned { unit: UnitNumber },
     /// The unit does not exist. Its number is not used again.
     Voided { unit: UnitNumber, reason: VoidReason },
@@ -57,13 +57,13 @@ pub struct PlannedUnit {
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
 pub enum VoidReason {
-    /// Nothing was burned. The terminal is blank and can be burned as another unit.
+    /// Nothing was written. The terminal is blank, and can be provisioned as another unit.
     Blank,
     /// The OTP has wrong contents. The terminal must be scrapped.
     Partial,
-    /// The OTP has the right contents, but the record does not open on this terminal. The terminal must be scrapped.
+    /// The OTP has the right contents, but this terminal cannot decrypt the record. The terminal must be scrapped.
     Unsound,
-    /// Given up by a person, because the terminal is lost.
+    /// An operator abandoned the unit, because its terminal is lost.
     GivenUp,
 }
 

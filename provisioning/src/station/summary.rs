@@ -1,11 +1,11 @@
-//! A summary of the beginning of a journal, in a file beside it. Each command opens the journal, and need not parse
-//! the lines of ten thousand units again.
+//! A snapshot of a prefix of the journal, stored in a file beside it. Every command opens the journal, and the summary
+//! saves it from parsing the lines of ten thousand units again.
 //!
 //! Invariants:
-//! - A summary counts only while the journal begins with the same bytes from which it was made. So a damaged
-//!   journal is still detected, and deleting the summary only costs time.
-//! - It is made only while no unit is unfinished, and leaves out the manifest entries, which an export reads from
-//!   the journal.
+//! - A summary is valid only while the journal begins with the bytes from which it was made. A damaged journal is
+//!   therefore still detected, and deleting the summary only costs time.
+//! - A summary is made only while no unit is unfinished. It omits the manifest entries, which an export reads from the
+//!   journal.
 
 use super::ledger::{Ledger, Unit, UnitState};
 use super::step::{Bytes, PlannedUnit, Tag, UnitNumber, VoidReason};

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha384};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// The terminal that a station burns.
+/// The terminal that a station provisions.
 pub struct Terminal<'a> {
     /// Its hardware components, with the values that the terminal itself will read.
     pub fingerprint: &'a Fingerprint,
@@ -32,13 +32,13 @@ pub(super) enum MemoryMatch {
     Other,
 }
 
-/// The planned contents: the record and, in the `seed` profile, the secret that opens it.
+/// The planned contents: the record and, in the `seed` profile, the secret that decrypts it.
 pub(super) struct PlannedContents {
     pub(super) record: Zeroizing<Vec<u8>>,
     pub(super) fuses: Option<FuseSecret>,
 }
 
-/// Why a terminal's memory cannot be used, and what to do.
+/// Why a terminal's memory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TerminalError {
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! Verifies a burned terminal with the same check that it makes at boot, and looks it up in the journal.
+//! Verifies a provisioned terminal with the same check that it runs at boot, and looks it up in the journal.
 
 use super::Station;
 use super::ledger::UnitState;
@@ -9,23 +9,23 @@ use events::identity::otp::{OtpError, OtpRecord};
 use events::ids::{DeviceId, RecordDigest, StationId};
 use events::vocabulary::shared::ComponentKind;
 
-/// A terminal whose record verifies and opens.
+/// A terminal whose record verifies and decrypts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedUnit {
     pub unit: UnitNumber,
     pub device: DeviceId,
     pub record: RecordDigest,
-    /// The station that burned it.
+    /// The station that provisioned it.
     pub station: StationId,
     /// The unit's state in this station's journal; `None` for a unit of another station of the lot.
     pub journal: Option<UnitState>,
     /// Whether its boot check will be `Full`.
     pub passes: bool,
-    /// Optional components that differ from those that were burned.
+    /// Optional components that have changed since provisioning.
     pub mismatched: Vec<ComponentKind>,
 }
 
-/// Why a terminal is not a valid unit, and what to do.
+/// Why a terminal is not a valid unit.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     #[error(transparent)]
@@ -39,14 +39,14 @@ pub enum VerifyError {
 }
 
 impl Station {
-    /// The unit that this station burned on a terminal with these components.
+    /// The unit that this station provisioned on a terminal with these components.
     #[must_use]
     pub fn unit_of(&self, fingerprint: &Fingerprint) -> Option<&PlannedUnit> {
         let unit = self.ledger().burned_on(&self.hardware_tag(fingerprint))?;
         self.ledger().units().get(&unit).map(|unit| &unit.planned)
     }
 
-    /// Reads the terminal's memory and opens the record with its components. It changes nothing.
+    /// Reads the terminal's memory, and decrypts the record with its components. It changes nothing.
     pub fn verify_unit(&self, terminal: &mut Terminal<'_>) -> Result<VerifiedUnit, VerifyError> {
         terminal.memory.otp().check_exists().map_err(TerminalError::from)?;
         let place = terminal.memory.otp().place();

@@ -1,7 +1,8 @@
-//! Reads a list of boards: a table with a column for each component of the lot, or one serial number a line.
+//! Reads a list of boards: a table with a column for each component of the lot, or one serial number per line.
 //!
-//! A record opens only with the very value that the board reads. So MAC addresses and CIDs get the kernel's notation, and the
-//! list is refused if a spreadsheet or a person seems to have changed another value.
+//! A record can be decrypted only with the exact value that the board reads. MAC addresses and CIDs are therefore
+//! converted to the kernel's notation, and the list is rejected if a spreadsheet or a user seems to have altered any
+//! other value.
 
 use super::{Records, Row, SEPARATORS, TableError, find_head, is_comment, name_of, read};
 use crate::saved_value::{self, UnlikelyValue};
@@ -10,7 +11,7 @@ use events::text::{bare, with_plain_signs};
 use events::vocabulary::shared::ComponentKind;
 use std::collections::BTreeMap;
 
-/// What people call the column of a serial number, after [`name_of`].
+/// Common names of the serial number column, as normalized by [`name_of`].
 const SERIAL_NAMES: [&str; 10] = [
     "serial_#",
     "serial#",
@@ -50,7 +51,7 @@ pub struct ListedBoard {
     pub fingerprint: Fingerprint,
 }
 
-/// Why a list is refused, and what to do.
+/// Why a list of boards is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BoardListError {
     #[error(transparent)]
@@ -80,7 +81,7 @@ pub enum BoardListError {
     Twice { first: usize, line: usize, kind: ComponentKind },
 }
 
-/// Why a board probably reads another value.
+/// Why a listed value probably differs from the one that the board reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Doubt {
     #[error(transparent)]
@@ -142,7 +143,7 @@ pub fn read_boards(
             Some(first) => return Err(BoardListError::Twice { first: first.line, line, kind: kinds[0] }),
         }
     }
-    // By chance, four such numbers come in one list of ten thousand.
+    // Four such numbers occur by chance in only one list out of ten thousand.
     if !raw && boards.len() >= 4 && boards.iter().all(|board| may_be_rounded(&board.name)) {
         return Err(BoardListError::Doubtful { line: boards[0].line, kind: kinds[0], why: Doubt::Formatted });
     }
@@ -251,7 +252,7 @@ fn tidy(kind: ComponentKind, cell: &str) -> String {
     saved_value::as_kernel_writes(kind, &plain).unwrap_or_else(|| plain.to_string())
 }
 
-/// The place of the first doubtful value of a column. An empty one is refused later.
+/// The index of the first suspicious value in a column. Empty values are rejected later.
 fn first_doubt(kind: ComponentKind, column: &[String]) -> Option<(usize, Doubt)> {
     if column.len() > 1 && column.iter().zip(1..).all(|(value, row): (_, usize)| *value == row.to_string()) {
         return Some((0, Doubt::RowNumbers));

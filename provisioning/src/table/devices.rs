@@ -1,15 +1,15 @@
-//! Finds the device that each row of a list is about. A row never stands for two.
+//! Extracts one device id from each row of a list. A row never yields two.
 //!
-//! | above the ids | a row is about |
+//! | Above the ids | Id taken from a row |
 //! |---|---|
 //! | a header with the column `device`, and other columns | the id in that column |
-//! | nothing, or another line that speaks of devices | its only id |
+//! | nothing, or another line that mentions devices | its only id |
 
 use super::{Header, Record, Records, SEPARATORS, TableError, is_comment, name_of};
 use events::ids::DeviceId;
 use events::text::{bare, is_blank, trim};
 
-/// What people call the column.
+/// Common names of the device column.
 const NAMES: [&str; 4] = ["device", "device_id", "deviceid", "devices"];
 
 /// The contents of a list.
@@ -23,8 +23,8 @@ pub struct Devices {
     pub doubtful: Vec<usize>,
 }
 
-/// Reads a CSV table, a list that `muster` printed, or an id a line. Comments, a title above a header, and the sum below a
-/// printed list are ignored.
+/// Reads a CSV table, a list that `muster` printed, or one id per line. Comments, a title above a header, and the total
+/// below a printed list are ignored.
 pub fn read_devices(text: &str) -> Result<Devices, TableError> {
     let heads = SEPARATORS.into_iter().filter_map(|separator| find_head(text, separator));
     let head = heads.max_by_key(|head| (head.line, head.width)).filter(|head| head.width > 1);
@@ -97,7 +97,7 @@ fn in_column(Record { line, text, cells }: &Record<'_>, head: &Header) -> Result
         named.dedup();
         named
     };
-    // A separator in a note without quotes moves the cells behind it.
+    // An unquoted separator in a note shifts the cells after it.
     let last = cells.iter().rposition(|cell| !cell.is_empty()).unwrap_or_default();
     let extra = if head.places == [0] { 0 } else { (last + 1).saturating_sub(head.width) };
     if extra > 0 && ids(without_comment(text)).nth(1).is_some() {
@@ -111,7 +111,7 @@ fn in_column(Record { line, text, cells }: &Record<'_>, head: &Header) -> Result
     }
 }
 
-/// In a heading whose columns stand between blanks: the place of `device`, and the number of words.
+/// For a space-separated header: the index of `device`, and the number of words.
 fn column_between_blanks(heading: &str) -> Option<(usize, usize)> {
     let words: Vec<_> = words(heading).collect();
     let places: Vec<_> = (0..words.len()).filter(|place| NAMES[..3].contains(&words[*place])).collect();
@@ -128,7 +128,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(is_blank).map(bare).filter(|word| !word.is_empty())
 }
 
-/// Whatever begins as an id does, also if the rest is wrong.
+/// Every token that starts like an id, even if the rest is invalid.
 fn ids(text: &str) -> impl Iterator<Item = &str> {
     let is_id = |word: &&str| {
         word.get(..DeviceId::PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(DeviceId::PREFIX))

@@ -60,7 +60,7 @@ impl<'a> Line<'a> {
         self.power.restore();
     }
 
-    /// What the terminal itself would find: its device, if its record opens on it.
+    /// The device id that the terminal would boot with, if it can decrypt its record.
     fn boots_as(&self, terminal: usize) -> Option<DeviceId> {
         let slot = &self.terminals[terminal].slot;
         let (record, fuses) = match is_seed(terminal) {
@@ -72,7 +72,7 @@ impl<'a> Line<'a> {
         Some(opened.seed.device_key().public().device_id())
     }
 
-    /// The devices that the cluster would learn of.
+    /// The devices that the cluster would import.
     fn imported(&self, station: &mut Station) -> Vec<DeviceId> {
         match station.export(&mut rng(), NOW) {
             Ok(exported) => {
@@ -85,7 +85,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Finishes every terminal and checks all promises.
+    /// Finishes every terminal, and checks all invariants.
     fn finish_and_check(&mut self) {
         let mut station = self.bench.station(&self.power).unwrap();
         // The unfinished terminal first: the station refuses every other until it is settled.
@@ -145,7 +145,7 @@ fn whenever_the_power_goes_every_terminal_ends_definite_and_none_is_lost() {
             }
         }
     }
-    // The net is only worth something if the cuts really met every fate.
+    // The test is meaningful only if the power cuts produced every possible outcome.
     let writes = "the fsync on opening, three appends with their fsyncs, and the burn";
     assert_eq!(cuts, 8 * 16, "{writes}");
     assert!(["unburned", "burned", "scrap"].iter().all(|fate| fates.contains_key(fate)), "{fates:?}");

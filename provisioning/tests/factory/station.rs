@@ -1,4 +1,4 @@
-//! A station from its set-up to a burned terminal, on real files: what it burns, and what it refuses.
+//! Tests a station on real files, from setup to a provisioned terminal, including the cases that it rejects.
 
 use crate::bench::floor::{Floor, burn};
 use crate::bench::{Bench, Fuses, NOW, Power, UNTIL, fingerprint, rng};
@@ -52,7 +52,7 @@ fn data_behind_the_record_is_found_before_the_burn_and_by_the_verification_as_th
     let behind = matches!(refused, TerminalError::Memory(OtpMemoryError::RestNotBlank { used: 240, .. }));
     assert!(behind, "{refused}");
     assert!(station.ledger().units().is_empty() && fuses.burns == 0);
-    // Something else writes there after the unit was burned: the boot check will not take the record.
+    // Something else writes to the slot after provisioning, so the boot check will reject the record.
     fuses.slot[250] = 0;
     burn(&mut station, 0, &mut fuses, NOW).unwrap();
     fuses.slot[250] = 7;
@@ -205,7 +205,7 @@ fn a_verification_tells_a_missing_file_a_folder_an_unreadable_file_and_blank_mem
     let station = floor.open().unwrap();
     let at = |name: &str| floor.dir.path().join(name);
     fs::create_dir(at("folder")).unwrap();
-    // Also root cannot open a link to itself.
+    // Even root cannot open a symlink to itself.
     std::os::unix::fs::symlink(at("loop"), at("loop")).unwrap();
     fs::write(at("blank"), [0; SLOT_BYTES]).unwrap();
     for (name, cause) in [
@@ -314,13 +314,13 @@ fn a_burn_that_stops_half_way_or_burns_a_wrong_bit_makes_scrap_and_is_not_tried_
     }
 }
 
-/// What is wrong with fuses although the power is on.
+/// Fuse faults other than a power cut.
 enum Fault {
-    /// They report failure and stay blank, this often.
+    /// The write fails and leaves the fuses blank, this many times.
     Blank(u32),
-    /// They report failure half way.
+    /// The write fails halfway.
     Half,
-    /// They report success, and one bit is wrong.
+    /// The write reports success, but one bit is wrong.
     WrongBit,
 }
 

@@ -66,7 +66,7 @@ impl Floor {
     }
 }
 
-/// Burns one terminal of the `full` profile.
+/// Provisions one terminal of the `full` profile.
 pub fn burn(
     station: &mut Station,
     terminal: usize,
