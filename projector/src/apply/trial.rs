@@ -54,7 +54,7 @@ pub struct Fleet {
 pub struct Tally {
     /// The number of signals that it counted.
     pub signals: u64,
-    /// The highest count that any one bucket reached. The subject of that bucket is reported with it.
+    /// The highest count that any one bucket reached. `most_of` is the subject of that bucket.
     pub most: u64,
     pub most_of: Option<FlagSubject>,
 }
