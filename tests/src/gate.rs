@@ -1,4 +1,5 @@
-//! Nodes, one nats-server that asks them who may connect, and terminals fresh from the factory.
+//! A test fixture for the NATS auth callout: nodes, one nats-server that delegates logins to them, and newly
+//! provisioned terminals.
 
 use anyhow::{Context as _, Result};
 use async_nats::Auth;
@@ -12,17 +13,17 @@ use testbed::cluster::sales::import;
 use testbed::cluster::{LocalCluster, LocalPlan, sources};
 use testbed::factory::{BurnedLot, burn};
 
-/// Everything ends when it is dropped.
+/// The running fixture. Dropping it stops all processes.
 pub struct GateStage {
     pub cluster: DevCluster,
     pub nats: NatsServer,
     pub keyring: Keyring,
     pub burned: BurnedLot,
-    /// A source that the server knows by itself.
+    /// A static NATS user, which the server authenticates without the callout.
     pub shop: User,
 }
 
-/// What a terminal's record and hardware give.
+/// The identity derived from a terminal's record and hardware.
 pub struct Terminal {
     pub device: DeviceId,
     pub key: NatsKey,
@@ -56,7 +57,7 @@ impl GateStage {
     }
 }
 
-/// The login of docs/protocol.md: who, under which key, and the signature of this connection's nonce.
+/// Builds the login described in docs/protocol.md: the user, its public key, and a signature of the connection's nonce.
 #[must_use]
 pub fn signed(user: &str, key: &NatsKey, nonce: &[u8]) -> Auth {
     let mut auth = Auth::new();

@@ -1,4 +1,4 @@
-//! Generated logs, and a cluster of one node that has such a log.
+//! Generates logs, and runs a single-node cluster on such a log.
 
 use anyhow::{Context as _, Result, ensure};
 use control::api::Api;
@@ -89,7 +89,7 @@ impl GeneratedCluster {
     }
 }
 
-/// A cluster under attack: one node whose log has copied devices. The node ends when it is dropped.
+/// A single-node cluster whose log contains cloned devices. Dropping it stops the node.
 pub struct AttackedCluster {
     pub api: Api,
     pub context_file: PathBuf,
@@ -97,11 +97,13 @@ pub struct AttackedCluster {
 }
 
 impl AttackedCluster {
-    /// Makes the log in `dir`, starts the node, and waits until automation restricted as many as it may.
+    /// Generates the log in `dir`, starts the node, and waits until automation has restricted as many devices as it
+    /// may.
     pub async fn start(dir: &Path, devices: u32, copied: u32) -> Result<Self> {
         let (muster, patience) = (crate::muster(), Duration::from_secs(120));
         let flags = format!("--devices {devices} --heartbeats 2000 --copied {copied} --begin 2h");
-        // The generated agents answer no challenges. Without policies they are restricted at once, and nobody is asked.
+        // The generated agents answer no challenges. Without policies, devices are restricted at once, with no
+        // challenge.
         let without_rules = |text: String| text.replace("adopt_shipped = true", "adopt_shipped = false");
         let cluster = GeneratedCluster::lay_out(&muster, dir, &flags, without_rules)?;
         let node = cluster.start(&muster, patience).await?;

@@ -1,5 +1,4 @@
-//! The whole-system tests are in `tests/`. This library has what they share: the built programs, and a cluster of
-//! real processes.
+//! Shared fixtures for the system tests in `tests/`: the built programs, and a cluster of real processes.
 //!
 //! The tests do not build the programs. `./ops/test` does so before it runs them.
 
@@ -16,7 +15,7 @@ use testbed::dev::DevPlan;
 use testbed::dev::stage::{Stage, set_up};
 use testbed::programs::{Fetch, Programs, find_nats_server};
 
-/// A stage with its directory. Dropping it kills the processes and deletes the directory.
+/// A test cluster with its directory. Dropping it kills the processes and deletes the directory.
 pub struct TemporaryStage {
     pub stage: Stage,
     pub dir: TempDir,

@@ -1,4 +1,4 @@
-//! `muster console --serve` as a process, and people who use it without a real browser.
+//! Runs `muster console --serve` as a process, with HTTP clients that simulate its users' browsers.
 
 use anyhow::{Context as _, Result, ensure};
 use control::context::Context;
@@ -36,7 +36,7 @@ pub async fn add_tokens(cluster: &mut DevCluster, callers: &[(&str, &str)]) -> R
         cluster.kill(node)?;
     }
     cluster.launch().await?;
-    // Logins are revoked, and changes are listed, once the leader has raised the level.
+    // Revoking logins and listing the audit log work only after the leader has raised the feature level.
     let probe = serde_json::json!({ "name": "nobody", "reason": "a probe" });
     until("the level", async || {
         cluster.api.post::<_, serde_json::Value>("/v1/logins/restore", &probe).await.is_ok()
@@ -126,7 +126,7 @@ impl TeamConsole {
     }
 }
 
-/// It keeps cookies, and follows no redirect. A clone is somebody who stole the cookies.
+/// An HTTP client that keeps cookies and follows no redirects. Clone it to simulate stolen cookies.
 #[derive(Clone)]
 pub struct Visitor {
     http: reqwest::Client,

@@ -1,4 +1,4 @@
-//! Measures activations and resumes. The terminals open the answers.
+//! Measures activations and resumes. The terminals decrypt the replies.
 
 use super::load::{Pace, Request, Run, send};
 use super::report::Measurement;
@@ -53,7 +53,7 @@ async fn measure(stage: &mut Stage, window: usize, part: (usize, usize), seal: S
     Ok(requests.open_answers(&mut stage.terminals, run))
 }
 
-/// Activations or resumes that are sealed before a measurement, by worker.
+/// Activation or resume requests, encrypted before a measurement and grouped by worker.
 pub struct SessionRequests {
     pub lists: Vec<Arc<Vec<Request>>>,
     sealed: Vec<Vec<SessionRequest>>,

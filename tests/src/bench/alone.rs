@@ -1,5 +1,6 @@
-//! Measures muster alone, at each window several times, for profiling and changes of a node. It reports CPU time per
-//! heartbeat, which a busy machine disturbs less than rates.
+//! Benchmarks muster without the comparison systems, several times at each window size, for profiling and for
+//! evaluating changes to the node. It reports CPU time per heartbeat, which is less sensitive to a busy machine than
+//! throughput is.
 
 use super::load::Pace;
 use super::report::{Measurement, median};

@@ -1,7 +1,7 @@
-//! Measures how long an analyst waits for a rule that he tries on a month of a large fleet.
+//! Measures how long it takes to back-test a detection rule on one month of a large fleet's history.
 //!
-//! Routine heartbeats leave no signal, so that the log has few of them, and as many incidents as terminals with a
-//! heartbeat a minute have in that time: a reboot in five days for each.
+//! Routine heartbeats produce no signal, so the generated log has few of them. It has as many incidents as a fleet with
+//! one heartbeat per minute would have in that time: one reboot per terminal every five days.
 
 use super::goals::{Goal, at_most};
 use crate::generated::{answer, make_log};
@@ -27,7 +27,7 @@ pub struct BackTestFigures {
     pub signals: u64,
     /// The first run reads the whole log.
     pub first_seconds: f64,
-    /// Every later run, by what is tried.
+    /// The duration of later runs, by the kind of rules tested.
     pub scenarios_seconds: f64,
     pub policies_seconds: f64,
     pub goal: Goal,

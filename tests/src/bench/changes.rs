@@ -1,5 +1,5 @@
-//! Measures operators' changes: one program sells single codes at one node, with many requests in flight. First the three nodes
-//! are in one region, then each is 88 ms from the others.
+//! Measures API write throughput: one client sells single codes through one node, with many requests in flight. The
+//! three nodes are first in one region, and then 88 ms apart from each other.
 
 use super::Plan;
 use super::load::{Answer, Run, WorkerResult};
@@ -26,7 +26,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 pub const ROUND_TRIP_MS: u64 = 88;
-/// As many as a node lets one caller have.
+/// A node's concurrency limit for one caller.
 const IN_FLIGHT: usize = 128;
 
 #[derive(Clone, Debug, Serialize)]
@@ -37,7 +37,7 @@ pub struct ChangeFigures {
 }
 
 impl ChangeFigures {
-    /// Changes a second, at the slower of both nodes.
+    /// Writes per second on the slower of the two nodes.
     pub fn least(&self) -> f64 {
         self.at_leader.per_second.min(self.at_follower.per_second)
     }

@@ -1,6 +1,8 @@
-//! Measures the real case: each terminal has its own connection with TLS, and those of muster logged in at the auth callout.
+//! Measures a production-like setup: each terminal has its own TLS connection, and muster's terminals log in through
+//! the NATS auth callout.
 //!
-//! The systems run one after the other, because the load generator may not have enough open files for all of them.
+//! The systems run one after the other, because the load generator may not have enough file descriptors for all of
+//! them.
 
 use super::activations::{SessionRequests, seal_activation};
 use super::load::{Pace, close, send};
@@ -18,7 +20,7 @@ use std::path::Path;
 
 /// The default heartbeat interval, from which the latency budget of routine heartbeats follows.
 const DEFAULT_INTERVAL_MILLIS: u32 = 60_000;
-/// One terminal activates beside the load for so many that send heartbeats.
+/// For this many terminals that send heartbeats, one more activates during the load.
 const TERMINALS_PER_NEWCOMER: u32 = 25;
 
 #[derive(Clone, Debug, Serialize)]
@@ -125,7 +127,7 @@ async fn rounds(
 }
 
 impl ConnectedFigures {
-    /// Of the median rates.
+    /// The ratio of muster's median throughput to that of `to`.
     pub fn ratio(&self, to: System) -> f64 {
         let rate = |system| self.systems.get(&system).map(SystemFigures::rate);
         rate(System::Muster).zip(rate(to)).map_or(f64::NAN, |(muster, other)| muster / other)

@@ -1,5 +1,5 @@
-//! Measures the cost of detection: sends the same heartbeats in turn to a cluster with the shipped scenarios and
-//! policies, and to one without.
+//! Measures the overhead of detection. It sends the same heartbeats alternately to a cluster with the shipped detection
+//! rules and policies, and to one without them.
 
 use super::goals::{Goal, at_most};
 use super::load::Pace;
@@ -17,18 +17,18 @@ const ADOPTED_WITHIN: Duration = Duration::from_secs(30);
 /// The most that detection may reduce heartbeats per second, in percent.
 const LOSS_MAX: f64 = 3.0;
 
-/// Heartbeats a second, by round.
+/// Throughput in heartbeats/s, by round.
 #[derive(Serialize)]
 pub struct DetectionReport {
     pub window: usize,
     pub scenarios: usize,
     pub with_rules: Vec<f64>,
     pub without: Vec<f64>,
-    /// Of the medians, in percent.
+    /// The loss of median throughput, in percent.
     pub lost: f64,
-    /// CPU time of all nodes for one heartbeat, with rules and without. It shows the cost whoever is the limit.
+    /// CPU time of all nodes per heartbeat, with and without rules. It shows the overhead wherever the bottleneck is.
     pub node_micros: [f64; 2],
-    /// Cores used, which show who was the limit.
+    /// Cores used, which identify the bottleneck.
     pub node_cores: f64,
     pub generator_cores: f64,
     pub goal: Goal,
@@ -81,7 +81,7 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<DetectionReport> {
     })
 }
 
-/// The cores that the processes used whose names begin like this.
+/// The cores used by the processes whose names start with `name`.
 fn cores(measured: &Measurement, name: &str) -> f64 {
     measured.cpu_cores.iter().filter(|(process, _)| process.starts_with(name)).map(|(_, cores)| cores).sum()
 }

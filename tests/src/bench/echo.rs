@@ -1,4 +1,4 @@
-//! (a) A request over one nats-server to a process that only answers.
+//! Baseline (a): NATS request-reply through one nats-server to an echo process.
 
 use super::Plan;
 use super::plain_load::PlainLoad;

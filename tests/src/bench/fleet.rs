@@ -1,5 +1,5 @@
-//! The open loop: distinct terminals that each send once a minute, whether or not the answers are late. It measures
-//! what an operator pays for a heartbeat, in log bytes and CPU time, and what the cluster costs without any.
+//! Open-loop benchmark: each terminal sends one heartbeat per minute, even if replies are late. It measures the log
+//! bytes and CPU time per heartbeat, and the resource use of an idle cluster.
 
 use super::goals::{Goal, at_most};
 use super::load::{Pace, Request, WORKERS, Worker, open, send};

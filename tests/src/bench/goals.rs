@@ -1,4 +1,4 @@
-//! The goals, and whether a run met them.
+//! Defines the performance goals and evaluates a run against them.
 
 use super::Plan;
 use super::changes::{ChangeFigures, ROUND_TRIP_MS};
@@ -6,7 +6,7 @@ use super::connected::ConnectedFigures;
 use super::report::{Measurement, Report, System};
 use serde::Serialize;
 
-/// Windows, and the ratios to JetStream that were measured there before routine heartbeats waited for each other.
+/// Window sizes, and the throughput ratios to JetStream measured without the batching delay for routine heartbeats.
 const CLOSED_LOOP_FLOORS: [(usize, f64); 3] = [(64, 0.43), (1024, 0.82), (8192, 1.49)];
 
 /// A goal and its result.
@@ -26,7 +26,7 @@ pub fn at_most(goal: &str, most: f64, measured: f64) -> Goal {
 }
 
 impl Goal {
-    /// A run of other sizes leaves some goals without a figure.
+    /// The result as text. A run with nonstandard sizes does not measure every goal.
     #[must_use]
     pub fn verdict(&self) -> &'static str {
         match (self.measured.is_nan(), self.met) {

@@ -1,5 +1,5 @@
-//! Measures heartbeats: three nodes commit and project each, and answer with a sealed verdict. Sealing happens before
-//! the measurement, and opening the verdicts after it.
+//! Measures heartbeat throughput and latency: three nodes commit and apply each heartbeat, and reply with an encrypted
+//! verdict. Heartbeats are encrypted before the measurement, and verdicts are decrypted after it.
 
 use super::load::{Pace, Request, send};
 use super::report::Measurement;
@@ -56,7 +56,7 @@ pub async fn measure_beside<T>(
     Ok((measured, other))
 }
 
-/// Seals heartbeats in turn: one of each terminal, then the next of each.
+/// Encrypts heartbeats round-robin: one for each terminal, then the next for each.
 pub fn seal(terminals: &[Terminal], count: usize) -> Arc<Vec<Request>> {
     let seal = |number: usize| {
         let at = number % terminals.len();

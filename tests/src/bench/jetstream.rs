@@ -1,5 +1,6 @@
-//! (b) JetStream on three servers, each message on the files of a majority: with its default, which syncs them every
-//! two minutes, and with `sync_interval: always`, which promises what muster promises.
+//! Baseline (b): JetStream on three servers, with each message in the file storage of a majority. It runs with the
+//! default fsync interval of two minutes, and with `sync_interval: always`, which matches muster's durability
+//! guarantee.
 
 use super::Plan;
 use super::plain_load::PlainLoad;

@@ -1,7 +1,8 @@
-//! The consumer of the pipeline: a process that opens each heartbeat of a stream, judges it in memory and answers with
-//! a sealed verdict, with muster's own cryptography.
+//! The pipeline's consumer process. It decrypts each heartbeat in a stream, validates it in memory and replies with an
+//! encrypted verdict, using muster's own cryptography.
 //!
-//! It does less than a node: it keeps nothing over a restart, knows no licence, source or flag, and writes no log.
+//! It does less than a node: it persists nothing across restarts, tracks no licenses, NATS users or flags, and writes
+//! no log.
 
 use super::pipeline::{INBOX, STREAM, SUBJECT};
 use super::servers::{ask_jetstream, connect};
@@ -24,7 +25,8 @@ use std::sync::Arc;
 
 pub const EPOCH: Epoch = 1;
 const INTERVAL_MILLIS: u32 = 100;
-/// JetStream chooses the consumer's server. This many are made until one is where the stream is led, which is fastest.
+/// JetStream chooses a consumer's server, and the stream leader is the fastest. At most this many consumers are created
+/// to get one there.
 const ATTEMPTS: usize = 50;
 
 /// The session of a device. Both ends derive it from the device's id, which stands in for a table of secrets.
@@ -34,7 +36,7 @@ pub fn session_of(device: DeviceId) -> SessionKeys {
     ResumptionSecret::from_bytes(secret).session_keys(device, EPOCH, Suite::Aes256Gcm)
 }
 
-/// Judges until it is killed. `url` is the server that leads the stream.
+/// Validates heartbeats until the process is killed. `url` is the stream leader.
 pub async fn judge(url: &str) -> Result<()> {
     let client = connect(url).await?;
     let inbox = client.new_inbox();
@@ -54,7 +56,7 @@ pub async fn judge(url: &str) -> Result<()> {
     Ok(())
 }
 
-/// A consumer that JetStream pushes to, without acknowledgements: the least work for both.
+/// Creates a push consumer without acknowledgements, which is the least work for both sides.
 async fn create_consumer(client: &Client, inbox: &str) -> Result<()> {
     let own = client.server_info().server_name;
     let create = json!({ "stream_name": STREAM, "config": {
@@ -86,7 +88,7 @@ struct Device {
 }
 
 impl Fleet {
-    /// The verdict and where it goes; none for what does not open.
+    /// The reply subject and the verdict, or `None` if the message cannot be decrypted.
     fn answer(&mut self, message: &Message, now: Timestamp) -> Option<(Subject, Bytes)> {
         let device = Header::parse(&message.payload, MessageKind::Heartbeat).ok()?.device;
         let new = || Device { keys: session_of(device), sequence: 0, digest: 0 };
@@ -113,7 +115,7 @@ impl Fleet {
 }
 
 impl Device {
-    /// A higher sequence is new, the same content is a retry, and everything else is a copy's.
+    /// A higher sequence number is new, the same content is a retry, and anything else comes from a clone.
     fn judge(&mut self, sequence: Sequence, digest: u32) -> HeartbeatStatus {
         if sequence > self.sequence {
             (self.sequence, self.digest) = (sequence, digest);

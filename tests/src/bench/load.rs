@@ -1,7 +1,7 @@
-//! The load generator: sends prepared requests with a window or at a steady rate.
+//! The load generator. It sends prepared requests either with a fixed number in flight (a window) or at a fixed rate.
 //!
-//! It has a few workers, each a task with its share of the NATS connections, and no task, timer or allocation per
-//! request besides the client's own. It stores the answers, and checks them after the measurement.
+//! Each of its few workers is a task with a share of the NATS connections. It needs no task, timer or allocation per
+//! request beyond those of the NATS client. It stores the replies, and checks them after the measurement.
 
 use super::processes::CpuMark;
 use anyhow::{Context as _, Result, ensure};
@@ -60,7 +60,7 @@ impl Pace {
     }
 }
 
-/// What came of one [`send`].
+/// The result of one [`send`].
 pub struct Run {
     /// By worker.
     pub results: Vec<WorkerResult>,
@@ -246,7 +246,7 @@ async fn paced(
             _ = tick.tick() => {
                 let due = (began.elapsed().as_secs_f64() * rate).ceil() as usize;
                 while table.due.len() < due.min(requests.len()) {
-                    // A delay of the load generator counts, too.
+                    // Latency includes any delay in the load generator.
                     let due_at = began + Duration::from_secs_f64(table.due.len() as f64 / rate);
                     let number = table.due.len();
                     table.due.push(due_at);

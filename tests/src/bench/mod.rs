@@ -5,30 +5,30 @@
 //!   echo.rs        (a) a bare NATS request and its echo           ─┐
 //!   jetstream.rs   (b) JetStream R3 on files: default, sync always ├─ load.rs drives all of them alike:
 //!   pipeline.rs    (d) the latter with a consumer (judge.rs) that  │  same client, connections, windows,
-//!                      opens, judges and answers                   │  payload bytes
+//!                      decrypts, validates and replies             │  payload bytes
 //!   stage.rs       (c) three `muster node`s, real TLS              │
-//!   terminals.rs       sealed requests, answers opened            ─┘
-//!   activations.rs, heartbeats.rs, failover.rs   what is asked of (c)
+//!   terminals.rs       encrypts requests, decrypts replies        ─┘
+//!   activations.rs, heartbeats.rs, failover.rs   the workloads for (c)
 //!   fleet.rs       (c) in an open loop, with up to a million terminals that send once a minute
-//!   connected.rs   (a), (b) and (c) with a connection and TLS for each terminal; open_loop.rs: at fixed rates
-//!   changes.rs     operators' changes, in one region and between regions
-//!   servers.rs, plain_load.rs   what (a), (b) and (d) share
-//!   processes.rs   CPU and memory by process      log_bytes.rs   what a heartbeat leaves on a disk
-//!   open_files.rs  how many connections are possible
-//!   report.rs      one JSON document, or a table for people; goals.rs: what was to be reached; machine.rs: on what
-//!   alone.rs       (c) without the others, for whoever profiles it: `muster-bench alone`
-//!   detection.rs   (c) with all rules beside (c) without any: `muster-bench detection`
-//!   back_test.rs   a month of a million terminals judged by other rules: `muster-bench back-test`
+//!   connected.rs   (a), (b) and (c) with a TLS connection per terminal; open_loop.rs: at fixed rates
+//!   changes.rs     API writes, in one region and across regions
+//!   servers.rs, plain_load.rs   shared by (a), (b) and (d)
+//!   processes.rs   CPU and memory by process      log_bytes.rs   log size on disk
+//!   open_files.rs  the connection limit set by file descriptors
+//!   report.rs      JSON or table output; goals.rs: performance goals; machine.rs: hardware description
+//!   alone.rs       only (c), for profiling: `muster-bench alone`
+//!   detection.rs   (c) with all rules and without any: `muster-bench detection`
+//!   back_test.rs   a back-test on one month of a million terminals: `muster-bench back-test`
 //!   age/           the same jobs on a short and on a long history: `muster-bench age`
-//!   restart.rs     a node with a large fleet comes back: `muster-bench restart`
-//!   logins.rs      all terminals of a region log in at the gate at once: `muster-bench logins`
-//!   authorizer/    `muster authorizer` beside an endpoint that always answers 200: `muster-bench authorizer`
-//!   replay/        history read again, beside a JetStream consumer: `muster-bench replay`
+//!   restart.rs     restart time of a node with a large fleet: `muster-bench restart`
+//!   logins/        all terminals of a region log in through the auth callout at once: `muster-bench logins`
+//!   authorizer/    `muster authorizer` versus an endpoint that always returns 200: `muster-bench authorizer`
+//!   replay/        log replay versus a JetStream consumer: `muster-bench replay`
 //! ```
 //!
-//! Rounds are interleaved, a, b, d, c, a, b, d, c, so that other load on the machine affects all of them. Requests are
-//! prepared before the measurement and answers are checked after it, so the load generator does little meanwhile, and
-//! the same for all of them. Everything listens only on loopback.
+//! Rounds are interleaved (a, b, d, c, a, b, d, c), so that other load on the machine affects all systems. Requests are
+//! prepared before the measurement and replies are checked after it, so the load generator does little work during it,
+//! and the same work for every system. All servers listen only on loopback.
 
 mod activations;
 pub mod age;
@@ -81,7 +81,7 @@ pub struct Plan {
     pub terminals: u32,
     /// The interval that the cluster grants. Closed loops need the shortest one, since nodes enforce it.
     pub heartbeat_millis: u32,
-    /// NATS connections over which the terminals speak, the same number for every system.
+    /// The number of NATS connections that the terminals share, which is the same for every system.
     pub connections: usize,
     /// Each terminal has its own connection with TLS, and logs in at the auth callout.
     pub gate: bool,
@@ -93,7 +93,7 @@ pub struct Plan {
     pub fleets: Vec<u32>,
     /// The size of the nodes' session-key cache in [`Part::Fleet`], if it is not the default.
     pub sessions_kept: Option<u32>,
-    /// What is measured; everything if there is none.
+    /// The parts to measure. Empty means all of them.
     pub only: Vec<Part>,
     pub windows: Vec<usize>,
     pub rounds: usize,

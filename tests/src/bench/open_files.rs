@@ -1,4 +1,4 @@
-//! How many connections the limit of open files allows.
+//! Checks the planned number of connections against the file descriptor limit.
 
 use super::Plan;
 use super::load::WORKERS;
@@ -7,7 +7,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The load generator is connected to every system at the same time.
 const SYSTEMS: usize = 5;
-/// What it opens besides.
+/// File descriptors that the load generator needs for other purposes.
 const OTHER_FILES: usize = 256;
 
 /// Refuses a plan with more connections than terminals or than this process may open, and lets no more terminals connect

@@ -1,5 +1,5 @@
-//! (d) Muster's job without muster: sealed heartbeats go into a JetStream of three replicas that syncs every message,
-//! and a consumer opens, judges and answers them ([`super::judge`]).
+//! Baseline (d): muster's workload on JetStream. Encrypted heartbeats go into a three-replica stream that fsyncs every
+//! message, and a consumer ([`super::judge`]) decrypts, validates and answers them.
 
 use super::Plan;
 use super::jetstream::Servers;
@@ -97,7 +97,7 @@ impl Fleet {
         Fleet { terminals: own.enumerate().map(terminal).collect(), sequence: 0 }
     }
 
-    /// Seals the next heartbeats: one of each terminal, then the next of each.
+    /// Encrypts the next heartbeats round-robin: one for each terminal, then the next for each.
     fn seal(&self, count: usize) -> Arc<Vec<Request>> {
         let seal = |(sequence, terminal): (Sequence, &Terminal)| {
             let Terminal { device, keys, over, who } = terminal;

@@ -1,4 +1,4 @@
-//! Requests with the size of a heartbeat and no meaning, for the echo and JetStream.
+//! Sends dummy requests of the size of a heartbeat to the echo and JetStream baselines.
 
 use super::Plan;
 use super::load::{Pace, Request, WORKERS, Worker, connections_of, open, send};

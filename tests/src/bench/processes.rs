@@ -72,7 +72,7 @@ fn by_name(measure: fn(u32) -> Option<f64>) -> BTreeMap<String, f64> {
     found
 }
 
-/// In user and kernel.
+/// CPU time in user and kernel mode.
 fn cpu_seconds(pid: u32) -> Option<f64> {
     Some((stat(pid, 11)? + stat(pid, 12)?) / TICKS_PER_SECOND)
 }
@@ -89,7 +89,7 @@ fn stat(pid: u32, field: usize) -> Option<f64> {
     text.rsplit_once(')')?.1.split_whitespace().nth(field)?.parse().ok()
 }
 
-/// `node 2`, `nats-server echo`: the program, and the folder that tells it from others of its kind.
+/// The program and the directory that distinguishes this instance, such as `node 2` or `nats-server echo`.
 fn name_of(pid: u32) -> String {
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let line = String::from_utf8_lossy(&line);

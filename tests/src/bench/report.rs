@@ -1,4 +1,4 @@
-//! The report: one JSON document, or a table for people. It also says which goals were met.
+//! Formats the benchmark results as JSON or as a table, and reports which goals were met.
 
 use super::Plan;
 use super::changes::ChangeFigures;
@@ -153,7 +153,7 @@ pub struct Report {
     pub failover: Option<FailoverFigures>,
     pub connected: Option<ConnectedFigures>,
     pub changes: Vec<ChangeFigures>,
-    /// Heartbeats that one core folds, with 100,000 devices.
+    /// Heartbeats per second that one core applies, with 100,000 devices.
     pub folded_per_second: Option<f64>,
     pub goals: Vec<Goal>,
 }

@@ -1,13 +1,12 @@
 //! Measures how long a node with a large history takes to restart.
 //!
 //! ```text
-//!   `muster log make` ─▶ log ─▶ folded up to its last snapshot ─▶ snapshot kept, as a node keeps it
-//!                                                                        │
-//!   the clock starts ─▶ open: log, snapshot, fold ─▶ run: the entries after the snapshot ─▶ it leads: the clock stops
+//!   setup:  `muster log make` ─▶ replay up to the last snapshot ─▶ store the snapshot, as a node does
+//!   timed:  open the log and the snapshot ─▶ apply the entries after the snapshot ─▶ become the leader
 //! ```
 //!
-//! The node is the only member of its cluster, so it waits only for its own disk and fold. Its files are in the page
-//! cache, as after a crash of the process. Sockets, TLS and NATS are left out.
+//! The node is the only member of its cluster, so it waits only for its own disk and projector. Its files are in the
+//! page cache, as after a process crash. Sockets, TLS and NATS are not included.
 
 use super::machine::Machine;
 use crate::generated::make_log;
@@ -65,9 +64,9 @@ pub struct RestartReport {
     pub heartbeats: u64,
     pub log_bytes: u64,
     pub snapshot_bytes: u64,
-    /// Folded after the snapshot.
+    /// Entries applied after the snapshot.
     pub entries_behind: u64,
-    /// The time until log and snapshot are read and folded.
+    /// The time until the log and the snapshot are read and replayed.
     pub open_seconds: f64,
     /// The time until the node is the leader and has applied all committed entries.
     pub in_service_seconds: f64,

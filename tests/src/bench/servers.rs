@@ -1,4 +1,4 @@
-//! Starts and asks the servers with which muster is compared.
+//! Starts and connects to the baseline servers that muster is compared with.
 
 use super::Plan;
 use anyhow::{Context as _, Result, bail};

@@ -1,4 +1,5 @@
-//! (c) Three `muster node` processes, one nats-server, real TLS between the nodes, and burned terminals.
+//! The system under test (c): three `muster node` processes with TLS between them, one nats-server, and provisioned
+//! terminals.
 
 use super::Plan;
 use super::load::{Pace, WORKERS, Worker, connections_of, open, send};
@@ -44,8 +45,8 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Each worker is a source. The terminals use the workers in turn, and those of a worker its connections in turn.
-    /// With `plan.gate` each terminal logs in by itself instead.
+    /// Each worker is one NATS user. Terminals are assigned round-robin to the workers, and then to each worker's
+    /// connections. With `plan.gate`, each terminal logs in on its own connection instead.
     pub async fn set_up(plan: &Plan, dir: &Path) -> Result<Self> {
         let names = (0..WORKERS).map(|worker| format!("b{worker}"));
         let users: Vec<_> = names.map(|name| sources::crowd_user(&name, &name)).collect();

@@ -47,7 +47,7 @@ impl Terminal {
         Some(self.request(UpKind::Heartbeat, number, self.scripted.seal_heartbeat(ahead, UNDER_WAY_MAX)?))
     }
 
-    /// Whether `answer` is a sealed verdict that says that `heartbeat` is on the disks of a majority.
+    /// Checks that `answer` is an encrypted verdict that confirms `heartbeat` as durable on a majority of nodes.
     pub fn check_verdict(&self, heartbeat: &[u8], answer: &[u8]) -> Result<(), String> {
         match self.scripted.open_verdict(heartbeat, answer).ok_or_else(|| refusal(answer))?.status {
             HeartbeatStatus::Committed => Ok(()),
@@ -56,7 +56,7 @@ impl Terminal {
     }
 }
 
-/// What is wrong with an answer that does not open.
+/// Describes a reply that cannot be decrypted.
 pub fn refusal(answer: &[u8]) -> String {
     Refusal::parse(answer)
         .map_or_else(|_| "it does not open".to_owned(), |refusal| refusal.reason.to_string())

@@ -1,5 +1,5 @@
-//! Runs `muster-agent` processes that are configured as an operator would do it: with the `terminals.toml` of their
-//! region, and the login that the factory burned.
+//! Runs `muster-agent` processes configured as in production: with their region's `terminals.toml` and the credentials
+//! provisioned at the factory.
 
 use super::scene::Verdict;
 use super::wan::Region;
@@ -37,7 +37,7 @@ pub struct AgentPlan<'a> {
     pub firmware: &'a Path,
     /// The folder of `muster cluster init`.
     pub cluster: &'a Path,
-    /// Its own fields of `[nats]`, for a version that cannot log in with the key that the factory burned.
+    /// Custom `[nats]` fields, for a version that cannot log in with the factory-provisioned key.
     pub login: Option<Table>,
 }
 
@@ -59,7 +59,7 @@ impl Agent {
         let version = plan.version.map_or_else(String::new, |version| format!(", {version}"));
         let name = format!("{}, muster-agent{version}", region.name);
         let mut child = spawn_with_output(&name, run, &events, &log)?;
-        // An `activate` that came before the agent's question would run in its place.
+        // If `activate` ran before the agent asked for a code, it would run in place of the agent.
         until(&format!("{name} asks for a code"), || {
             child.still_running()?;
             Ok(read_events(&read_text(&events)?).contains(&ReportedEvent::CodeNeeded))

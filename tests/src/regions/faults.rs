@@ -1,4 +1,4 @@
-//! The faults, with one scene each.
+//! The faults to inject, with one test scenario (scene) for each.
 
 use super::scene::Fault;
 use super::world::{NEW_REGION, REGIONS, World};
@@ -20,7 +20,7 @@ pub struct Pace {
     pub after: Duration,
 }
 
-/// Makes a fault, and returns when it is over.
+/// Injects a fault, and returns when it is over.
 type MakeFault = fn(&mut World, Pace) -> Result<Fault>;
 
 /// All scenes in the order in which they run: name, description and fault.

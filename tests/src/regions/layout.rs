@@ -1,4 +1,4 @@
-//! Creates the files of a cluster of three regions, with today's commands or with those of an older release.
+//! Creates the files of a three-region cluster, with the current commands or with those of an older release.
 
 use super::wan::{Region, Wan};
 use super::world::{REGIONS, ROUND_TRIPS, succeed};
@@ -34,7 +34,7 @@ impl Layout<'_> {
         }
     }
 
-    /// Adds a source in a region.
+    /// Adds a NATS user in a region.
     pub fn add_source(&self, region: &str, name: &str, speaks_for: [&str; 2]) -> Result<PathBuf> {
         let dir = self.cluster.join("nats").join(region);
         let mut add = self.typed(self.muster);

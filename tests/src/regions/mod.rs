@@ -1,9 +1,9 @@
-//! Tests faults in three regions on one machine that are 30, 80 and 150 ms apart: `./ops/test regions`.
+//! Fault injection tests on one machine, with three simulated regions 30, 80 and 150 ms apart: `./ops/test regions`.
 //!
 //! ```text
 //!   wan.rs ─▶ world.rs ─────▶ scene.rs ──────▶ faults.rs
-//!   networks  a cluster, by   terminals.rs,    who is killed, cut off, restarted
-//!             its own CLI     and the checks
+//!   networks  cluster setup   terminals.rs,    kills, partitions, restarts
+//!             through the CLI and the checks
 //! ```
 
 mod agents;

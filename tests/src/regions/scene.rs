@@ -1,5 +1,5 @@
-//! Runs one scene: terminals send heartbeats in every region during a fault, and then states and logs must have every
-//! acknowledged heartbeat once.
+//! Runs one fault scenario. Terminals in every region send heartbeats during the fault. Afterward, each node's state
+//! and log must contain every acknowledged heartbeat exactly once.
 
 use super::faults::Pace;
 use super::terminals::Terminals;

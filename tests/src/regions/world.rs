@@ -93,7 +93,7 @@ impl World {
         let burned = Arc::new(burn_lot(dir, &public, terminals, |_| {})?);
         let mut logins = Vec::new();
         for ((region, _), terminal) in agents.iter().zip(burned.terminals.iter().rev()) {
-            // A cluster of the older release has no gate.
+            // A cluster of the older release has no NATS auth callout.
             let Some(_) = released else { break };
             let (name, device) = (format!("shop-{}", terminal.unit), terminal.device.to_string());
             let password = layout.add_source(region, &name, ["--device", &device])?;
@@ -156,7 +156,7 @@ impl World {
         Ok(())
     }
 
-    /// From now on the node of this region runs today's program.
+    /// Switches this region's node to the current build.
     pub fn upgrade_node(&mut self, region: &'static str) {
         self.nodes_run.insert(region, self.programs.muster.clone());
     }

@@ -1,4 +1,4 @@
-//! What a process costs, by the kernel's counters.
+//! Measures the time, memory and read I/O of a process, using the kernel's counters.
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
@@ -19,7 +19,7 @@ impl Cost {
     /// Runs a command to its end, and drops its output.
     #[allow(clippy::zombie_processes, reason = "`reap` waits for it")]
     pub fn of_command(command: &mut Command) -> Result<Cost> {
-        // The kernel adds what a child read to its parent, when that has waited for it.
+        // The kernel adds a child's read count to its parent's once the parent has waited for the child.
         let (read_before, began) = (read_bytes(std::process::id())?, Instant::now());
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let mut errors = String::new();
@@ -30,7 +30,7 @@ impl Cost {
         Ok(Cost { seconds, memory_bytes, read_bytes: read_bytes(std::process::id())? - read_before })
     }
 
-    /// Of a running process that was started at `began`.
+    /// The cost so far of a running process that started at `began`.
     pub fn of_process(pid: u32, began: Instant) -> Result<Cost> {
         let seconds = began.elapsed().as_secs_f64();
         Ok(Cost {

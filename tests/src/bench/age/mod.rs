@@ -1,8 +1,9 @@
-//! Measures whether an old cluster is as quick as a young one: the same jobs on one fleet with a short and a long history,
-//! each through the `muster` program. docs/benchmark.md describes the method.
+//! Measures whether operations slow down as the log grows. It runs the same jobs through the `muster` program on one
+//! fleet
+//! with a short and a long history. docs/benchmark.md describes the method.
 //!
 //! ```text
-//!   `muster log make` ─▶ a release's node folds it ─▶ upgrade ─▶ derived data ─▶ commands ─▶ restart
+//!   `muster log make` ─▶ a released node replays it ─▶ upgrade ─▶ derived data ─▶ commands ─▶ restart
 //! ```
 
 mod cost;
@@ -25,7 +26,7 @@ use testbed::wait;
 
 /// The interval of the generated heartbeats.
 const INTERVAL_SECONDS: u64 = 60;
-/// Jobs ask for the last tenth of the shortest history, and for as much of the longer ones.
+/// Jobs query the last tenth of the shortest history, and the same time span of the longer ones.
 const SPAN_ONE_IN: u64 = 10;
 /// The time limit for work that reads a whole log.
 const PATIENCE: Duration = Duration::from_secs(6 * 3_600);
@@ -40,7 +41,7 @@ pub struct AgePlan {
     /// The `muster` program of the last release. Without it no upgrade is measured.
     pub released: Option<PathBuf>,
     pub devices: u32,
-    /// Of the shortest history.
+    /// The number of heartbeats in the shortest history.
     pub heartbeats: u64,
     /// The length of each history, as a multiple of `heartbeats`.
     pub factors: Vec<u64>,
@@ -79,8 +80,8 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
     if let Some(released) = &plan.released {
         wait::until("the release's node has a snapshot", SNAPSHOT_WITHIN, || has_snapshot(&log.data)).await?;
         wait_until_idle(&mut node).await?;
-        // The header of the newest segment says from where a start must read. A node that serves writes one with each
-        // segment. This one writes no heartbeats, so it needs a restart for that.
+        // The newest segment's header records where a starting node must begin to read. A node under load writes such a
+        // header with each segment. This node writes no heartbeats, so it needs a restart to write one.
         node.stop(STOP_WITHIN).await?;
         node = jobs.cluster.start(released, PATIENCE).await?;
         node = jobs.restart("start after an upgrade", node).await?;
@@ -179,7 +180,8 @@ impl Jobs<'_> {
         (self.say)(&format!("once, muster {line}: {}", in_words(&self.command(line))));
     }
 
-    /// A command whose work the node does. What both read counts, and the higher peak of memory.
+    /// Runs a command that the node executes. The cost is the bytes that both processes read, and the higher memory
+    /// peak.
     fn ask(&mut self, node: &Child, job: &'static str, line: &str) -> Result<()> {
         let read_before = read_bytes(node.pid())?;
         let (own, of_node) = (self.command(line), Cost::of_process(node.pid(), Instant::now())?);
@@ -192,7 +194,7 @@ impl Jobs<'_> {
         Ok(())
     }
 
-    /// Stops the node, and starts it with today's program.
+    /// Stops the node and starts it with the current build.
     async fn restart(&mut self, job: &'static str, mut node: Child) -> Result<Child> {
         node.stop(STOP_WITHIN).await?;
         let began = Instant::now();

@@ -1,5 +1,6 @@
-//! Zombies, which are genuine devices with valid tokens, send ten times the traffic of the legitimate players. The
-//! authorizer has its default limits. Only the service answers 200, so that status counts what reached it.
+//! Measures the authorizer under a flood, with its default limits. Zombies (genuine devices with valid tokens) send ten
+//! times the traffic of the legitimate players. Only the protected service returns 200, so that status counts the
+//! requests that reached it.
 
 use super::AuthorizerPlan;
 use super::credentials::{Player, requests};

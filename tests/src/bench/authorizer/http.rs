@@ -129,7 +129,8 @@ impl Run {
         counts
     }
 
-    /// A refusal is cheaper than a success, so a run with refusals measures nothing.
+    /// Fails unless every request succeeded. A rejection is cheaper than a success, so it would distort the
+    /// measurement.
     pub fn all_ok(self, what: &str) -> Result<Self> {
         let Some(failed) = self.responses.iter().find(|response| response.status != 200) else {
             return Ok(self);

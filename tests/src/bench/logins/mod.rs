@@ -1,15 +1,16 @@
-//! Measures how long a region takes to come back after an outage, and what terminals that stayed connected notice of it.
+//! Measures how long a region's terminals take to reconnect after an outage, and the effect on terminals that stay
+//! connected.
 //!
 //! ```text
-//!   100 terminals that stay: a heartbeat a second ── verdicts: median and 99th percentile ── before ▸ meanwhile ──▶
-//!   N that come back, three times: wait ▸ connect ▸ TLS ▸ sign the nonce ──▶ nats-server ──▶ one of the nodes
+//!   100 connected terminals, one heartbeat/s each ── verdict latency: p50 and p99 ── before ▸ during ──▶
+//!   N reconnecting, three runs: wait ▸ connect ▸ TLS ▸ sign the nonce ──▶ nats-server ──▶ one of the nodes
 //! ```
 //!
-//! | file | its one thing |
+//! | Module | Purpose |
 //! |---|---|
-//! | `storm` | the terminals that come back, with real connections |
-//! | `simulated` | a large region, with the costs that were measured |
-//! | `report` | the figures |
+//! | `storm` | Reconnects terminals over real connections |
+//! | `simulated` | Simulates a large region with the measured costs |
+//! | `report` | Formats the results |
 
 mod report;
 mod simulated;
@@ -36,7 +37,7 @@ use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// Identities of the terminals that come back.
+/// The number of identities that the reconnecting terminals share.
 const IDENTITIES: usize = 64;
 /// Open files that the nats-server needs beside those of terminals.
 const OTHER_FILES: u64 = 250;
@@ -46,13 +47,13 @@ pub struct LoginsPlan {
     pub muster: PathBuf,
     pub nats_server: PathBuf,
     pub nodes: u64,
-    /// Terminals that come back at once.
+    /// Terminals that reconnect at the same time.
     pub logins: usize,
     /// The server's limit.
     pub logins_per_second: u32,
     /// Terminals that stay connected.
     pub staying: u32,
-    /// How long verdicts are measured before each return.
+    /// How long verdict latency is measured before each reconnect storm.
     pub calm: Duration,
     /// Terminals of the simulated region.
     pub simulated: u64,
@@ -64,7 +65,7 @@ pub struct LoginsPlan {
 pub enum Pacing {
     /// One after the other, at exactly the server's limit. No real terminals can do that.
     Perfect,
-    /// With the spread that nodes tell a region of this size.
+    /// With the reconnect spread that nodes announce to a region of this size.
     NewAgents,
     ReleasedAgents,
 }
@@ -142,8 +143,8 @@ fn allow_files(logins: u64) -> Result<()> {
     Ok(())
 }
 
-/// They have a thread of their own, so that their verdicts do not wait behind the tasks of the storm. It ends when the
-/// sender is dropped.
+/// Starts the terminals that stay connected. They run on their own thread, so that their verdicts do not queue behind
+/// the storm's tasks. The thread exits when the sender is dropped.
 async fn start_staying(
     stage: &GateStage,
     dir: &Path,

@@ -1,4 +1,4 @@
-//! The figures of a return, as JSON and as tables.
+//! Formats the results of a reconnect storm as JSON and as tables.
 
 use super::Pacing;
 use super::simulated::{Case, Costs, Simulated};
@@ -17,14 +17,14 @@ pub struct LoginsReport {
     pub measured: Vec<Measured>,
     pub costs: Costs,
     pub simulated: Vec<Simulated>,
-    /// The counters of all nodes' gates.
+    /// The NATS auth callout counters of all nodes.
     pub gate: BTreeMap<String, u64>,
 }
 
 #[derive(Serialize)]
 pub struct Measured {
     pub pacing: Pacing,
-    /// Until half of them were admitted, nine tenths, and all.
+    /// The time until 50%, 90% and all of the terminals were admitted.
     pub seconds: [f64; 3],
     pub attempts_each: f64,
     /// The server's CPU time for each terminal.

@@ -1,7 +1,8 @@
-//! A large region in virtual time. Terminals wait by the agent's own code. The server is a model: it begins so many
-//! logins in each second and sheds the rest, works off both in order, and gives up a login that waits too long.
+//! Simulates a large region in virtual time. Terminals use the agent's own backoff code. The server is a model: it
+//! starts a limited number of logins per second and sheds the rest, processes both kinds in order, and times out a
+//! login that waits too long.
 //!
-//! The servers of a region share its terminals evenly, so one of them stands for all.
+//! A region's terminals are spread evenly over its servers, so one server represents all of them.
 
 use super::{LoginsPlan, Measured, Pacing};
 use edge_agent::machine::login_delay;
@@ -25,7 +26,7 @@ pub struct Costs {
 }
 
 impl Costs {
-    /// A shed attempt costs what released agents cost more than perfectly paced ones.
+    /// Derives the cost of a shed attempt from the extra cost of released agents over perfectly paced ones.
     pub(super) fn of(measured: &[Measured]) -> Option<Self> {
         let of = |pacing| measured.iter().find(|run| run.pacing == pacing);
         let (login_ms, released) = (of(Pacing::Perfect)?.server_ms_each, of(Pacing::ReleasedAgents)?);
@@ -40,7 +41,7 @@ pub struct Case {
     pub servers: u32,
     /// Of each server.
     pub logins_per_second: u32,
-    /// The servers are away for so long while the terminals try; 0 is a power cut of the terminals.
+    /// How long the servers are down while the terminals retry. 0 models a power cut at the terminals.
     pub outage_seconds: u64,
     pub pacing: Pacing,
 }
@@ -55,7 +56,7 @@ pub struct Simulated {
     pub attempts_each: f64,
 }
 
-/// The run that was measured, which shows how good the model is, and the large region.
+/// Simulates the measured run, which shows how accurate the model is, and the large region.
 pub(super) fn cases(plan: &LoginsPlan, costs: Costs) -> Vec<Simulated> {
     let regions = [
         (plan.logins as u64, 1, 0),
@@ -121,7 +122,7 @@ struct Attempts {
 
 impl Attempts {
     fn plan(&mut self, attempt: usize, now: u64) {
-        // Knuth's generator; its high bits are random enough for moments.
+        // Knuth's generator; its high bits are random enough for attempt times.
         self.random =
             self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let tick = ((now + login_delay(attempt, self.spread, self.servers, self.random >> 24)) / TICK_MILLIS)

@@ -1,5 +1,5 @@
-//! Terminals that come back. They wait by the agent's own code. They share a few identities and only answer pings
-//! after the login, so that they need little of the cores that they share with the servers.
+//! Generates a reconnect storm, using the agent's own backoff code. The terminals share a few identities and only
+//! answer pings after login, so that they take little CPU time from the servers on the same machine.
 
 use super::{LoginsPlan, Pacing};
 use crate::gate::{Terminal, signed};
@@ -48,7 +48,7 @@ impl Region {
         let builder = ClientConfig::builder_with_provider(nodes::tls::provider());
         let builder = builder.with_safe_default_protocol_versions()?;
         let mut config = builder.with_root_certificates(roots).with_no_client_auth();
-        // After a power cut no terminal has a session of TLS.
+        // After a power cut, no terminal has a TLS session to resume.
         config.resumption = Resumption::disabled();
         let (count, logins_per_second) = (plan.logins, plan.logins_per_second);
         Ok(Arc::new(Region {

@@ -1,8 +1,8 @@
-//! The alternative without muster: the heartbeats are in a JetStream, and a consumer folds them.
+//! The replay baseline: the heartbeats are in a JetStream stream, and a consumer builds a projection from them.
 //!
-//! It has one server, one replica and files, a pull consumer without acknowledgements, and reads batches ahead. The
-//! fold stores the most important fields per device. This is the fastest way for a JetStream client, and does less
-//! than muster's fold.
+//! It uses one server, one replica, file storage, and a pull consumer that prefetches batches and sends no
+//! acknowledgements. The projection stores the most important fields per device. This is the fastest setup for a
+//! JetStream client, and it does less than muster's projector.
 
 use super::super::load::{Pace, Request, WORKERS, open, send};
 use super::super::servers::{ask_jetstream, connect, is_stored, plain_server};
@@ -38,7 +38,7 @@ struct Device {
     last_heard: u64,
 }
 
-/// Measures how many heartbeats per second a consumer folds.
+/// Measures how many heartbeats per second a consumer applies.
 pub(super) async fn measure(plan: &ReplayPlan, log: &GeneratedLog, dir: &Path) -> Result<f64> {
     let settings = format!("jetstream {{ store_dir: \"{}\" }}", std::path::absolute(dir)?.display());
     let (url, _server) = plain_server(&plan.nats_server, dir, &settings)?;

@@ -1,5 +1,5 @@
-//! Measures everything: read, checksum, decrypt, fold. It runs in a separate process, so that its memory can be
-//! measured.
+//! Measures a full replay: read, checksum, decrypt and apply. It runs in a separate process, so that its memory use can
+//! be measured.
 
 use anyhow::{Context as _, Result, bail};
 use control::offline::{Fold, Moment, open_logs, read_keyring};
@@ -34,7 +34,7 @@ pub(super) fn measure(log: &GeneratedLog, threads: usize) -> Result<FoldFigures>
     serde_json::from_slice(&output.stdout).context("what the fold said")
 }
 
-/// The projector's process: `task` as [`measure`] gives it.
+/// The entry point of the projector's process. `task` is the argument that [`measure`] passes.
 pub fn fold(task: &str) -> Result<FoldFigures> {
     let (GeneratedLog { data, keyring, beats_from, devices, .. }, threads): (GeneratedLog, usize) =
         serde_json::from_str(task).context("the fold's task")?;

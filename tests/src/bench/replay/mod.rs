@@ -1,15 +1,15 @@
-//! Measures the cost of reading history again, compared with the alternative without muster.
+//! Measures log replay, and compares it with a JetStream consumer.
 //!
 //! ```text
-//!   `muster log make` ─▶ files ─┬─▶ plain.rs      read, and nothing else
-//!                               ├─▶ reader.rs     read, checksum, decrypt: what `log verify` must do
-//!                               ├─▶ fold.rs       all of it, in a process of its own: on one core, and on all
-//!                               └─▶ consumer.rs   the same heartbeats in a JetStream, and a consumer that folds them
-//!   report.rs   one JSON document, or a table; goals are judged
+//!   `muster log make` ─▶ files ─┬─▶ plain.rs      read only
+//!                               ├─▶ reader.rs     read, checksum, decrypt, as `log verify` must
+//!                               ├─▶ fold.rs       full replay in a separate process, on one core and on all
+//!                               └─▶ consumer.rs   the same heartbeats in JetStream, applied by a consumer
+//!   report.rs   JSON or table output, with the goals evaluated
 //! ```
 //!
-//! Files are in the page cache before the measurement. Only heartbeats are counted: earlier entries (devices burned,
-//! imported, activated) are folded before the measurement, and their time is reported separately.
+//! Files are in the page cache before the measurement. Only heartbeats are counted: earlier entries (provisioning,
+//! imports and activations) are applied before the measurement, and their time is reported separately.
 
 mod consumer;
 pub mod fold;
@@ -69,7 +69,7 @@ impl ReplayPlan {
     }
 }
 
-/// Heartbeats a second of CPU time that one core folds, with 100,000 devices.
+/// Heartbeats that one core applies per second of CPU time, with 100,000 devices.
 pub(super) fn fold_rate(plan: &super::Plan, dir: &Path) -> Result<f64> {
     let (devices, heartbeats) = if plan.smoke { (50, 2_000) } else { (100_000, 10_000_000) };
     let flags = format!("--devices {devices} --heartbeats {heartbeats} --batch 256");

@@ -1,4 +1,4 @@
-//! The report: one JSON document, or a table for people. It also says which goals were met.
+//! Formats the replay results as JSON or as a table, and reports which goals were met.
 
 use super::ReplayPlan;
 use super::fold::FoldFigures;
