@@ -1,5 +1,5 @@
-//! Checks the rules of the code: which crate and which module may import which, what is pure, where versions stand, how long
-//! a file may be.
+//! Enforces the code structure: allowed imports between crates and modules, purity, where versions are declared, and
+//! file length.
 
 #![allow(clippy::unwrap_used, reason = "a check that meets an error has failed")]
 
@@ -280,7 +280,7 @@ fn nothing_is_left_for_later() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The protocol's law has this many rules (docs/protocol.md); each has a test that bears its number.
+/// The number of protocol rules in docs/protocol.md. Each has a test named after its number.
 const PROTOCOL_RULES: u32 = 25;
 
 #[test]

@@ -1,4 +1,4 @@
-//! The images stand up, and terminals in containers are served.
+//! Tests that the images start and serve terminals that run in containers.
 
 use super::docker;
 use super::world::World;

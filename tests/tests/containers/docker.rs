@@ -1,4 +1,4 @@
-//! What the suite asks of the Docker engine: containers, networks with fixed addresses, signals, and cutting a container off.
+//! Docker helpers: containers, networks with fixed addresses, signals and network partitions.
 
 use std::net::Ipv4Addr;
 use std::process::Command;

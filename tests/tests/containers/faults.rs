@@ -1,4 +1,5 @@
-//! Containers are killed, frozen, cut off and restarted: nothing that was acknowledged is lost, and terminals go on.
+//! Kills, pauses, partitions and restarts containers. No acknowledged write may be lost, and terminals must keep
+//! working.
 
 use super::docker;
 use super::world::World;

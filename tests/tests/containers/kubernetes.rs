@@ -1,4 +1,4 @@
-//! The commands of the Kubernetes guide, as they stand, with containers in the place of pods.
+//! Runs the commands of the Kubernetes guide as written, with containers in place of pods.
 
 use super::authorizer::{access_token, restart_and_check};
 use super::docker::{self, Container, Network, try_docker};

@@ -1,4 +1,5 @@
-//! Does with Docker what a kubelet does with a StatefulSet of one: volumes, then the init container, then the container.
+//! Emulates a kubelet with Docker for a single-replica StatefulSet: volumes, then the init container, then the
+//! container.
 
 use super::docker::{Container, Network};
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! A whole muster in containers. Everything lies in one folder that is mounted at the same path everywhere, so that
-//! configuration files mean the same inside and outside, and logs can be read from here.
+//! A complete muster deployment in containers. All files are in one directory that is mounted at the same path
+//! everywhere, so that configuration files work both inside and outside the containers, and the test can read the logs.
 
 use super::docker::{self, Container, Network};
 use control::api::Api;
@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(100);
 /// The first node's host number in the peers' network.
 const FIRST_NODE: u8 = 11;
 
-/// What stands; containers and networks go when it is dropped.
+/// The running deployment. Dropping it removes the containers and networks.
 pub struct World {
     // Dropped in this order: the crowd before its NATS, containers before their networks.
     pub crowd: SimulatedFleet,
@@ -45,7 +45,7 @@ pub struct World {
     _bus: Network,
     files: ClusterFiles,
     pub api: Api,
-    /// The entries of what an operator did and was told is done.
+    /// The log indices of the acknowledged operator commands.
     orders: Mutex<BTreeSet<LogIndex>>,
     _dir: TempDir,
 }
@@ -153,7 +153,7 @@ impl World {
         self.nodes.iter().find(|node| node.id == id).unwrap()
     }
 
-    /// Takes the peers' network from a node, and so its voice; it still hears NATS.
+    /// Disconnects a node from the peer network, so that it cannot vote. It stays connected to NATS.
     pub fn cut_off(&self, id: NodeId) {
         self.peers.disconnect(&self.node(id).running.name);
     }
@@ -188,7 +188,7 @@ impl World {
         self.until("terminals are heard", async || heard() >= wanted).await;
     }
 
-    /// An operator orders something; waits until it is acknowledged. Who asks again under the same key orders once.
+    /// Issues an operator command and waits for the acknowledgement. Retries use the same idempotency key.
     pub async fn order(&self) {
         let device = self.agents[0].device;
         let mut orders = self.orders.lock().await;

@@ -1,4 +1,4 @@
-//! The console as a person uses it: clones are found, understood and decided in the browser alone.
+//! Tests the console in a browser: an operator finds clones, inspects them and decides their cases without the CLI.
 
 use crate::browser::Browser;
 use control::api::Api;
@@ -209,7 +209,7 @@ async fn held(stage: &Stage) -> DeviceId {
 async fn a_step_that_the_breaker_holds_is_shown_among_the_cases_and_released_without_script() {
     let staged = tests::staged(10).await;
     let device = held(&staged.stage).await;
-    // A report has it however old its finding is.
+    // A report includes it regardless of the age of its flag.
     let since = control::offline::Moment::END;
     let report = control::views::report::read(&staged.stage.cluster.api, since).await.unwrap();
     assert!(report.found.iter().any(|found| found.held > 0), "{:?}", report.found);

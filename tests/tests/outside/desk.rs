@@ -1,4 +1,4 @@
-//! The calls of a support desk, played with the keyboard in a team's console.
+//! Runs the support call scenarios in a team console, using only the keyboard.
 
 mod calls;
 mod subscriptions;

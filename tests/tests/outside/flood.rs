@@ -1,4 +1,4 @@
-//! An attack with more cases than a page shows, decided at once. The cluster has the log of a made fleet with copies.
+//! Tests a bulk decision on more cases than fit on one page. The cluster runs on a generated log with cloned devices.
 
 use crate::browser::Browser;
 use crate::console::{console_with, picture};
@@ -17,7 +17,7 @@ async fn a_flood_of_cases_shows_what_it_has_in_common_and_is_decided_at_once() {
     let said = browser.text();
     assert!(said.contains("devices have in common") && said.contains("showing the first 50"), "{said}");
     browser.photograph(&picture("console-cases.png"));
-    // Who selects all and takes one away does not want that one decided.
+    // A case that is deselected after selecting all must stay undecided.
     browser.ask("document.querySelector('#findings input[name=flag]').click()");
     browser.type_into("#findings input[name=reason]", "all but one");
     browser.click("#findings button");

@@ -1,4 +1,5 @@
-//! muster with programs of others that a machine may lack: a browser, Prometheus. `./ops/test outside` runs it.
+//! Integration tests with third-party programs that may not be installed, such as a browser and Prometheus. Run them
+//! with `./ops/test outside`.
 
 #![allow(clippy::unwrap_used, reason = "a story that meets an error has failed")]
 

@@ -1,4 +1,4 @@
-//! The scrape example, the alert rules and the dashboard, as the real Prometheus takes them.
+//! Tests the example scrape configuration, the alert rules and the dashboard against a real Prometheus.
 
 use serde_json::Value;
 use std::path::Path;

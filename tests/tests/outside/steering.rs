@@ -1,5 +1,5 @@
-//! Updates, challenges and scenarios, steered in the browser: once with script, once without. Then a case is decided
-//! with the keyboard alone.
+//! Manages updates, challenges and detection rules in the browser, with and without JavaScript. Then decides a case
+//! using only the keyboard.
 
 use crate::browser::Browser;
 use crate::console::{console_of, picture};

@@ -1,4 +1,4 @@
-//! Before rules are adopted, the command says whom they would hit.
+//! Tests that the command to adopt rules first reports which devices they would affect.
 
 use crate::support::muster;
 use serde_json::Value;

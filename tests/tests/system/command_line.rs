@@ -1,4 +1,4 @@
-//! What people type, and what they get for a mistake.
+//! Tests command-line usage and the error messages for mistakes.
 
 use crate::support::{muster, muster_json};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What stands below `ops/deploy` fits the program that it starts.
+//! Checks that the files in `ops/deploy` match the programs that they start.
 
 use nodes::config::NodeConfig;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ fn an_agents_image_is_asked_for_an_answer_and_waits_for_it_longer_than_the_quest
     assert!(timeout_of(&check) > edge_agent::shell::control::ALIVE_WITHIN, "{check}");
 }
 
-/// A node in the middle of its repair lives and is not ready: who would end it for that would end its repair, for ever.
+/// A node under repair is live but not ready. Killing it for that would keep the repair from ever finishing.
 #[test]
 fn the_health_check_of_a_nodes_image_has_a_longer_time_limit_than_the_command() {
     let check = health_checks("ops/deploy/images/muster.Dockerfile").remove(0);

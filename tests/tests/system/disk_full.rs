@@ -1,7 +1,7 @@
-//! The disk under one node fills up, for real: it takes nothing in and says so, later it ends with a code of its own, and
-//! with room again it comes back with everything.
+//! Fills one node's disk. The node stops accepting writes and reports that, later exits with a dedicated status, and
+//! recovers all data once there is space again.
 //!
-//! A small file system needs the right to mount one (root). Without it the story cannot be told, and says so.
+//! Mounting the small file system requires root. Without it, the test prints a message and is skipped.
 
 use nodes::storage::disk::{Disk, OsDisk};
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! An auditor beside a running cluster: signed heads, proofs of one device, every node's files held against the others'.
+//! Audits a running cluster: signed checkpoints, inclusion proofs for one device, and a comparison of all nodes' files.
 
 use crate::support::{muster, muster_json};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! The factory's way by hand, offline: keys, lot, station, burn, verify, export.
+//! Tests the manual, offline factory workflow: keys, lot, station, provisioning, verification and export.
 
 use crate::support::{muster, muster_json};
 use std::path::Path;
@@ -128,7 +128,7 @@ fn a_station_burns_no_more_than_its_quota() {
     assert!(third.stderr.contains("quota of 2 units"), "{}", third.stderr);
 }
 
-/// A board's files, and the words that burn or verify it through `shell`.
+/// Creates a board's files, and returns the arguments that provision or verify it through `shell`.
 fn on_board<'a>(dir: &Path, verb: &'a str, shell: &'a str) -> Vec<&'a str> {
     let board = dir.join("board");
     if !board.exists() {
@@ -213,7 +213,7 @@ fn sold_boards_get_one_record_each_from_a_list_and_a_list_with_a_fault_gets_none
     assert_eq!(muster(dir, &terminal("verify", "records/a001.record")).code, 5, "another board's");
 }
 
-/// A station for this lot and cluster, with one burned unit in the manifest `<station>.bin`.
+/// Creates a station for this lot and cluster, with one provisioned unit in the manifest `<station>.bin`.
 fn burn_one(dir: &Path, station: &str, lot: &str, cluster: &str) {
     let (firmware, public) = (format!("{lot}/lot.firmware.json"), format!("{station}/station.pub"));
     muster_json(dir, &["station", "create", "--dir", station]);

@@ -1,4 +1,4 @@
-//! Rubbish on every subject, from a source that may speak, while honest terminals go on.
+//! An authorized NATS user sends malformed messages on every subject, while legitimate terminals must keep working.
 
 use async_nats::Client;
 use control::offline::{Fold, open_log, read_keyring};
@@ -171,7 +171,7 @@ async fn a_node_answers_nowhere_but_in_the_inbox_of_the_device_named() {
     let hello = events::envelope::ticket::encode_hello(device);
     let subject = attacker.subject(&device.to_string(), "hello");
     attacker.nats.publish_with_reply(subject, inbox, hello.clone().into()).await.unwrap();
-    // An honest hello after it is answered: so the first one was seen, and dropped.
+    // A valid hello sent afterward gets a reply, which shows that the first one was received and dropped.
     assert!(attacker.ask(&device.to_string(), "hello", hello, PATIENCE).await.is_some());
     let nothing = tokio::time::timeout(Duration::from_millis(500), stolen.next()).await;
     assert!(nothing.is_err(), "a node answered into another device's inbox");

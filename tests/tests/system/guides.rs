@@ -1,4 +1,4 @@
-//! The guides tell the truth: their commands are run as they stand.
+//! Runs the commands of the guides as written.
 
 use std::process::Command;
 

@@ -1,4 +1,5 @@
-//! The manifests of `ops/deploy/kubernetes` are what the API of Kubernetes takes, and fit the program that they start.
+//! Checks that the manifests in `ops/deploy/kubernetes` are valid for the Kubernetes API and match the program that
+//! they start.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Long lists: what they ask for comes to the node as it was typed, and what the node answers is said as it comes.
+//! Tests long listings: query parameters reach the node as typed, and each page is printed as it arrives.
 
 use axum::extract::{Query, State};
 use axum::http::StatusCode;

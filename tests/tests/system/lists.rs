@@ -1,4 +1,5 @@
-//! Lists that people give to a running cluster: the right devices, a question before harm, and no log entry for what is unknown.
+//! Tests device lists as command input: they select the right devices, harmful actions need confirmation, and unknown
+//! items create no log entry.
 
 use crate::support::{CommandOutput, muster, muster_json};
 use events::ids::DeviceId;

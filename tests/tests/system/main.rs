@@ -1,4 +1,4 @@
-//! The whole system as its users meet it: real programs, real nats-server, real disks.
+//! End-to-end tests with the real programs, a real nats-server and real disks.
 
 #![allow(clippy::unwrap_used, reason = "a story that meets an error has failed")]
 

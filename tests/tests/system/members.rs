@@ -1,4 +1,4 @@
-//! A node's disk is gone for good: another node takes its place by the operators' own commands, while terminals beat.
+//! Replaces a node that has permanently lost its disk, using operator commands, while terminals send heartbeats.
 
 use crate::support::{muster, muster_json};
 use std::path::Path;

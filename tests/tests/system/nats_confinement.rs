@@ -1,4 +1,4 @@
-//! A source is what the NATS server enforces: these are the permissions that the development cluster gives out.
+//! Tests that the NATS server confines each NATS user to the permissions that the development cluster grants.
 
 use async_nats::{Client, ConnectOptions, Event};
 use futures::{FutureExt, StreamExt};

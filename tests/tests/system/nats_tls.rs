@@ -1,4 +1,4 @@
-//! The passwords of nodes and sources go over an encrypted wire, from the first command of the guide on.
+//! Tests that the passwords of nodes and NATS users are sent over TLS, starting with the guide's first command.
 
 use crate::support::{muster, muster_json};
 use crate::update::until;

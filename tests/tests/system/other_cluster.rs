@@ -1,4 +1,4 @@
-//! A node refuses what belongs to another cluster, by name, before it does anything.
+//! Tests that a node rejects files of another cluster before it does anything else, and names them in the error.
 
 use crate::support::{muster, muster_json};
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! The sales desk at a running cluster: codes that are told late are told as they were sold, and licenses after they were
-//! redeemed.
+//! Tests sales on a running cluster: codes that are reported to the cluster late keep the terms of their sale, and
+//! licenses are managed after redemption.
 
 use crate::support::{CommandOutput, muster, muster_json};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! A node makes starting points of its snapshots, and commands and the API begin there.
+//! Tests that a node turns its snapshots into replay snapshots, and that commands and the API replay from them.
 
 use serde_json::{Value, json};
 use std::process::Command;

@@ -1,9 +1,9 @@
-//! Running `muster` as a person does.
+//! Helpers that run the `muster` CLI.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// What a command did.
+/// The result of a command.
 pub struct CommandOutput {
     pub code: i32,
     pub stdout: String,

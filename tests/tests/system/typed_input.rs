@@ -1,4 +1,4 @@
-//! What people type is read as they mean it, or refused, and what was understood is printed back.
+//! Tests that user input is either parsed as intended or rejected, and that the CLI echoes the parsed value.
 
 use crate::support::{CommandOutput, muster, muster_json};
 use crate::update::until;

@@ -20,7 +20,7 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     let taken = restricted();
     assert!(taken > 0);
 
-    // The findings are more than an hour old, and the restrictions are new.
+    // The flags are more than an hour old, and the restrictions are new.
     let report = run(&["flag", "report", "--since", "30m"]).stdout;
     assert!(report.contains(&format!("restrict in {taken} cases")), "{report}");
 

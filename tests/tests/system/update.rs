@@ -1,5 +1,5 @@
-//! Software update, the whole way: an offer that a person signed, real nodes, a real agent, and a server that cuts the
-//! connection in the middle.
+//! Tests a software update end to end: a signed offer, real nodes, a real agent, and a server that drops the connection
+//! mid-download.
 
 use crate::support::{muster, muster_json};
 use events::ids::GATE;

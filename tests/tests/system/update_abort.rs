@@ -1,5 +1,5 @@
-//! A rollout that ends while terminals are fetching it: by a person, and by itself since one of them failed. What lies on
-//! flash is not installed, and the terminals stay as they were, and ready for the next one.
+//! Aborts a rollout during the download, both manually and automatically after one terminal fails. Terminals must not
+//! install the downloaded data, and must stay unchanged and ready for the next rollout.
 
 use crate::support::muster_json;
 use crate::update::{RolloutCommands, prepare_terminal, until};

@@ -1,5 +1,5 @@
-//! A rollout that an operator steers: it begins with a group, one of its terminals fails and one says "not now"; the cause
-//! goes, and it goes on without a new signature.
+//! Tests operator control of a rollout. It starts with a group in which one terminal fails and one defers. Once the
+//! cause is fixed, it continues without a new signature.
 
 use crate::support::{muster, muster_json};
 use crate::update::{RolloutCommands, prepare_terminal, serve_unless, until};

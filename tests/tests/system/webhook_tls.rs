@@ -1,4 +1,4 @@
-//! `muster webhook test` against a receiver over HTTPS, as a person tries it before trusting a pager to it.
+//! Tests `muster webhook test` against an HTTPS receiver, as an operator would before relying on it for paging.
 
 use crate::support::{CommandOutput, muster};
 use axum::Router;

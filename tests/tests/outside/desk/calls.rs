@@ -1,5 +1,5 @@
-//! Calls that a person of support ends in the console, and their outcome in the cluster. Chromium plays them, and so does a
-//! plain HTTP client among the system tests.
+//! Support calls that are resolved in the console, and their expected outcome in the cluster. They run in Chromium
+//! here, and with a plain HTTP client in the system tests.
 
 use control::api::Api;
 use events::ids::{DeviceId, LicenseId};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use testbed::dev::stage::Stage;
 
-/// The person at the desk, whose only job is support.
+/// A user whose only role is support.
 pub(crate) const KIM: (&str, &str) = ("kim", "jobs = [\"support\"]");
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Text that would be markup, or a button's name, if it were anything but text.

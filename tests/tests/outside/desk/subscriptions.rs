@@ -1,5 +1,5 @@
-//! Eight calls about subscriptions. Each is played with the least job that should suffice, and ends with what a real agent says
-//! on its socket.
+//! Eight support calls about subscriptions. Each runs with the least privileged role that should suffice, and finally
+//! checks the status on a real agent's socket.
 
 use super::calls::{Calls, Desk, code_in, finds, label, says, until};
 use control::times::{DAY_MILLIS, now};

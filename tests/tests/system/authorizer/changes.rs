@@ -1,4 +1,4 @@
-//! What operators change applies to running sessions.
+//! Tests that operators' changes apply to running sessions.
 
 use super::{PATIENCE, Protected};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Sources that are shut out.
+//! Tests bans of NATS users.
 
 use super::support::{PATIENCE, REGION, World, by_key};
 use async_nats::{ConnectOptions, Event};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 /// A connection is cut so soon after the order.
 const CUT_WITHIN: Duration = Duration::from_secs(1);
-/// More messages that are none than the shipped scenario lets pass.
+/// More malformed messages than the shipped detection rule tolerates.
 const GARBAGE: usize = 300;
 
 async fn ban(world: &World, source: &SourceId) -> Done {

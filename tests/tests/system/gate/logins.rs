@@ -1,4 +1,4 @@
-//! Who is let in, as whom, and who is not.
+//! Tests which logins the auth callout accepts, and which identity it assigns.
 
 use super::support::{PATIENCE, REGION, World, by_auth, by_key, signed};
 use async_nats::Auth;
@@ -51,7 +51,7 @@ async fn a_terminal_logs_in_with_its_burned_key_and_may_use_only_its_own_subject
 async fn a_login_without_a_valid_signature_of_the_nonce_is_refused() {
     let world = World::new(2).await;
     let (own, other) = (world.terminal(0), world.terminal(1));
-    // What the wire shows of an honest login.
+    // Captures a legitimate login as it appears on the wire.
     let heard: Arc<Mutex<Option<Auth>>> = Arc::default();
     let (name, key, seen) = (own.device.to_string(), own.key.clone(), heard.clone());
     let honest = move || {
@@ -97,7 +97,7 @@ async fn a_login_without_a_valid_signature_of_the_nonce_is_refused() {
     ] {
         assert!(world.knock(options).await.is_err(), "{who} was let in");
     }
-    // And it is no matter of the node: who may is let in at once.
+    // The node is not at fault: it accepts a valid login at once.
     let device = own.device.to_string();
     world.knock(by_key(&device, &own.key)).await.expect("the honest terminal comes in");
 }

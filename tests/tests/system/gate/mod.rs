@@ -1,4 +1,4 @@
-//! The gate at NATS: a real nats-server asks a real node whom to let in.
+//! Tests the NATS auth callout with a real nats-server and a real node.
 
 mod bans;
 mod logins;

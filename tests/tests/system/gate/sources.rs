@@ -1,4 +1,4 @@
-//! Static users and sources with passwords, beside terminals.
+//! Tests static and password-authenticated NATS users alongside terminals.
 
 use super::support::{PATIENCE, REGION, World};
 use async_nats::ConnectOptions;
@@ -16,7 +16,7 @@ async fn static_users_and_new_gateways_work_beside_terminals_and_no_terminal_is_
     let terminal = world.terminal(0);
     let mut inside = world.enter(&terminal).await;
 
-    // It was made after the server had started, and the server never heard of it.
+    // This user was created after the server started, and is not in its configuration.
     let passwords = SourcePasswords::new(world.keyring.gate_secret(GateSecret::Passwords));
     let gateway = crowd_by_gate(&passwords, &REGION.parse().unwrap(), &"gateway".parse().unwrap(), "many");
     for (user, token) in [(&world.shop, "crowd"), (&gateway, "many")] {

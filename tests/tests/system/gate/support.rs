@@ -1,4 +1,4 @@
-//! One node, one nats-server with a gate, and connections of terminals to it.
+//! A fixture with one node, one nats-server that uses the auth callout, and terminal connections.
 
 use async_nats::{Auth, Client, ConnectOptions, Event};
 use events::identity::nkey::NatsKey;

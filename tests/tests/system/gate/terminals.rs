@@ -1,4 +1,4 @@
-//! Terminals that work behind the gate, each over its own connection.
+//! Tests terminals that log in through the auth callout, each on its own connection.
 
 use super::support::{PATIENCE, World};
 use control::offline::{Fold, open_log};

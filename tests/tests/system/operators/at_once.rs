@@ -1,4 +1,5 @@
-//! Operators who work at the same time, or at a node that is cut off, lose nothing and are told what they need to know.
+//! Tests that concurrent operators, and operators on a partitioned node, lose no changes and get the information that
+//! they need.
 
 use super::{CuttableCluster, DAY_MILLIS, OPERATORS, Operator, console, interrupted, text, wait_until};
 use crate::support::{muster, muster_json};

@@ -1,4 +1,5 @@
-//! Forwards connections, and can be cut like a cable: nothing passes and nothing is refused. What was under way arrives late.
+//! A TCP proxy that simulates a network partition: it neither forwards nor refuses traffic, and data in flight arrives
+//! late.
 
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -1,4 +1,5 @@
-//! A ban of nearly the whole fleet, by two people with logins of their own, and the same by programs.
+//! Tests two-person approval of a ban on nearly the whole fleet, first by two operators with personal logins, then by
+//! programs.
 
 use super::console::{Browser, between};
 use super::{NODES, Operator, text, wait_until};
@@ -6,12 +7,12 @@ use crate::lists::in_a_terminal;
 use nodes::config::TokenDigest;
 use tests::TemporaryStage;
 
-/// Three of the terminals come through the gate, and the others from one source.
+/// Three terminals log in through the auth callout, and the others share one NATS user.
 const DEVICES: u32 = 16;
 const SOURCE: &str = "home.fleet";
 const SAYS: &str = "13 of 16 terminals lose their service now";
 
-/// Gives these people personal tokens, and lets each hit ten terminals alone.
+/// Gives these operators personal tokens, and lets each affect ten terminals without a second approver.
 async fn people<const N: usize>(staged: &mut TemporaryStage, logins: [(&str, &str); N]) -> [Operator; N] {
     let (cluster, dir) = (&mut staged.stage.cluster, staged.dir.path());
     let token = |name: &str| format!("{name:-<32}");

@@ -1,4 +1,4 @@
-//! Nothing is lost in silence: not with an archive that is not mounted, a damaged backup, or deleted segments.
+//! Tests that an unmounted archive, a damaged backup or deleted segments never cause silent data loss.
 
 use super::flip_bit;
 use crate::released::programs::Cluster;

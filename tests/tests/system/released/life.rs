@@ -1,5 +1,5 @@
-//! Three nodes go through all that happens to a cluster in years, in an order that `MUSTER_LIFE_SEED` chooses. With
-//! `MUSTER_RELEASED` they begin with the released programs; without it the upgrade is a rolling restart.
+//! Takes three nodes through years' worth of cluster lifecycle events, in an order chosen by `MUSTER_LIFE_SEED`. With
+//! `MUSTER_RELEASED`, they start on the released programs; without it, the upgrade is a rolling restart.
 
 use super::programs::{Cluster, released};
 use crate::update::until;

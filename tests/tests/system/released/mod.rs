@@ -1,5 +1,5 @@
-//! What was released goes on. `tests/released` holds what each release stored, sent and answered, and docs/upgrading.md
-//! says how it is recorded.
+//! Backward compatibility tests. `tests/released` contains the stored files, requests and responses of each release.
+//! docs/upgrading.md describes how to record them.
 
 mod life;
 mod names;

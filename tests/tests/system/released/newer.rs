@@ -1,4 +1,5 @@
-//! Today's command line is a released one tomorrow: it shows kinds that it does not know by name, and reads the rest.
+//! Tests forward compatibility: the CLI shows unknown kinds from a newer node by name, and parses the rest of the
+//! response.
 
 use super::release_named;
 use super::stored::RestartedNode;

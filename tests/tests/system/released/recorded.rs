@@ -1,4 +1,5 @@
-//! What people and programs did with a release is done again, on its files: the results hold all that they held.
+//! Replays a release's recorded commands and requests on its files. The results must still contain everything that was
+//! recorded.
 
 use super::stored::RestartedNode;
 use super::{assert_kept, lines_of, release_named, releases_with, text_of};

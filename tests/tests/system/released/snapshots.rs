@@ -1,4 +1,4 @@
-//! The snapshot of a release is the state that today's fold makes of the same log.
+//! Tests that a release's snapshot equals the state that the current projector derives from the same log.
 
 use super::{releases_with, text_of};
 use events::keyring::Keyring;

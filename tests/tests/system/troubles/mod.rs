@@ -1,4 +1,5 @@
-//! Faults are played on real processes. Each must be named, with its next step, wherever people look; then all is clear again.
+//! Injects faults into real processes. Every monitoring interface must report the health issue with its next step, and
+//! clear it afterward.
 
 mod access;
 mod certificates;

@@ -1,4 +1,4 @@
-//! What can be wrong between terminals and nodes, with TLS and the gate.
+//! Tests health issues between terminals and nodes, with TLS and the NATS auth callout.
 
 use super::observer::Observer;
 use control::cluster::certificates::{Authority, CertificateWithKey};

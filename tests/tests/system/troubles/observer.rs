@@ -1,4 +1,5 @@
-//! Looks wherever people do: `cluster status`, `top`, the console, `node health`, the nodes' logs, metrics and alerts.
+//! Checks every monitoring interface: `cluster status`, `top`, the console, `node health`, node logs, metrics and
+//! alerts.
 
 use super::rules::firing;
 use crate::support::muster;
@@ -60,8 +61,8 @@ impl Observer {
         Observer { dir, context, http, console: address, cookie, _console: console, seen: Vec::new() }
     }
 
-    /// Waits until the trouble is named everywhere. `nodes` report it, and `cluster status` ends with `exit_code`. Returns what
-    /// that printed.
+    /// Waits until every interface shows the health issue: `nodes` report it, and `cluster status` exits with
+    /// `exit_code`. Returns that command's output.
     pub async fn sees(&mut self, trouble: &'static Trouble, nodes: &[NodeId], exit_code: i32) -> String {
         self.seen.push(trouble);
         assert_eq!(nodes.is_empty(), trouble.seen == Seen::FromOutside);
@@ -122,7 +123,7 @@ impl Observer {
         status
     }
 
-    /// Waits until no trouble is named anywhere, and the logs say that those of the scene are over.
+    /// Waits until no interface shows a health issue, and the logs report those of this scenario as resolved.
     pub async fn sees_all_clear(&mut self) {
         let is_clear = |text: &str| {
             let mut named = nodes::troubles::ALL.iter().filter(|trouble| text.contains(trouble.code));

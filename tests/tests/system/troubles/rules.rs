@@ -1,4 +1,4 @@
-//! The list of troubles, the alert rules and the guide belong together. The rules are generated here.
+//! Generates the alert rules, and checks that they match the list of health issues and the guide.
 
 use nodes::troubles::{ALL, Alert, Seen, Trouble};
 use serde_json::{Value, json};
