@@ -95,7 +95,7 @@ pub enum ManifestError {
     Entry { unit: u32 },
     #[error("unit {unit} lacks a component that the lot's policy names")]
     Components { unit: u32 },
-    #[error("unit {unit} was provisioned at {burned_at}, after the station's certificate expired at {until}")]
+    #[error("unit {unit} was provisioned at {burned_at}, after the station certificate expired at {until}")]
     Late { unit: u32, burned_at: Timestamp, until: Timestamp },
     #[error("cannot encrypt for the import key: the key is invalid")]
     Seal,
