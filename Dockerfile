@@ -1,7 +1,7 @@
-# The conventional way to build muster's images, for machines that reach a registry:
+# The standard way to build the images, on machines that can reach a container registry:
 #   docker build --target muster .        docker build --target muster-agent .
-# ./ops/image builds the same without pulling an image. The third one, muster-nats, which ops/deploy/compose uses, is
-# the vendor's program as it is:
+# ./ops/image builds the same images without pulling any. The third image, muster-nats, contains the unmodified official
+# nats-server and is used by ops/deploy/compose:
 #   docker build --target muster-nats .
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
@@ -32,7 +32,7 @@ USER 65532:65532
 WORKDIR /var/lib/muster-agent
 ENV PATH=/usr/bin MUSTER_AGENT_CONFIG=/etc/muster/agent.toml NO_COLOR=1
 STOPSIGNAL SIGTERM
-# Whether its loop answers: an agent that hangs still has a socket that takes connections.
+# Checks that the main loop responds, because the socket of a hung agent still accepts connections.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 CMD ["/usr/bin/muster-agent", "status", "--running"]
 ENTRYPOINT ["/usr/bin/muster-agent"]
 CMD ["run"]
@@ -48,8 +48,8 @@ WORKDIR /var/lib/muster
 ENV PATH=/usr/bin MUSTER_NODE_CONFIG=/etc/muster/node.toml NO_COLOR=1
 EXPOSE 7400 7500 7600
 STOPSIGNAL SIGTERM
-# Whether it lives, not whether it is ready: a node that repairs its log, or has no quorum, must not be ended for it. Who
-# sends operators to it asks /health/api, who counts on it for terminals /health/ready.
+# Checks liveness, not readiness: a node must not be killed while it repairs its log or has no quorum. Probe /health/api to route
+# operator requests, and /health/ready to check that the node serves terminals.
 # This check is for nodes: run `authorizer` with --no-healthcheck, and probe its /health/ready.
 HEALTHCHECK --interval=10s --timeout=6s --start-period=30s --retries=3 CMD ["/usr/bin/muster", "node", "health", "--live"]
 ENTRYPOINT ["/usr/bin/muster"]

@@ -1,6 +1,6 @@
-# An ARM board on this machine, for tests/boards/run: Debian's glibc and BusyBox under qemu-user-static, with BusyBox init as
-# process 1 of its own namespaces. Its root is read-only, and /data is ext4 on a loop device. Its fuses and serial numbers are
-# files in the place of /sys. qemu is registered in the board's user namespace only.
+# Emulates an ARM board for tests/boards/run: Debian's glibc and BusyBox under qemu-user-static, with BusyBox init as PID 1 in
+# separate namespaces. The root file system is read-only, and /data is ext4 on a loop device. Regular files mounted at /sys
+# provide the fuses and serial numbers. qemu is registered only in the board's user namespace.
 # shellcheck shell=bash disable=SC2154
 
 # fetch_root DEBIAN_ARCH: unpacks a bare root into $root.
@@ -22,7 +22,7 @@ fetch_root() {
   printf '%s\n' root:x:0:0::/:/bin/sh app:x:1001:1001::/:/bin/sh >"$root/etc/passwd"
   echo 'root:x:0:' >"$root/etc/group"
   echo '127.0.0.1 localhost' >"$root/etc/hosts"
-  # A program that is static with another glibc crashes at its first name here.
+  # With this setting, a binary that is statically linked with another glibc crashes on its first name lookup.
   echo 'hosts: myhostname files dns' >"$root/etc/nsswitch.conf"
   cat >"$root/etc/inittab" <<'END'
 ::sysinit:/bin/sh -c 'syslogd -n -O - & sleep 1; for script in /etc/init.d/S*; do $script start; done; touch /run/booted'
@@ -63,7 +63,7 @@ switch_on() {
   board="env -i PATH=/usr/sbin:/usr/bin $(command -v nsenter) --target $init --user --mount --pid --root --wd /bin/sh"
 }
 
-# make_data ro|rw: changes the file system and not the board's mount of it, as the kernel does after an error.
+# make_data ro|rw: remounts the file system itself, not the board's mount of it, as the kernel does after an error.
 make_data() {
   mkdir -p other
   mount --bind data other
@@ -88,7 +88,7 @@ has_booted() { init=$(pgrep --parent "$1" --newest) && [[ -e /proc/$init/cwd/run
 
 is_off() { ! kill -0 "$power" 2>/dev/null; }
 
-# What the kernel had not yet written to the device is lost.
+# Simulates a power cut: data that the kernel has not yet written to the device is lost.
 cut_power() {
   is_off || kill -KILL "$init"
   wait "$power" || true

@@ -1,6 +1,6 @@
-/* in-1970 COMMAND...: runs COMMAND and all that it starts with a wall clock that begins at 1970-01-01, as on a board whose
- * battery is empty. Linux has no namespace for that clock, and a static program loads no libfaketime. So this hides the vDSO
- * from each program, and answers its clock_gettime(CLOCK_REALTIME) as a debugger. For x86_64 hosts. */
+/* in-1970 COMMAND...: runs COMMAND and its descendants with a wall clock that starts at 1970-01-01, as on a board whose
+ * battery is empty. Linux has no namespace for that clock, and a static binary cannot load libfaketime. So this hides the vDSO
+ * from each program, and answers its clock_gettime(CLOCK_REALTIME) through ptrace. For x86_64 hosts. */
 #include <elf.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>

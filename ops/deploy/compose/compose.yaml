@@ -1,19 +1,19 @@
-# Three nodes of muster and one nats-server on one host: to try it, or to copy from. A cluster that must survive its
-# host has one node a host. `./prepare` first; README.md beside this file says the rest.
+# Three muster nodes and one nats-server on one host, for evaluation or as a template. To survive a host failure, run each node on
+# its own host. Run `./prepare` first; see README.md in this directory.
 version: "3.8"
 
 x-node: &node
   image: muster:${MUSTER_TAG:-latest}
   user: "${MUSTER_USER:-65532:65532}"
-  # Docker cannot tell exit code 6, a disk that failed, from others (7 repairs itself): on such a node stop it by hand and look
-  # at the disk.
+  # Docker's restart policy cannot distinguish exit code 6 (disk failure) from other codes (after 7, a restart repairs the node).
+  # If a node exits with 6, stop it manually and inspect the disk.
   restart: unless-stopped
   networks: [peers, bus]
   depends_on: [nats]
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # A clean stop hands over the leadership and answers what was taken in.
+  # A graceful shutdown transfers leadership and completes the requests in flight.
   stop_grace_period: 30s
 
 services:
@@ -27,18 +27,19 @@ services:
       - ./state/nats:/etc/nats:ro
       - ./state/nats-tls/tls.pem:/etc/nats-tls/tls.pem:ro
       - ./state/nats-tls/tls.key:/etc/nats-tls/tls.key:ro
-    # It collects garbage less often, up to this size: a quarter less CPU a message. Three quarters of what it may have.
+    # Collect garbage less often, which saves 25% of the CPU time per message. Set GOMEMLIMIT to 75% of the available memory.
     environment: { GOGC: "800", GOMEMLIMIT: 1GiB }
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # Each node gets its own folder, and of the shared files what it needs: not the authority's key, not its peers' keys.
+  # Each node mounts its own directory and only the shared files that it needs, not the CA key or its peers' keys.
   node-1:
     <<: *node
     volumes:
       - ./state/cluster/nodes/1:/etc/muster/nodes/1
-      # The containers are read-only: with `[retention]` in node.toml, its archive_directory is a volume, best on another disk.
+      # The containers are read-only. With `[retention]` in node.toml, mount archive_directory as a volume, ideally on another
+      # disk.
       # - /srv/muster-archive:/archive
       - ./state/cluster/keyring.json:/etc/muster/keyring.json:ro
       - ./state/cluster/ca.pem:/etc/muster/ca.pem:ro
@@ -83,7 +84,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # `docker-compose run --rm muster device list`: operators' commands, where the nodes' names resolve.
+  # Runs operator commands in the network where the node names resolve: `docker-compose run --rm muster device list`.
   muster:
     image: muster:${MUSTER_TAG:-latest}
     user: "${MUSTER_USER:-65532:65532}"

@@ -1,5 +1,5 @@
-# nats-server of the pinned version. Built by ./ops/image. It has no health check: the program cannot ask itself, and a
-# node is ready only when it hears NATS.
+# The pinned version of nats-server. Built by ./ops/image. It has no health check, because nats-server cannot probe itself. A
+# node's readiness check covers its NATS connection.
 FROM scratch
 COPY passwd /etc/passwd
 COPY program /usr/bin/nats-server

@@ -28,7 +28,7 @@ spec:
   podSelector: { matchLabels: { app: muster, component: authorizer } }
   policyTypes: [Ingress]
   ingress:
-    # The authorizer believes X-Forwarded-For from any pod. Give this label only to the proxy and to Prometheus.
+    # The authorizer trusts X-Forwarded-For from any pod. Give this label only to the proxy and to Prometheus.
     - from:
         - namespaceSelector: {}
           podSelector: { matchLabels: { muster-authorizer-client: "true" } }

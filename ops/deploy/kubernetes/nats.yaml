@@ -1,4 +1,4 @@
-# The region's nats-server. Terminals come to port 4222, other regions' servers to 7222.
+# The region's nats-server. Terminals connect to port 4222, and the servers of other regions to port 7222.
 apiVersion: v1
 kind: Service
 metadata:
@@ -6,7 +6,8 @@ metadata:
   labels: { app: muster, component: nats }
 spec:
   type: LoadBalancer
-  # Keeps the terminals' addresses. Without it all terminals seem to share a few, and rules that count addresses accuse them.
+  # Preserves client IP addresses. Otherwise all terminals appear to share a few addresses, and detection rules that count by
+  # address raise false positives.
   externalTrafficPolicy: Local
   selector: { app: muster, component: nats }
   ports:
@@ -38,7 +39,7 @@ spec:
         - name: nats
           image: muster-nats:latest
           args: [--config, server.conf]
-          # The certificate is named relative to where the server is started.
+          # The certificate path is relative to the working directory.
           workingDir: /etc/nats
           env:
             - { name: GOGC, value: "800" }

@@ -1,5 +1,5 @@
-# One node. It has keys, a volume and a life of its own, so each is a StatefulSet of one: put its id in the place of NODE.
-# The volumes fit 100,000 terminals for 80 days: docs/planning.md.
+# One node. Each node has its own keys, volumes and lifecycle, so it is a StatefulSet with one replica. Replace NODE with its id.
+# The volumes are sized for 100,000 terminals and 80 days; see docs/planning.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -25,7 +25,7 @@ metadata:
   labels: { app: muster, component: node }
 spec:
   selector: { muster-node: "NODE" }
-  # Peers must reach it before it is ready: it becomes ready through them.
+  # Peers must reach the node before it is ready, because it needs them to become ready.
   publishNotReadyAddresses: true
   ports:
     - { name: peers, port: 7400 }
@@ -45,7 +45,7 @@ spec:
       labels: { app: muster, component: node, muster-node: "NODE" }
     spec:
       automountServiceAccountToken: false
-      # A clean stop hands over the leadership and answers what was taken in.
+      # A graceful shutdown transfers leadership and completes the requests in flight.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -61,8 +61,8 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { app: muster, component: node } }
       initContainers:
-        # Waits while the volume is empty. A new node gets its birth file through this container; one that lost its volume
-        # stays here, since it could vote twice.
+        # Waits while the volume is empty. A new node receives its bootstrap file through this container. A node that lost its
+        # volume stays blocked here, because it could vote twice.
         - name: birth
           image: muster:latest
           args: [node, birth, --wait, --config, /etc/muster/nodes/NODE/node.toml]
@@ -90,7 +90,7 @@ spec:
           ports:
             - { name: peers, containerPort: 7400 }
             - { name: api, containerPort: 7500 }
-          # It opens or repairs its log for as long as that takes, and lives meanwhile: nobody may end it for that.
+          # The node is live while it opens or repairs its log, however long that takes, so that it is not killed meanwhile.
           livenessProbe:
             httpGet: { path: /health/live, port: api, scheme: HTTPS }
             initialDelaySeconds: 30

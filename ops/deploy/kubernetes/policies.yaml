@@ -1,4 +1,4 @@
-# Who is let go, and who may speak to whom. One node at a time may be away: two of three decide.
+# The disruption budget and network policies. Only one node may be down at a time, because a quorum is two of three.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -15,13 +15,13 @@ metadata:
   labels: { app: muster }
 spec:
   podSelector: { matchLabels: { app: muster, component: node } }
-  # What nodes call is not limited: DNS, other regions, receivers of webhooks and collectors of traces may be anywhere.
+  # Egress is not restricted: DNS, other regions, webhook receivers and trace collectors may be anywhere.
   policyTypes: [Ingress]
   ingress:
-    # Peers prove who they are by certificate. Members in other regions: name their networks here, by ipBlock.
+    # Peers authenticate with certificates. For members in other regions, add their networks here as `ipBlock` entries.
     - from: [{ podSelector: { matchLabels: { app: muster, component: node } } }]
       ports: [{ port: 7400 }]
-    # Operators' programs and Prometheus, from pods of any namespace. They need a token or a certificate.
+    # API clients and Prometheus, from pods in any namespace. They need a token or a certificate.
     - from: [{ namespaceSelector: {} }]
       ports: [{ port: 7500 }]
 ---
@@ -34,5 +34,5 @@ spec:
   podSelector: { matchLabels: { app: muster, component: nats } }
   policyTypes: [Ingress]
   ingress:
-    # Terminals come from anywhere, and so do other regions' servers, which prove who they are by certificate.
+    # Terminals connect from anywhere. So do the servers of other regions, which authenticate with certificates.
     - ports: [{ port: 4222 }, { port: 7222 }]

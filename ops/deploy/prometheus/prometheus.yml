@@ -1,6 +1,6 @@
-# Scrapes the nodes and authorizers of one cluster. Beside this file lie:
-#   ca.pem       who signs the nodes' certificates (`muster cluster init` writes it)
-#   token        a token of any role; a viewer's is enough (`muster node token` makes one)
+# Scrapes the nodes and authorizers of one cluster. It expects these files in the same directory:
+#   ca.pem       the CA that signs the node certificates (`muster cluster init` writes it)
+#   token        an API token with any role; `viewer` is enough (`muster node token` creates one)
 #   muster.rules.yml, authorizer.rules.yml
 global:
   scrape_interval: 15s

@@ -1,5 +1,5 @@
-# Three regions on one host, 30, 80 and 150 ms apart: to see what a region's loss is. `./prepare` first; README.md beside this
-# file says what to try. Whoever is in one region meets another one's hosts through a link, which carries everything later.
+# Three regions on one host, with round-trip times of 30, 80 and 150 ms, for trying out the loss of a region. Run `./prepare`
+# first; see README.md in this directory. Traffic between regions passes through proxies (`link-*`) that add the delay.
 version: "3.8"
 
 x-common: &common
@@ -14,7 +14,7 @@ x-nats: &nats
   image: muster-nats:${MUSTER_TAG:-latest}
   user: "${MUSTER_USER:-65532:65532}"
   restart: unless-stopped
-  # The certificate is named relative to where the server is started.
+  # The certificate path is relative to the working directory.
   working_dir: /etc/nats
   command: ["--config", "server.conf"]
   environment: { GOGC: "800", GOMEMLIMIT: 1GiB }
@@ -70,7 +70,7 @@ services:
       - ./state/cluster/nats-ca.pem:/etc/muster/nats-ca.pem:ro
       - ./state/cluster/nats.password:/etc/muster/nats.password:ro
 
-  # link-A-B is what the hosts of B are in the region A.
+  # link-A-B is the proxy through which region A reaches the hosts of region B.
   link-eu-us:
     <<: *common
     networks: { eu: { aliases: [node-us, nats-us] }, us: {} }
@@ -102,7 +102,7 @@ services:
     command: ["link", "--round-trip", "150", "7400=real-node-us:7400", "7500=real-node-us:7500", "4222=real-nats-us:4222", "7222=real-nats-us:7222"]
     healthcheck: { disable: true }
 
-  # Operators' commands, typed in the region eu.
+  # Runs operator commands in region eu.
   muster:
     <<: *common
     restart: "no"
