@@ -58,9 +58,9 @@ impl RuleError {
         let Some(part) = error.span() else { return RuleError::at(text, None, error.message().trim()) };
         let got = text.get(part.clone()).map(str::trim).unwrap_or_default();
         let what = match error.message().trim() {
-            "duplicate key" => format!("`{got}` stands here a second time; once is enough"),
+            "duplicate key" => format!("`{got}` is defined twice; remove one"),
             message if message.starts_with("string values must be quoted") => {
-                format!("this is no TOML: a text stands in quotes, such as \"{}\"", excerpt(got))
+                format!("invalid TOML: a string needs quotes, such as \"{}\"", excerpt(got))
             }
             message => {
                 let begin =
@@ -68,12 +68,12 @@ impl RuleError {
                 let line = text[begin..].lines().next().unwrap_or_default().trim();
                 let hint = match message {
                     message if message.starts_with("unclosed table") && line.ends_with(']') => {
-                        "; a name is of a-z, 0-9 and `-`"
+                        "; a name may contain only a-z, 0-9 and `-`"
                     }
                     _ if begin == 0 => begins,
                     _ => "",
                 };
-                format!("this is no TOML: {message}; got `{}`{hint}", excerpt(line))
+                format!("invalid TOML: {message}; got `{}`{hint}", excerpt(line))
             }
         };
         RuleError::at(text, Some(part), what)
@@ -221,7 +221,7 @@ impl<'a> Reader<'a> {
                 self.refuse(&key.span(), format!("`{}` is unknown here; {begins}", excerpt(name)))
             }
             _ => {
-                let what = format!("`{}` stands outside of a {noun}; {begins}", excerpt(name));
+                let what = format!("`{}` is outside of a {noun}; {begins}", excerpt(name));
                 self.refuse(&key.span(), what)
             }
         }
@@ -236,7 +236,7 @@ impl<'a> Reader<'a> {
         let (at, name) = (name.span(), name.get_ref().as_ref());
         let Some(fields) = value.get_ref().as_table() else {
             let what = format!(
-                "`{}` stands in a {noun} without a name; write [{noun}.NAME] above it",
+                "`{}` is in a {noun} without a name; write [{noun}.NAME] above it",
                 excerpt(name)
             );
             return self.refuse(&at, what);
@@ -337,7 +337,7 @@ impl<'a> Reader<'a> {
         let is_unknown = |(key, _): &(&Name<'_>, &Item<'_>)| !allowed.contains(&key.get_ref().as_ref());
         let refused = |(key, _): (&Name<'_>, &Item<'_>)| {
             let (name, hint) = (excerpt(key.get_ref()), near::hint(key.get_ref(), allowed.iter().copied()));
-            let what = format!("`{name}` is no field of {whose}; allowed are {}{hint}", allowed.join(", "));
+            let what = format!("`{name}` is not a field of {whose}; allowed fields: {}{hint}", allowed.join(", "));
             RuleError::at(self.text, Some(key.span()), what)
         };
         let unknown = in_order(table).into_iter().filter(is_unknown).map(refused).collect();

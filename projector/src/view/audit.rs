@@ -103,7 +103,7 @@ impl AuditEntry {
     #[must_use]
     pub fn what(&self) -> String {
         if self.event == "WriteGuarded" {
-            return "second person asked".to_owned();
+            return "second approver requested".to_owned();
         }
         let spaced = |letter: char| letter.is_ascii_uppercase().then_some(' ').into_iter().chain([letter]);
         self.event.chars().flat_map(spaced).collect::<String>().trim_start().to_ascii_lowercase()

@@ -8,8 +8,8 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 /// What the customer notices.
 pub(crate) const fn effect(step: OperationKind) -> &'static str {
     match step {
-        OperationKind::Restrict => "the device takes software updates and does nothing else",
-        OperationKind::Revoke => "the device gets no service any more",
+        OperationKind::Restrict => "the device can only install software updates",
+        OperationKind::Revoke => "the device no longer gets service",
         OperationKind::SuspendLicense => "the license is suspended, so paid apps do not run",
         OperationKind::BanSource => "the cluster refuses the connection, so the device seems to be offline",
         OperationKind::Challenge
@@ -47,7 +47,7 @@ const fn way_back_by_person(kind: Option<FlagKind>, step: OperationKind) -> &'st
             "ask for the proof of purchase, then `muster case decide --reverse`; a license that was copied goes to a new \
              device with `muster license transfer`"
         }
-        (Some(FlagKind::Tamper), _) => "have the device looked at, then `muster case decide --reverse`",
+        (Some(FlagKind::Tamper), _) => "have the device inspected, then `muster case decide --reverse`",
         (Some(FlagKind::Rollback | FlagKind::Downgrade), _) => {
             "update the software (a restricted terminal still takes updates), then `muster case decide --reverse`"
         }

@@ -72,7 +72,7 @@ impl Projector {
     fn device_ordered(&self, device: DeviceId, after: LogIndex) -> Option<String> {
         let last = self.state.index.operations_of.get(&device)?.iter().next_back()?;
         let last = self.state.operations.get(*last).filter(|last| last.directive.id.index > after)?;
-        Some(format!("{device} got the order {}", last.directive.kind))
+        Some(format!("{device} received the command {}", last.directive.kind))
     }
 
     fn describe(&self, event: &Event) -> Vec<String> {

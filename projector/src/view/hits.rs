@@ -81,7 +81,7 @@ impl Projector {
         let hits = |(step, taken, fits): (OperationKind, bool, bool)| {
             if !fits || step == OperationKind::Notify {
                 let says =
-                    if fits { "hits nobody: it tells people" } else { "hits nobody: it does not apply here" };
+                    if fits { "affects no terminals: it only sends a notification" } else { "affects no terminals: it does not apply here" };
                 return StepHits {
                     step,
                     taken,
@@ -99,13 +99,13 @@ impl Projector {
             let then = case.filter(|_| is_over).and_then(|case| case.reach);
             let Reach { terminals, licensed } = then.unwrap_or_else(|| state.reach_among(flag, step, &slots));
             let verb = match (taken, is_over) {
-                (false, _) => "would hit",
-                (true, false) => "hits",
-                (true, true) => "hit",
+                (false, _) => "would affect",
+                (true, false) => "affects",
+                (true, true) => "affected",
             };
             let whose = match &flag.subject {
                 FlagSubject::Source(source) => format!(" on {source}"),
-                subject if state.spares(subject, step) => " beside the owner's".to_owned(),
+                subject if state.spares(subject, step) => " other than the owner's".to_owned(),
                 _ if terminals > 1 => " with one identity".to_owned(),
                 _ => String::new(),
             };
@@ -113,7 +113,7 @@ impl Projector {
             let is_licensed =
                 matches!(&flag.subject, FlagSubject::Source(source) if state.is_licensed(source));
             let guard = if !taken && is_licensed && state.has_level(features::LICENSED_SOURCES) {
-                ", so it needs a person"
+                ", so it needs approval"
             } else {
                 ""
             };

@@ -94,15 +94,15 @@ const WORDS: [Words; 16] = [
     ),
     words(Harm::Throttled, "throttled", "{} are throttled", "{} were throttled"),
     Words {
-        irreversible: Some("a challenge cannot be taken back"),
-        ..words(Harm::Challenged, "challenged", "{} must prove who they are", "{} were challenged")
+        irreversible: Some("a challenge cannot be undone"),
+        ..words(Harm::Challenged, "challenged", "{} must prove their identity", "{} were challenged")
     },
     Words {
-        irreversible: Some("an order to re-key cannot be taken back"),
+        irreversible: Some("a re-key command cannot be undone"),
         ..words(Harm::Rekeyed, "rekeyed", "{} must renew their keys", "{} were told to renew their keys")
     },
     Words {
-        irreversible: Some("reinstating cannot be undone: it closes their findings"),
+        irreversible: Some("reinstating cannot be undone: it clears their flags"),
         ..words(
             Harm::Readmitted,
             "readmitted",
@@ -119,8 +119,8 @@ const WORDS: [Words; 16] = [
         ..words(
             Harm::HitByRules,
             "hit_by_rules",
-            "devices and sources get a step of automation, unless the breaker holds it",
-            "devices and sources were due for a step of automation",
+            "devices and sources get an automated action, unless the circuit breaker blocks it",
+            "devices and sources were due for an automated action",
         )
     },
     Words {
@@ -185,7 +185,7 @@ impl Impact {
             format!("{count} {}", words.replace("{}", &of_fleet))
         };
         match self.effects.is_empty() {
-            true => "it takes nothing from anybody".to_owned(),
+            true => "it does not reduce anyone's service".to_owned(),
             false => self.effects.iter().map(clause).collect::<Vec<_>>().join(", and "),
         }
     }

@@ -143,22 +143,22 @@ impl WorkingState {
         let kind = rung.kind;
         let time = match climb.repeats {
             0 => String::new(),
-            repeats => format!(", for the {}. time", repeats + 1),
+            repeats => format!(", occurrence {}", repeats + 1),
         };
         match climb.phase {
             _ if self.undecided_until(key, climb).is_some() => {
-                "the software of a terminal answers no challenges, so the activation code or people decide"
+                "a terminal's software does not support challenges, so the activation code or an operator must decide"
                     .to_owned()
             }
             Phase::Running if policy.simulate => {
                 format!("would be under `{kind}`{time}: this policy is simulated")
             }
             Phase::Running => format!("under `{kind}`{time}"),
-            Phase::Asking => format!("people are asked to allow `{kind}`"),
+            Phase::Asking => format!("`{kind}` is waiting for approval"),
             Phase::Over => format!("`{kind}` is over"),
             Phase::Wanted => match self.held_by(key, climb, rung) {
                 Some(guard) => format!("`{kind}` is held{time}: {guard}"),
-                None => format!("`{kind}` is being ordered{time}"),
+                None => format!("`{kind}` is being issued{time}"),
             },
         }
     }
@@ -168,7 +168,7 @@ impl WorkingState {
         if self.is_outdated(key, climb) {
             let seen = self.flags.get(climb.flag)?.last_seen();
             return Some(format!(
-                "the finding was last seen at {seen}, which is too long ago for a new step"
+                "the flag's latest evidence is from {seen}, which is too old for a new step"
             ));
         }
         let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(&key.0, climb) };
@@ -177,13 +177,13 @@ impl WorkingState {
             return Some(match decline {
                 Decline::CoolingDown => {
                     let until = self.records.get(slot).map(|record| record.incidents.hands_off_until);
-                    format!("a person decided for this device, until {}", until.unwrap_or_default())
+                    format!("automation is paused for this device until {}, after an operator's decision", until.unwrap_or_default())
                 }
                 other => other.to_string(),
             });
         }
         if self.waits_for_software(slot, rung.kind) {
-            return Some("its software answers no challenges; update it, or decide by hand".to_owned());
+            return Some("its software does not support challenges; update it, or decide manually".to_owned());
         }
         self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !climb.approved)
     }
@@ -193,7 +193,7 @@ impl WorkingState {
         let fleet = self.breaker_view();
         let part = || parts.iter().filter_map(|part| self.part_view(part)).find(|part| part.open);
         let why = match fleet {
-            BreakerView { tripped: true, .. } => "a person stopped automation at the breaker".to_owned(),
+            BreakerView { tripped: true, .. } => "an operator tripped the circuit breaker, which stops automation".to_owned(),
             BreakerView { open: true, limit, period, until, .. } => {
                 format!(
                     "the breaker stopped automation until {until}, at its limit of {limit} within {period}"
@@ -206,7 +206,7 @@ impl WorkingState {
                 )
             }
         };
-        Some(format!("{why}; `muster operation reset-breaker` lets it go on"))
+        Some(format!("{why}; run `muster operation reset-breaker` to resume automation"))
     }
 
     fn next_in_words(&self, key: &ClimbKey, climb: &Climb, policy: &Policy) -> String {
@@ -218,7 +218,7 @@ impl WorkingState {
         let next = next.map(|(at, rung)| (rung, if at == from { repeats } else { 0 }));
         let after = |(rung, repeats): (&Rung, u8)| match rung.approvals {
             0 => format!("`{}` for {}", rung.kind, lasts(rung, repeats)),
-            people => format!("`{}`, if {people} allow it", rung.kind),
+            people => format!("`{}`, if {people} approve it", rung.kind),
         };
         let again = match next {
             _ if rung.grows_after(climb.repeats) => after((rung, climb.repeats + 1)),
@@ -229,37 +229,37 @@ impl WorkingState {
         let again = if is_asked_first { format!("`challenge`, then {again}") } else { again };
         let asks = climb.asks.and_then(|at| policy.ladder.get(usize::from(at)));
         match climb.phase {
-            Phase::Asking => format!("nothing, if nobody allows it until {}", climb.until),
+            Phase::Asking => format!("no action, unless the step is approved by {}", climb.until),
             _ if asks.is_some() => {
                 let kind = asks.map_or(rung.kind, |rung| rung.kind);
                 let by_itself = self.undecided_until(key, climb).map(|from| {
                     format!(
-                        "; if nobody decides, the policy goes on from {from}, while two terminals still speak"
+                        "; without a decision, the policy continues at {from} if two terminals are still active"
                     )
                 });
                 format!(
-                    "`{kind}` as soon as people allow it (`muster operation approve`){}",
+                    "`{kind}` as soon as it is approved (`muster operation approve`){}",
                     by_itself.unwrap_or_default()
                 )
             }
             Phase::Running if rung.kind == OperationKind::Challenge => match next {
-                Some(next) => format!("{}, unless it alone proves what it is asked for", after(next)),
-                None => "the terminal answers".to_owned(),
+                Some(next) => format!("{}, unless it is the only terminal that passes the challenge", after(next)),
+                None => "waiting for the terminal to answer the challenge".to_owned(),
             },
-            Phase::Running if climb.until == Timestamp::ZERO => "nothing: it has no end".to_owned(),
+            Phase::Running if climb.until == Timestamp::ZERO => "no further step: this step does not expire".to_owned(),
             Phase::Running if rung.takes() || rung.kind == OperationKind::Throttle => {
                 format!("it ends at {}; if it happens again: {again}", climb.until)
             }
             Phase::Running => match next {
-                Some(next) => format!("{} at {}, if the finding is still open", after(next), climb.until),
-                None => "nothing by itself: a person closes the finding".to_owned(),
+                Some(next) => format!("{} at {}, if the flag is still open", after(next), climb.until),
+                None => "no further automatic step; the flag stays open until an operator clears it".to_owned(),
             },
             Phase::Wanted if self.is_outdated(key, climb) => {
-                format!("`{}` if the finding is seen again; else a person closes it", rung.kind)
+                format!("`{}` if there is new evidence; otherwise an operator can clear the flag", rung.kind)
             }
             Phase::Wanted => match self.held_by(key, climb, rung) {
-                Some(_) => format!("`{}` as soon as nothing holds it", rung.kind),
-                None => "the terminal hears of it with its next heartbeat".to_owned(),
+                Some(_) => format!("`{}` as soon as it is no longer blocked", rung.kind),
+                None => "the terminal receives the command with its next heartbeat".to_owned(),
             },
             Phase::Over => format!("if it happens again: {again}; one step down at {}", climb.until),
         }
@@ -269,7 +269,7 @@ impl WorkingState {
     pub(crate) fn ban_held_by(&self, subject: &FlagSubject, climb: &Climb) -> Option<String> {
         let FlagSubject::Source(source) = subject else { return None };
         self.ban_guard(source).filter(|_| !climb.approved).and_then(|guard| match guard {
-            BanGuard::CoolDown(until) => Some(format!("a person decided for this source, until {until}")),
+            BanGuard::CoolDown(until) => Some(format!("automation is paused for this source until {until}, after an operator's decision")),
             BanGuard::Breaker | BanGuard::PartBreaker => self.stopped_in_words(&self.parts_of_source(source)),
         })
     }

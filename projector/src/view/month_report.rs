@@ -211,13 +211,13 @@ impl WorkingState {
         let old = findings.iter().filter(|one| one.flag.origin.is_none()).count();
         if old > 0 {
             missing.push(format!(
-                "{old} of the findings in both months are older than state level 11. Their reseller and region are today's or unknown, \
+                "{old} of the flags in both months predate feature level 11. Their reseller and region are today's or unknown, \
                  each of their cases counts as one terminal, and most have no time of the attack"
             ));
         }
         if let Some(restored) = self.restored_at().filter(|restored| *restored >= since) {
             missing.push(format!(
-                "the cluster was restored from a backup at {restored}. What was found and decided after that backup is lost"
+                "the cluster was restored from a backup at {restored}. Flags and decisions after that backup are lost"
             ));
         }
         missing

@@ -180,7 +180,7 @@ fn not_known(was: &Steps, would: &Steps) -> Vec<String> {
     let mut said = Vec::new();
     if !would.not_in(was).is_empty() || !was.not_in(would).is_empty() {
         said.push(
-            "how terminals would have behaved after other steps: the log holds only what they did in reality"
+            "how terminals would have behaved after other steps: the log records only what they actually did"
                 .to_owned(),
         );
     }
@@ -193,7 +193,7 @@ fn not_known(was: &Steps, would: &Steps) -> Vec<String> {
     let never_asked = would.asked.difference(&was.asked).count();
     if never_asked > 0 {
         said.push(format!(
-            "whether people would have approved {never_asked} steps that nobody asked them for: the back-test takes none of them"
+            "whether operators would have approved {never_asked} steps for which approval was never requested: the back-test takes none of them"
         ));
     }
     said

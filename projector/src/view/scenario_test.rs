@@ -103,7 +103,7 @@ impl Case {
             }
         }
         if !passed && raises == NOTHING && flags.iter().all(FlagView::reports_only) {
-            why.push_str("; no stable scenario found it, so nothing would follow");
+            why.push_str("; only experimental scenarios raised flags, so no policy would respond");
         }
         CaseResult { name: self.name.clone(), passed, why, flags }
     }
@@ -123,13 +123,13 @@ fn nearly(scenario: &Scenario, fold: &Projector, signals: u64, active: Option<u3
         let capacity = scenario.bucket_for(active.unwrap_or(ACTIVE_UNLESS_SAID)).capacity;
         let size = match (scenario.share, active) {
             (None, _) => String::new(),
-            (Some(_), Some(active)) => format!(" among {active} devices"),
+            (Some(_), Some(active)) => format!(" in a group of {active} devices"),
             (Some(_), None) => format!(
-                " among {ACTIVE_UNLESS_SAID} devices, the fewest that a group has unless the case says `active = 8` or so"
+                " in a group of {ACTIVE_UNLESS_SAID} devices (the default minimum; set the group size in the case, such as `active = 8`)"
             ),
         };
         return format!(
-            "; {name} counted {} of {signals} signals, and a bucket held {} at most: more than {capacity} raise the flag{size}",
+            "; {name} counted {} of {signals} signals; its highest bucket level was {}, but a flag needs a level above {capacity}{size}",
             tally.signals, tally.most
         );
     }

@@ -121,9 +121,9 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::OtherStands { epoch, to } => {
                 write!(f, "the other terminal with its identity, of epoch {epoch} → {to}")
             }
-            HistoryEvent::SourceBanned { until: Timestamp::ZERO } => write!(f, "a person banned its source"),
-            HistoryEvent::SourceBanned { until } => write!(f, "a person banned its source until {until}"),
-            HistoryEvent::SourceUnbanned => write!(f, "a person let its source in again"),
+            HistoryEvent::SourceBanned { until: Timestamp::ZERO } => write!(f, "an operator banned its source"),
+            HistoryEvent::SourceBanned { until } => write!(f, "an operator banned its source until {until}"),
+            HistoryEvent::SourceUnbanned => write!(f, "an operator unbanned its source"),
             HistoryEvent::Brought(SpoolSummary { bodies, from, until, conditions }) => {
                 let noun = if bodies == 1 { "heartbeat" } else { "heartbeats" };
                 write!(f, "brought {bodies} {noun} of an outage, by its own clock of {from} to {until}")?;

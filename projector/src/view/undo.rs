@@ -65,7 +65,7 @@ impl Projector {
                 && undo.order(*at, order).is_none()
                 && !undo.has_later_order_in(change, order)
         });
-        let orders = orders.map(|(_, order)| format!("{} got another order since", order.device));
+        let orders = orders.map(|(_, order)| format!("{} has received another command since", order.device));
         let moves = self.moves_of_change(change).filter(|done| undo.license_move(done).is_none()).filter_map(|done| {
             let (license, now) = (done.license, self.license(&done.license)?);
             let end =

@@ -198,7 +198,7 @@ fn before_level_11_agents_of_the_first_release_are_asked_nothing_and_lose_nothin
         (Legitimacy::Suspect, Legitimacy::Suspect)
     );
     let ladder = &world.fold.ladders_of(&about(&honest))[0];
-    assert!(ladder.now.contains("answers no challenges"), "{}", ladder.now);
+    assert!(ladder.now.contains("does not support challenges"), "{}", ladder.now);
 
     honest.abilities = ANSWERS_CHALLENGES;
     assert!(honest.resume(&mut world), "with newer software");

@@ -298,7 +298,7 @@ fn a_comparison_that_makes_no_sense_is_refused_with_its_line() {
     );
     assert!(
         refusal(&NEVER_AGAIN.replace("10h", "1h").replace("where = { plan = \"basic\" }", ""))
-            .contains("every honest")
+            .contains("every legitimate")
     );
 }
 

@@ -97,7 +97,7 @@ fn automation_leaves_a_source_alone_after_each_decision_for_it() {
         world.refuse("eu.garage-9", RejectionReason::Replayed, None, 50);
         assert_eq!((obey(&mut world), world.fold.held_count()), (vec![], 0), "decision {nth}");
         let ladder = world.fold.ladders_of(&FlagSubject::Source(thief())).remove(0);
-        assert!(ladder.now.contains("a person decided for this source"), "{}", ladder.now);
+        assert!(ladder.now.contains("automation is paused for this source"), "{}", ladder.now);
         world.wait(HOUR);
         assert_eq!(obey(&mut world).len(), 1, "decision {nth}");
         assert!(world.fold.is_banned(&thief()));

@@ -116,7 +116,7 @@ fn a_suspect_device_is_explained_by_what_made_it_suspect() {
     let (mut world, mut terminal) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     let says = |world: &World, terminal: &Terminal, words: &str| {
         let sentence = explain(world, terminal).sentence;
-        assert!(sentence.contains(words) && !sentence.contains("forgot a write"), "{words}: {sentence}");
+        assert!(sentence.contains(words) && !sentence.contains("lost flash write"), "{words}: {sentence}");
     };
     let (device, expires) = (terminal.id, world.now().plus_millis(15 * MINUTE));
     let (by, reason) = ("kim".to_owned(), "routine".to_owned());
@@ -136,7 +136,7 @@ fn a_suspect_device_is_explained_by_what_made_it_suspect() {
     let _ = be_cloned(&mut world, &mut terminal);
     let flag = world.fold.flags().next().unwrap().id;
     world.accept(FlagCleared { flag, by, reason });
-    says(&world, &terminal, "kim closed that finding");
+    says(&world, &terminal, "kim cleared that flag");
 }
 
 /// A new customer whom this rule finds and a policy restricts.

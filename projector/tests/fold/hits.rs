@@ -31,20 +31,20 @@ fn a_ban_names_the_paying_terminals_on_its_source_before_during_and_after() {
     let (mut world, mut tills) =
         shop(11, "{ notify = true, wait = \"10m\" }, { ban_source = \"1h\", approvals = 1 }");
     let ban = |verb| format!("ban-source {verb} 3 terminals on home-1, 3 with a license");
-    let before = ban("would hit") + ", so it needs a person";
-    assert_eq!(steps(&world), ["notify hits nobody: it tells people".to_owned(), before]);
+    let before = ban("would affect") + ", so it needs approval";
+    assert_eq!(steps(&world), ["notify affects no terminals: it only sends a notification".to_owned(), before]);
     let named = world.fold.step_hits(&world.fold.flags().next().unwrap().id).remove(1).devices;
     assert_eq!(named, tills.iter().map(|till| till.id).collect::<Vec<_>>());
 
     world.wait(HOUR / 2);
     world.accept(StepApproved { case: 0, approver: "ada".into(), by: "ada".into(), reason: "seen".into() });
     obey(&mut world);
-    assert_eq!(steps(&world)[1], ban("hits"));
+    assert_eq!(steps(&world)[1], ban("affects"));
 
     world.wait(2 * HOUR);
     tills[0].source = source("elsewhere");
     assert_eq!(tills[0].beat(&mut world), COMMITTED);
-    assert_eq!(steps(&world), [ban("hit")]);
+    assert_eq!(steps(&world), [ban("affected")]);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_held_ban_says_that_customers_would_notice() {
 fn a_restriction_that_spares_the_owner_says_so() {
     let (mut world, mut honest) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     let _ = lose_a_challenge(&mut world, &mut honest);
-    assert_eq!(steps(&world)[1], "restrict would hit 1 terminal beside the owner's, 0 with a license");
+    assert_eq!(steps(&world)[1], "restrict would affect 1 terminal other than the owner's, 0 with a license");
     world.obey_wants();
-    assert_eq!(steps(&world)[1], "restrict hits 1 terminal beside the owner's, 0 with a license");
+    assert_eq!(steps(&world)[1], "restrict affects 1 terminal other than the owner's, 0 with a license");
 }

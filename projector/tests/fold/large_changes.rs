@@ -130,7 +130,7 @@ fn a_ban_of_297_terminals_says_so_waits_for_another_person_and_can_be_undone() {
 
     undo(&mut world, id);
     assert_eq!(world.fold.bans().count(), 0);
-    assert!(world.fold.story(&terminals[0].id).pop().unwrap().what.contains("in again"));
+    assert!(world.fold.story(&terminals[0].id).pop().unwrap().what.contains("unbanned its source"));
     let again = confirm_these(&mut world, id, ("ali", true), &[ban()]);
     assert_eq!((again, world.fold.bans().count()), (Outcome::Declined(Decline::DoesNotWait), 0));
 }

@@ -188,5 +188,5 @@ fn findings_of_an_earlier_version_are_counted_and_the_report_says_what_they_lack
         (1, 1, 60, None)
     );
     assert_eq!(found(&by_region), [(Some("eu"), 1, 0)]);
-    assert!(missing[0].starts_with("1 of the findings in both months are older"), "{missing:?}");
+    assert!(missing[0].starts_with("1 of the flags in both months predate"), "{missing:?}");
 }

@@ -81,7 +81,7 @@ fn people_are_asked_at_once_and_after_a_day_the_copy_alone_is_restricted_whoever
             assert_eq!(asks(&scene.world, terminal), wanted, "{old:?}");
         }
         let told = scene.world.fold.device(scene.honest.slot).unwrap().explain();
-        assert!(told.sentence.contains("answers no challenges"), "{told:?}");
+        assert!(told.sentence.contains("does not support challenges"), "{told:?}");
         assert!(told.next_step.unwrap().contains(&format!("muster operation approve {}", case.case)));
 
         assert_eq!(scene.pass(23 * HOUR), (Suspect, Suspect), "{old:?}");

@@ -132,15 +132,15 @@ fn what_stands_twice_or_in_a_wrong_place_is_refused_with_its_line() {
     refused(
         &with("capacity = 3", "capacity = 3\ncapacity = 4"),
         5,
-        &["`capacity` stands here a second time"],
+        &["`capacity` is defined twice"],
     );
-    refused(&format!("{GOOD}{GOOD}"), 7, &["`a` stands here a second time"]);
+    refused(&format!("{GOOD}{GOOD}"), 7, &["`a` is defined twice"]);
     refused(&format!("{GOOD}[rule.b]\n"), 7, &["`rule` is unknown here", "[scenario.NAME]"]);
-    refused(&with("[scenario.a]\n", ""), 1, &["`on` stands outside of a scenario", "[scenario.NAME]"]);
-    refused(&with("[scenario.a]", "[scenario]"), 2, &["`on` stands in a scenario without a name"]);
+    refused(&with("[scenario.a]\n", ""), 1, &["`on` is outside of a scenario", "[scenario.NAME]"]);
+    refused(&with("[scenario.a]", "[scenario]"), 2, &["`on` is in a scenario without a name"]);
     refused(&with("[scenario.a]", "[[scenario]]"), 1, &["with a name and single brackets"]);
-    refused(&with("capacity = 3", "capacity 3"), 4, &["no TOML", "`capacity 3`"]);
-    refused(&with("\"replay\"", "replay"), 6, &["stands in quotes", "\"replay\""]);
+    refused(&with("capacity = 3", "capacity 3"), 4, &["invalid TOML", "`capacity 3`"]);
+    refused(&with("\"replay\"", "replay"), 6, &["needs quotes", "\"replay\""]);
 }
 
 #[test]
@@ -170,9 +170,9 @@ fn all_mistakes_of_one_scenario_are_told_at_once() {
 #[test]
 fn a_rule_of_another_program_is_refused_with_how_one_begins_here() {
     for text in ["title: Odd activation\nlevel: high\n", "- rule: odd\n", "<rule id=\"7\">\n"] {
-        refused(text, 1, &["this is no TOML", "a scenario begins with [scenario.NAME]"]);
+        refused(text, 1, &["invalid TOML", "a scenario begins with [scenario.NAME]"]);
     }
-    refused(&with("scenario.a", "scenario.Shop 7"), 1, &["a name is of a-z, 0-9 and `-`"]);
+    refused(&with("scenario.a", "scenario.Shop 7"), 1, &["a name may contain only a-z, 0-9 and `-`"]);
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn cases_say_what_is_wrong_with_them_and_where() {
     let run = |text: &str| cases::read(text).unwrap()[0].run(&shipped()).unwrap();
     let one = run(&case("signal = \"replayed\", source = \"eu.a\""));
     assert!(
-        !one.passed && one.why.contains("counted 1 of 1 signals, and a bucket held 1 at most"),
+        !one.passed && one.why.contains("counted 1 of 1 signals; its highest bucket level was 1,"),
         "{}",
         one.why
     );
@@ -290,13 +290,13 @@ fn a_scenario_that_every_honest_terminal_sets_off_is_refused_with_the_field_to_c
     for (text, line, says) in [
         (everyday("resumed", "device", 1, "366d", ""), 5, "switched on twice a day is flagged on day 1."),
         (everyday("resumed", "device", 20, "1d", ""), 5, "flagged on day 2"),
-        (everyday("silent", "device", 5, "13h", "where = { directed = false }"), 5, "every honest terminal"),
+        (everyday("silent", "device", 5, "13h", "where = { directed = false }"), 5, "every legitimate terminal"),
         (everyday("heard_again", "device", 0, "1h", "where = { minutes = \">60\" }"), 4, "flagged on day 1."),
         (everyday("resumed", "device", 0, "1h", "where = { boot_count = \">0\" }"), 4, "flagged on day 1."),
         (
             everyday("resumed", "lot", 3, "1h", "distinct = \"device\""),
             4,
-            "finds every lot: one with 10 honest",
+            "finds every lot: one with 10 legitimate",
         ),
     ] {
         refused(&text, line, &["[scenario.a] finds every", says, "`where`"]);

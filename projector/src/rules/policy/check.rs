@@ -11,8 +11,8 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
         policy.flags.len() == FlagKind::ALL.len() && policy.lots.is_none() && policy.scenarios.is_none();
     if everything && let Some((at, rung)) = policy.ladder.iter().enumerate().find(|(_, rung)| rung.takes()) {
         let what = format!(
-            "this policy matches everything, a terminal that is only silent too, and would {} for it: name the flags that \
-             deserve it",
+            "this policy matches everything, even a terminal that is only silent, and would {} for it: list the flags that \
+             it should respond to",
             rung.kind
         );
         return Err((at, what));
@@ -24,12 +24,12 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
         }
         let again = later.iter().position(|other| other.kind == rung.kind);
         if let Some(again) = again.filter(|_| !takes(rung.kind)) {
-            let what = format!("`{}` stands in this ladder twice: once is enough", rung.kind);
+            let what = format!("`{}` appears twice in `ladder`; remove one", rung.kind);
             return Err((at + 1 + again, what));
         }
         if let Some(next) = later.first().filter(|next| eases(rung, next)) {
             let what = format!(
-                "this ladder contradicts itself: after {} `{}` comes {} `{}` for who does it again",
+                "the steps must escalate, but {} `{}` is followed by {} `{}` for a repeat offense",
                 span(rung.most()),
                 rung.kind,
                 span(next.lasts_ms),
@@ -49,7 +49,7 @@ pub(crate) fn limits(policy: &Policy) -> CheckResult {
         None => Ok(()),
         Some((at, rung)) => {
             let what = format!(
-                "`interval` is a time from 1 minute to {}, since a terminal hears of nothing between two heartbeats; got {}",
+                "`interval` is a time from 1 minute to {}, because a terminal receives no commands between heartbeats; got {}",
                 span(longest(rung)),
                 span(rung.interval_ms.into())
             );
@@ -82,7 +82,7 @@ pub(crate) fn together(policies: &[(usize, Policy)]) -> Option<(usize, String)> 
             let both = one.flags.iter().find(|flag| other.flags.contains(flag));
             if let Some(flag) = both.filter(|_| share_lots(one, other) && share_scenarios(one, other)) {
                 let what = format!(
-                    "[policy.{}] and [policy.{}] contradict each other: both answer `{flag}`. One finding has one ladder; \
+                    "[policy.{}] and [policy.{}] contradict each other: both respond to `{flag}`. Only one policy may respond to a flag; \
                      set simulate = true in one of them, or give each its own `lot` or `scenario`",
                     one.name, other.name
                 );

@@ -147,27 +147,53 @@ pub(crate) fn answering<'a>(
     policies.iter().filter(move |policy| policy.answers(finding) && (names_it(policy) || !is_named))
 }
 
-/// `restrict for 1day; each repetition lasts twice as long, up to 30days`
+impl Policy {
+    /// Describes each step for operators. Only a notification that has a next step mentions its waiting time.
+    pub fn describe_steps(&self) -> impl Iterator<Item = String> + '_ {
+        self.ladder.iter().enumerate().map(|(at, rung)| {
+            let has_next = at + 1 < self.ladder.len();
+            match rung.kind == OperationKind::Notify && has_next {
+                true => format!(
+                    "{}; the next step follows after {} if the flag is still open",
+                    rung.describe(),
+                    span(rung.lasts_ms)
+                ),
+                false => rung.describe(),
+            }
+        })
+    }
+}
+
+impl Rung {
+    /// For example, `restrict for 1day; each repetition lasts twice as long, up to 30days`.
+    fn describe(&self) -> String {
+        let duration = match self.kind {
+            OperationKind::Notify | OperationKind::Revoke => String::new(),
+            OperationKind::Challenge => {
+                format!(" ({}), within {}", self.factors.join(", "), span(self.lasts_ms))
+            }
+            _ => format!(" for {}", span(self.lasts_ms)),
+        };
+        let repetitions = match self.doubles {
+            true => format!("; each repetition lasts twice as long, up to {}", span(self.most_ms)),
+            false => String::new(),
+        };
+        let approvals = match self.approvals {
+            0 => String::new(),
+            1 => ", if an operator approves it".to_owned(),
+            operators => format!(", if {operators} operators approve it"),
+        };
+        format!("{}{duration}{repetitions}{approvals}", self.kind)
+    }
+}
+
+/// Describes the step in isolation, for comparing two policies. To list a policy, use [`Policy::describe_steps`].
 impl std::fmt::Display for Rung {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.kind)?;
+        f.write_str(&self.describe())?;
         match self.kind {
-            OperationKind::Notify => {
-                write!(f, "; {} later the next step, if nobody closed the finding", span(self.lasts_ms))?
-            }
-            OperationKind::Challenge => {
-                write!(f, " ({}), within {}", self.factors.join(", "), span(self.lasts_ms))?
-            }
-            OperationKind::Revoke => {}
-            _ => write!(f, " for {}", span(self.lasts_ms))?,
-        }
-        if self.doubles {
-            write!(f, "; each repetition lasts twice as long, up to {}", span(self.most_ms))?;
-        }
-        match self.approvals {
-            0 => Ok(()),
-            1 => f.write_str(", if a person allows it"),
-            people => write!(f, ", if {people} people allow it"),
+            OperationKind::Notify => write!(f, " (wait {})", span(self.lasts_ms)),
+            _ => Ok(()),
         }
     }
 }

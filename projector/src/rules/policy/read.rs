@@ -55,7 +55,7 @@ fn read_checked(text: &str, is_adopted: bool) -> Read<Vec<Policy>> {
     let refuse = |offset: usize, what: String| Err(RuleError::at(text, Some(offset..offset), what));
     if text.len() > TEXT_BYTES_MAX {
         let what = format!(
-            "the file has {} bytes, and those from this line on are more than the {TEXT_BYTES_MAX} that are allowed",
+            "the file has {} bytes, more than the {TEXT_BYTES_MAX} that are allowed; the limit is reached at this line",
             text.len()
         );
         return refuse(TEXT_BYTES_MAX, what);
@@ -158,11 +158,11 @@ impl Reader<'_> {
         let one = std::slice::from_ref(item);
         let items = item.get_ref().as_array().map_or(one, |array| array);
         if items.is_empty() {
-            let what = format!("an empty list for `{key}` selects nothing; name what is meant");
+            let what = format!("an empty list for `{key}` selects nothing; list at least one value");
             return self.refuse(&item.span(), what);
         }
         let read = |item: &Item<'_>| {
-            let text = self.text(item, key, "a text in quotes, or a list of such")?;
+            let text = self.text(item, key, "a string in quotes, or a list of strings")?;
             read(text).or_else(|why| self.refuse(&item.span(), format!("`{key}`: {why}")))
         };
         let mut values = items.iter().map(read).collect::<Read<Vec<_>>>()?;
@@ -223,7 +223,7 @@ impl Reader<'_> {
         match kind {
             OperationKind::Notify => {
                 if !self.yes_or_no(value, name)? {
-                    let what = "`notify` is true; got false. Leave a step out that is not to be taken";
+                    let what = "`notify` is true; got false. To skip the step, remove it";
                     return self.refuse(&value.span(), what);
                 }
                 rung.lasts_ms = time("wait", WAIT_MS)?;
@@ -236,7 +236,7 @@ impl Reader<'_> {
             OperationKind::Revoke => {
                 if value.get_ref().as_str() != Some("ask") {
                     let what = format!(
-                        "nothing revokes by itself: write revoke = \"ask\", and people are asked; got {}",
+                        "revocation always needs approval: write revoke = \"ask\"; got {}",
                         self.got(value)
                     );
                     return self.refuse(&value.span(), what);
@@ -281,7 +281,7 @@ impl Reader<'_> {
         match number {
             Some(number) if (1..=APPROVALS_MAX).contains(&number) => Ok(number as u8),
             Some(_) | None => {
-                self.wrong(item, "approvals", "1 or 2: so many different people must allow the step")
+                self.wrong(item, "approvals", "1 or 2: the number of different operators who must approve the step")
             }
         }
     }
@@ -303,7 +303,7 @@ fn flag_names() -> String {
 fn flag_named(text: &str) -> Result<FlagKind, String> {
     let wanted = |_| {
         let hint = near::hint(text, FlagKind::ALL.iter().map(|kind| kind.as_str()));
-        format!("{:?} is none of {}; \"all\" stands alone{hint}", excerpt(text), flag_names())
+        format!("{:?} is none of {}; \"all\" cannot be combined with other values{hint}", excerpt(text), flag_names())
     };
     text.parse().map_err(wanted)
 }

@@ -114,8 +114,8 @@ impl PolicyTargets {
             Some(ladder) if !values(policy, "ladder").iter().any(applies) => {
                 let about: Vec<_> = about.iter().map(|about| about.as_str()).collect();
                 let what = format!(
-                    "this policy does nothing: each of its findings is about one {}, to which no step here applies. Tell people by \
-                     notify = true, or let the scenario `group_by` whom the step is for",
+                    "this policy does nothing: each of its flags is about one {}, to which no step here applies. Send a notification with \
+                     notify = true, or change the scenario's `group_by` to a subject that the step applies to",
                     about.join(" or one ")
                 );
                 reader.refuse(&ladder.span(), what)

@@ -42,7 +42,7 @@ fn what_is_wrong_names_its_line_and_what_is_allowed() {
         ("{ restrict = \"1M\" }", "a month is \"30d\""),
         ("{ restrict = \"soon\" }", "such as \"15m\""),
         ("{ restrict = \"3years\" }", "to a year"),
-        ("{ restrict = \"24h\", within = \"1h\" }", "allowed are restrict, again, most, approvals"),
+        ("{ restrict = \"24h\", within = \"1h\" }", "allowed fields: restrict, again, most, approvals"),
         ("{ restrict = \"24h\", throttle = \"1h\" }", "got `throttle` and `restrict`: make two steps"),
         ("{ restrict = \"24h\", aproval = 1 }", "did you mean `approvals`"),
         ("{ restrict = \"24h\", most = \"2d\" }", "again = \"double\""),
@@ -52,12 +52,12 @@ fn what_is_wrong_names_its_line_and_what_is_allowed() {
         ("{ restrict = \"24h\", again = \"double\", most = \"1h\" }", "shorter than the step itself: \"1h\""),
         ("{ restrict = \"24h\", approvals = \"two\" }", "1 or 2"),
         ("{ revoke = \"now\" }", "revoke = \"ask\""),
-        ("{ revoke = true }", "write revoke = \"ask\", and people are asked; got true"),
+        ("{ revoke = true }", "write revoke = \"ask\"; got true"),
         ("{ challenge = [\"password\"] }", "otp, hardware, signature, code"),
         ("{ challenge = [\"hardwear\"] }", "did you mean `hardware`"),
-        ("{ notify = false }", "Leave a step out"),
+        ("{ notify = false }", "To skip the step"),
         ("{ challenge = [] }", "selects nothing"),
-        ("{ throttle = \"1d\", interval = \"1h\" }", "from 1 minute to 15m, since"),
+        ("{ throttle = \"1d\", interval = \"1h\" }", "from 1 minute to 15m, because"),
         ("{ throttle = \"5m\", interval = \"10m\" }", "from 1 minute to 5m"),
         ("{ notify = \"ops\" }", "true or false"),
         ("7", "a table"),
@@ -71,7 +71,7 @@ fn what_is_wrong_names_its_line_and_what_is_allowed() {
     let (line, what) = refused("[policy.clone]\nwhen = { flag = [\"clone\", \"clon\"] }\nladder = []");
     assert!(line == 2 && what.contains("did you mean `clone`"), "{what}");
     assert!(refused("[policies.clone]").1.contains("begins with [policy.NAME]"));
-    assert!(refused("a = ").1.contains("no TOML"));
+    assert!(refused("a = ").1.contains("invalid TOML"));
     assert!(refused("[scenario.x]").1.contains("[policy.NAME]"));
     assert!(refused(&format!("{CLONE}step = []\nladder = []")).1.contains("when, ladder, quiet, simulate"));
 }
@@ -160,4 +160,17 @@ fn a_file_that_is_too_long_is_refused_at_the_line_from_which_on_it_is() {
     assert!(line == 3 * POLICIES_MAX + 1 && what.contains("[policy.p64]"), "{line}: {what}");
     let (line, what) = refused(&of(10_000));
     assert!(line > 1 && what.contains("more than the 65536"), "{line}: {what}");
+}
+
+#[test]
+fn a_notification_mentions_a_next_step_only_if_there_is_one() {
+    let steps = |ladder: &str| {
+        let policies = read(&format!("{CLONE}ladder = [{ladder}]\n")).unwrap();
+        policies[0].describe_steps().collect::<Vec<_>>()
+    };
+    assert_eq!(steps("{ notify = true }"), ["notify"]);
+    assert_eq!(
+        steps("{ notify = true, wait = \"10m\" }, { restrict = \"1h\" }"),
+        ["notify; the next step follows after 10m if the flag is still open", "restrict for 1h"]
+    );
 }

@@ -123,7 +123,7 @@ impl Reader<'_> {
     }
 
     fn subject(&self, item: &Item<'_>) -> Read<Subject> {
-        let written = self.text(item, "on", "somebody, such as \"source eu.shop-7\"")?.trim().to_owned();
+        let written = self.text(item, "on", "a subject, such as \"source eu.shop-7\"")?.trim().to_owned();
         match subject(&written) {
             Ok(is) => Ok(Subject { is, written }),
             Err(why) => self.refuse(&item.span(), format!("`on`: {why}")),

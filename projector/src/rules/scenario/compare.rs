@@ -55,7 +55,7 @@ impl Reader<'_> {
         }
         match (key, is_distinct) {
             ("share", true) => {
-                let wanted = "a part in quotes from \"0.01%\" to \"99.99%\", such as \"25%\"";
+                let wanted = "a percentage in quotes from \"0.01%\" to \"99.99%\", such as \"25%\"";
                 let share = percent(self.text(item, key, wanted)?).filter(|share| (1..WHOLE).contains(share));
                 share.map_or_else(|| self.wrong(item, key, wanted), Ok)
             }
@@ -66,7 +66,7 @@ impl Reader<'_> {
             ),
             (_, true) => self.refuse(
                 &item.span(),
-                "`per_device` counts every signal. With `distinct`, name a part of the devices: share = \"25%\"",
+                "`per_device` counts every signal. With `distinct`, give a percentage of the devices: share = \"25%\"",
             ),
             (_, false) => match self.number(item, key, PER_DEVICE_MAX, "") {
                 Ok(signals @ 1..) => Ok(signals * WHOLE),
@@ -95,7 +95,7 @@ impl Reader<'_> {
             let shared = on.fields().iter().filter(|field| field.names_somebody() && signal.has(**field));
             let shared = shared.map(|field| field.as_str()).collect::<Vec<_>>().join(", ");
             let what =
-                format!("`same` is somebody whom both `{on}` and `{signal}` name: {shared}; got `{same}`");
+                format!("`same` must be a subject field of both `{on}` and `{signal}`: {shared}; got `{same}`");
             return self.refuse(&item.span(), what);
         }
         let wanted = "a time in quotes from 1s to 366d, such as \"15m\", \"2h\" or \"14d\"";

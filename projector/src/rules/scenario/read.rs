@@ -165,8 +165,8 @@ impl Reader<'_> {
             return Ok(());
         }
         let what = format!(
-            "[scenario.{name}] matches everything: each honest device gives `{on}` signals. Give a `capacity` above 0, \
-             or say `where`"
+            "[scenario.{name}] matches everything: every legitimate device causes `{on}` signals. Give a `capacity` above 0, \
+             or add `where`"
         );
         self.refuse(&capacity.span(), what)
     }
@@ -216,13 +216,13 @@ impl Reader<'_> {
 
     /// Checks that the placeholders can be filled in.
     fn says(&self, item: &Item<'_>, group_by: Field) -> Read<String> {
-        let says = self.words(item, "says", "the finding in words, in quotes")?;
+        let says = self.words(item, "says", "a description of the flag, in quotes")?;
         let allowed = [group_by.as_str(), "count"];
         for part in says.split('{').skip(1) {
             let place = part.split('}').next().unwrap_or_default();
             if !part.contains('}') || !allowed.contains(&place) {
                 let what = format!(
-                    "`says` may hold {{{group_by}}} and {{count}} in braces, since `group_by` is {group_by}; got `{{{}`",
+                    "`says` may contain {{{group_by}}} and {{count}} in braces, since `group_by` is {group_by}; got `{{{}`",
                     excerpt(part)
                 );
                 return self.refuse(&item.span(), what);
@@ -267,7 +267,7 @@ impl Reader<'_> {
         };
         if !is_good(field) {
             let what = format!(
-                "a flag needs somebody whom it is on: `{key}` for `{on}` is one of {}; got `{field}`",
+                "a flag needs a subject: `{key}` for `{on}` is one of {}; got `{field}`",
                 fields.join(", ")
             );
             return self.refuse(&item.span(), what);

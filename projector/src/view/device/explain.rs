@@ -185,7 +185,7 @@ impl DeviceView<'_> {
                     self.license().map(|license| license.to_string()).unwrap_or_default()
                 );
                 (
-                    "legitimate, and holds itself back: its boot check does not find the hardware that it was made with".to_owned(),
+                    "legitimate, but restricts itself: its boot check found hardware that differs from the factory record".to_owned(),
                     Some(NextStep::new(next, &[TransferLicense])),
                 )
             }
@@ -212,16 +212,16 @@ impl DeviceView<'_> {
                 0 | 1 => "once".to_owned(),
                 forks => format!("{forks} times"),
             };
-            format!("its session was taken back {times}, by a copy or by flash that forgot a write")
+            format!("its session was taken back {times}, by a copy or after a lost flash write")
         } else if let Some(challenged) = self.challenged() {
             challenged
         } else if let Some(closed) = closed() {
             format!(
-                "two terminals used its identity; {} closed that finding at {} ({})",
+                "two terminals used its identity; {} cleared that flag at {} ({})",
                 closed.by, closed.stamp, closed.reason
             )
         } else {
-            "nothing is open against it any more".to_owned()
+            "it no longer has open flags".to_owned()
         };
         if let Some(next) = self.by_answer() {
             return (format!("suspect: {why}"), Some(next));
@@ -241,7 +241,7 @@ impl DeviceView<'_> {
         let result = match challenge.judged {
             _ if contest.proof.is_complete() => "has proven it",
             ChallengeResult::NotYet => "has not answered yet",
-            ChallengeResult::ForPeople => "its software answers no challenges",
+            ChallengeResult::ForPeople => "its software does not support challenges",
             ChallengeResult::ForOne | ChallengeResult::Undecided => "did not prove it in time",
         };
         let (factors, why) = (factors.join(", "), self.why(&order.cause));
@@ -260,7 +260,7 @@ impl DeviceView<'_> {
             );
             let actions = vec![NextAction { case: Some(CaseNumber::of(case)), ..ApproveStep.into() }];
             return (
-                format!("{sentence}, and the software of at least one answers no challenges"),
+                format!("{sentence}, and the software of at least one does not support challenges"),
                 Some(NextStep { text: next, actions }),
             );
         }
