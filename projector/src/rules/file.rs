@@ -1,5 +1,5 @@
-//! Reads files of rules that people write: TOML with a table `[<noun>.NAME]` for each rule, strictly. Each error names
-//! the line, what was written there, and what is allowed.
+//! Strict parser for rule files: TOML with a table `[<noun>.NAME]` for each rule. Each error names the line, the value
+//! found there, and the allowed values.
 
 use crate::text::{excerpt, near};
 use events::span;
@@ -9,16 +9,16 @@ use std::ops::{Range, RangeInclusive};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// How many mistakes of one text are told at once.
+/// The maximum number of errors reported for one text.
 const MISTAKES_MAX: usize = 10;
 
-/// Why a text holds no rules.
+/// Why a rule text is invalid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleError {
-    /// Counted from 1; 0 if it is about the whole.
+    /// Counted from 1; 0 if the error concerns the whole text.
     pub line: usize,
     pub what: String,
-    /// Further mistakes of the same text, by line.
+    /// Further errors in the same text, by line.
     pub more: Vec<(usize, String)>,
 }
 
@@ -46,14 +46,14 @@ impl RuleError {
         RuleError { line: part.map_or(0, |part| line_of(text, &part)), what: what.into(), more: Vec::new() }
     }
 
-    /// All mistakes with their lines, the first one first.
+    /// All errors with their lines, in order.
     pub fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         let first = std::iter::once((self.line, self.what.as_str()));
         first.chain(self.more.iter().map(|(line, what)| (*line, what.as_str())))
     }
 
-    /// A text that is no TOML.
-    /// `begins` says how a rule begins, for those who write rules of another program.
+    /// A TOML syntax error. `begins` describes how a rule begins, as a hint for users who wrote another program's
+    /// format.
     pub(crate) fn of_syntax(text: &str, error: &toml::de::Error, begins: &str) -> Self {
         let Some(part) = error.span() else { return RuleError::at(text, None, error.message().trim()) };
         let got = text.get(part.clone()).map(str::trim).unwrap_or_default();
@@ -79,7 +79,7 @@ impl RuleError {
         RuleError::at(text, Some(part), what)
     }
 
-    /// One error of several, by line, or none.
+    /// Merges errors into one, sorted by line; `None` if there are none.
     pub(crate) fn of_all(mistakes: Vec<RuleError>) -> Option<Self> {
         let all = mistakes
             .into_iter()
@@ -92,29 +92,29 @@ impl RuleError {
     }
 }
 
-/// The mistakes of one rule, so that people read all of them at once.
+/// Collects the errors of one rule, so that all are reported at once.
 #[derive(Default)]
 pub(crate) struct Mistakes(Vec<RuleError>);
 
 impl Mistakes {
-    /// What was read; none if it was wrong.
+    /// Returns the parsed value, or records the error and returns `None`.
     pub(crate) fn keep<T>(&mut self, read: Read<T>) -> Option<T> {
         read.map_err(|mistake| self.0.push(mistake)).ok()
     }
 
-    /// The rule, if nothing in it was wrong.
+    /// The rule, if no error was recorded.
     pub(crate) fn none_in<T>(self, rule: Option<T>) -> Read<T> {
         let mistakes = RuleError::of_all(self.0);
         rule.filter(|_| mistakes.is_none()).ok_or_else(|| mistakes.unwrap_or_default())
     }
 }
 
-/// The line as editors count lines.
+/// The line number, as an editor shows it.
 fn line_of(text: &str, part: &Range<usize>) -> usize {
     text.bytes().take(part.start).filter(|byte| *byte == b'\n').count() + 1
 }
 
-/// `; which unit? "15m" and "15h" have one`: those that are allowed.
+/// A hint that lists the units for which the number is in range: `; which unit? "15m" and "15h" have one`.
 fn with_units(number: &str, allowed: &RangeInclusive<u64>) -> String {
     let is_allowed = |time: &String| {
         humantime::parse_duration(time).is_ok_and(|time| allowed.contains(&(time.as_millis() as u64)))
@@ -136,15 +136,15 @@ fn in_order<'b, 'i>(table: &'b DeTable<'i>) -> Vec<(&'b Name<'i>, &'b Item<'i>)>
     fields
 }
 
-/// Refuses parts of a text.
+/// Parses parts of a text, and reports errors with their lines.
 pub(crate) struct Reader<'a> {
     text: &'a str,
-    /// The text is in a log, and keeps the meaning that it had.
+    /// The text is already in a log, so it must keep its original meaning.
     is_adopted: bool,
 }
 
 impl<'a> Reader<'a> {
-    /// The same reader, which takes ambiguous spans if the text is in a log already.
+    /// The same reader, but it accepts ambiguous durations if the text is already in a log.
     pub(crate) fn adopted(&self, is_adopted: bool) -> Self {
         Reader { is_adopted, ..*self }
     }
@@ -262,7 +262,7 @@ impl<'a> Reader<'a> {
         Err(RuleError::at(self.text, Some(at.clone()), what))
     }
 
-    /// Refuses a value: says what the field is, and what was written.
+    /// Rejects a value, stating what was expected and what was found.
     pub(crate) fn wrong<T>(&self, item: &Item<'_>, key: &str, wanted: &str) -> Read<T> {
         self.refuse(&item.span(), format!("`{key}` is {wanted}; got {}", self.got(item)))
     }
@@ -277,7 +277,7 @@ impl<'a> Reader<'a> {
         item.get_ref().as_table().map_or_else(wanted, Ok)
     }
 
-    /// A text; `wanted` says what is allowed.
+    /// A string; `wanted` describes the allowed values.
     pub(crate) fn text<'b>(&self, item: &'b Item<'_>, key: &str, wanted: &str) -> Read<&'b str> {
         item.get_ref().as_str().map_or_else(|| self.wrong(item, key, wanted), Ok)
     }
@@ -299,8 +299,8 @@ impl<'a> Reader<'a> {
         find(text).map_or_else(refused, Ok)
     }
 
-    /// A time in milliseconds, written as `15m`, `24h` or `1h 30m`. Every version must read the same from a text in a log, so
-    /// this takes no new spellings, as those of [`span`].
+    /// A duration in milliseconds, written as `15m`, `24h` or `1h 30m`. Every version must parse a logged text
+    /// identically, so this accepts no new spellings, such as those of [`span`].
     pub(crate) fn time(
         &self,
         item: &Item<'_>,

@@ -1,4 +1,4 @@
-//! What people write: scenarios, policies and settings, as text and as values. Nothing here knows the state.
+//! Parsers and types for scenarios, policies and settings. Nothing here depends on the state.
 
 pub(crate) mod file;
 pub mod policy;

@@ -1,9 +1,9 @@
-//! The numbers that detectors and policy use. Live nodes always have the defaults, since all nodes must judge alike.
-//! Other numbers are for what-if replays.
+//! Thresholds for detectors and policies. Live nodes always use the defaults, because all nodes must reach the same
+//! decisions. Other values are for what-if replays.
 
 use serde::{Deserialize, Serialize};
 
-/// For this time after a restore refusals count against nobody (protocol.md rule 7), in milliseconds.
+/// For this many milliseconds after a restore, refusals are not counted against anyone (protocol.md rule 7).
 pub(crate) const QUIET_AFTER_RESTORE_MILLIS: u64 = 600_000;
 
 /// Times are log time, in milliseconds.
@@ -14,11 +14,11 @@ pub struct Settings {
     pub restrict_clones: bool,
     /// A fork that is not confirmed as a clone is forgotten after this time.
     pub suspicion_ms: u64,
-    /// After a person decided for a device or a source, automation leaves it alone for this time.
+    /// After an operator's decision about a device or a source, automation leaves it alone for this time.
     pub hands_off_ms: u64,
-    /// When automation stops and asks.
+    /// The limits of the circuit breaker.
     pub breaker: BreakerSettings,
-    /// `replay`: what a source sends again after it was answered.
+    /// `replay`: messages that a source sends again after they were answered.
     pub replay: BucketSettings,
     /// `code_bruteforce`: refused codes, by source and by device.
     pub code_bruteforce: BucketSettings,
@@ -32,7 +32,7 @@ pub struct BreakerSettings {
     /// This many are always allowed, however small the fleet.
     pub always_allowed: u32,
     pub fleet_permille: u32,
-    /// A day and a week allow so many times as much as the window.
+    /// The limits for a day and a week, as multiples of the window's limit.
     pub day_factor: u32,
     pub week_factor: u32,
 }
@@ -76,7 +76,7 @@ impl Default for BreakerSettings {
 }
 
 impl BreakerSettings {
-    /// What automation may restrict within a window, in a fleet of this size.
+    /// The number of devices that automation may restrict within a window, in a fleet of this size.
     pub(crate) fn limit(&self, fleet: u32) -> u32 {
         let share = u64::from(fleet) * u64::from(self.fleet_permille) / 1000;
         self.always_allowed.max(u32::try_from(share).unwrap_or(u32::MAX))
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::state::level::VERSION;
 
-    /// These numbers are part of the level: a projector with others gives another state.
+    /// These values are part of the feature level: a projector with other values computes a different state.
     #[test]
     fn the_default_settings_are_those_of_this_level() {
         let minute = 60_000;

@@ -1,4 +1,4 @@
-//! Text that people wrote: how it is shortened and compared.
+//! Truncation and comparison of user-supplied text.
 
 pub mod names;
 pub(crate) mod near;
@@ -12,7 +12,7 @@ pub(crate) fn clip(text: &str) -> String {
     text.chars().take(CHARS_MAX).collect()
 }
 
-/// How much of a wrong value an error repeats.
+/// The number of characters of an invalid value that an error quotes.
 const EXCERPT_CHARS_MAX: usize = 60;
 
 /// The beginning of a text, on one line.

@@ -1,19 +1,19 @@
-//! Compares names that people typed: labels, references, resellers, groups.
+//! Compares user-supplied names: labels, references, resellers and groups.
 //!
-//! The projector does not use this to decide. Its tables of letters change with the version of Unicode.
+//! The projector must not base state transitions on this, because the character tables change with the Unicode version.
 
 use super::near::near;
 use events::text::{is_blank, is_dash, is_quote};
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
-/// Whether two texts are one name: capitals, the Unicode form, the number of blanks and the shape of dashes and quotation
-/// marks do not matter.
+/// Whether two texts are the same name, ignoring case, Unicode form, the number of spaces, and the style of dashes and
+/// quotation marks.
 #[must_use]
 pub fn same(one: &str, other: &str) -> bool {
     one == other || key(one) == key(other)
 }
 
-/// The one spelling of all texts that are the [`same`].
+/// The canonical spelling, shared by all texts that are the [`same`].
 #[must_use]
 pub fn key(text: &str) -> String {
     let plain = |letter: char| match letter {
@@ -26,7 +26,8 @@ pub fn key(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_lowercase() } else { composed(&text).collect() }
 }
 
-/// Nothing if `name` is among the known ones. Else a warning that has the nearest of them. `noun` is the word for one.
+/// `None` if `name` is known; otherwise a warning that suggests the closest known name. `noun` is the singular term for
+/// such a name.
 #[must_use]
 pub fn unknown<'a>(noun: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
     let known: Vec<_> = known.into_iter().collect();
@@ -42,12 +43,12 @@ pub fn did_you_mean(nearest: Option<&str>) -> String {
     nearest.map_or_else(String::new, |nearest| format!(" (did you mean `{nearest}`?)"))
 }
 
-/// The letters and digits of [`key`]. A search uses `into` for one name after the other.
+/// The letters and digits of [`key`]. A search reuses the buffer `into` for each name.
 pub(crate) fn letters(text: &str, into: &mut String) {
     letters_of(text, composed, into);
 }
 
-/// As [`letters`], without accents, which people leave out.
+/// Like [`letters`], but without accents, which users often omit.
 pub(crate) fn base_letters(text: &str, into: &mut String) {
     letters_of(text, decomposed, into);
 }
@@ -64,8 +65,8 @@ fn composed(text: &str) -> impl Iterator<Item = char> {
     ComposingNormalizerBorrowed::new_nfc().normalize_iter(decomposed(text))
 }
 
-/// In lower case. The step through capitals makes `ß` and `ss` equal, and both Greek sigmas. The dot of the Turkish `İ` is
-/// left out, since `i` has it already.
+/// Lowercases the text. Converting to upper case first makes `ß` equal to `ss`, and unifies the two Greek sigmas. The
+/// dot of the Turkish `İ` is dropped, since `i` already has one.
 fn decomposed(text: &str) -> impl Iterator<Item = char> {
     let letters = DecomposingNormalizerBorrowed::new_nfkd().normalize_iter(text.chars());
     let letters =

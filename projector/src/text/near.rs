@@ -1,14 +1,14 @@
-//! Finds the word that somebody meant: the allowed one that differs from a misspelled word by a few letters.
+//! Spelling suggestions: finds the allowed word that differs from a misspelled word by a few letters.
 
 use super::names::base_letters;
 use super::typing_errors::TypedWord;
 
-/// Letters of a longer word, of which one in so many may differ.
+/// In a longer word, one in this many letters may differ.
 const LETTERS_FOR_ONE: usize = 3;
-/// Longer words are no misspelled ones.
+/// Longer words are not treated as misspellings.
 const CHARS_MAX: usize = 64;
 
-/// The allowed word that is nearest, if one is near.
+/// The closest allowed word, if any is close enough.
 pub(crate) fn near<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let mut word = TypedWord::new(letters(word).chars());
     if word.len() == 0 || word.len() > CHARS_MAX {
@@ -24,7 +24,7 @@ pub(crate) fn hint<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -
     near(word, allowed).map_or_else(String::new, |nearest| format!("; did you mean `{nearest}`?"))
 }
 
-/// Without what people mix up: capitals, accents, and the signs between two words.
+/// Normalizes away common mix-ups: case, accents and word separators.
 fn letters(word: &str) -> String {
     let mut letters = String::new();
     base_letters(word, &mut letters);

@@ -1,13 +1,13 @@
-//! Counts typing errors: letters that are wrong, missing or additional, and neighbours that changed places.
+//! Edit distance: counts substituted, missing, extra and transposed letters.
 
-/// Longer texts are cut, so that errors fit into a byte.
+/// Longer texts are truncated, so that a distance fits into a byte.
 const LETTERS_MAX: usize = 200;
 
-/// Letters that are compared with one text after the other.
+/// A word that is compared with many texts in turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TypedWord {
     letters: Vec<char>,
-    /// The least errors of each beginning of the letters, up to the last letters of the text that were looked at.
+    /// The last three rows of the distance matrix: the minimum distance for each prefix of the word.
     rows: [Vec<u8>; 3],
 }
 
@@ -23,20 +23,20 @@ impl TypedWord {
         self.letters.len()
     }
 
-    /// The errors between the letters and a whole text.
+    /// The edit distance between the word and a whole text.
     pub(crate) fn errors(&mut self, text: impl IntoIterator<Item = char>) -> u8 {
         let (_, errors) = self.compare(text.into_iter().take(LETTERS_MAX), 1);
         errors
     }
 
-    /// The errors between the letters and the most similar part of a text.
+    /// The edit distance between the word and the most similar part of a text.
     pub(crate) fn errors_in(&mut self, text: impl IntoIterator<Item = char>) -> u8 {
         let (least, _) = self.compare(text.into_iter(), 0);
         least
     }
 
-    /// Returns the least errors at any letter of the text, and those at its end. Each letter of the text before the first
-    /// that is compared counts `skipped` errors.
+    /// Returns the minimum distance at any position of the text, and the distance at its end. Each letter of the text
+    /// before the start of the match costs `skipped`.
     fn compare(&mut self, text: impl Iterator<Item = char>, skipped: u8) -> (u8, u8) {
         let TypedWord { letters, rows: [before, last, next] } = self;
         last.iter_mut().zip(0..).for_each(|(errors, count)| *errors = count);

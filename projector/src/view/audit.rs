@@ -1,4 +1,4 @@
-//! Who did what, and whose login is revoked.
+//! Read models for the audit log and for revoked logins.
 
 use crate::apply::projector::Projector;
 use crate::state::audit::{AuditRecord, AuditTrail, Login, key_of};
@@ -7,31 +7,31 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use serde::{Deserialize, Serialize};
 
-/// An entry names at most this many of its devices.
+/// The maximum number of devices that an audit entry lists.
 const DEVICES_NAMED: usize = 10;
 
-/// One change that somebody made through the API.
+/// An audit log entry: one change that was made through the API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AuditEntry {
     pub index: LogIndex,
     pub stamp: Timestamp,
-    /// The name that the node authenticated, in lower case.
+    /// The authenticated name of the caller, in lower case.
     pub name: String,
-    /// The role of the token or certificate, or the jobs of the person.
+    /// The role of the token or certificate, or the roles of the user.
     pub role: String,
     pub is_person: bool,
-    /// The name of its first event in the log, such as `LicenseSuspended`.
+    /// The name of the change's first event in the log, such as `LicenseSuspended`.
     pub event: String,
-    /// A license, a source, a kind of order: what that event is about. It may be empty.
+    /// The target of that event, such as a license, a source or a kind of command. May be empty.
     pub about: String,
     pub reason: String,
     pub device_count: usize,
-    /// The first 10 of its devices.
+    /// The first 10 affected devices.
     pub devices: Vec<DeviceId>,
 }
 
-/// A name that made a change, or that was revoked.
+/// A login that has made a change, or that was revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LoginView {
@@ -40,11 +40,11 @@ pub struct LoginView {
     pub is_revoked: bool,
     /// The log index at which it was last revoked; 0 if never.
     pub revoked_index: LogIndex,
-    /// 0 if it made none.
+    /// The time of its latest change; 0 if it made none.
     pub last_change: Timestamp,
 }
 
-/// Which changes; each condition that is set must hold.
+/// Selects audit entries. An entry must match every condition that is set.
 #[derive(Clone, Debug, Default)]
 pub struct AuditFilter {
     pub name: Option<String>,
@@ -54,11 +54,11 @@ pub struct AuditFilter {
     pub before_index: Option<LogIndex>,
 }
 
-/// A cheap copy of the audit trail, which can be searched while the projector goes on.
+/// A cheap copy of the audit log, which can be searched while the projector keeps applying entries.
 pub struct AuditCopy(AuditTrail);
 
 impl AuditCopy {
-    /// The latest changes that fit, the latest first.
+    /// The latest matching changes, newest first.
     #[must_use]
     pub fn latest(&self, filter: &AuditFilter, limit: usize) -> Vec<AuditEntry> {
         let key = filter.name.as_deref().map(key_of);
@@ -99,7 +99,7 @@ impl AuditEntry {
         }
     }
 
-    /// What was done, in words: `license suspended`.
+    /// A description of the change, such as `license suspended`.
     #[must_use]
     pub fn what(&self) -> String {
         if self.event == "WriteGuarded" {
@@ -128,7 +128,7 @@ impl Projector {
         AuditCopy(self.state.additions.audit.clone())
     }
 
-    /// In the order of their names.
+    /// All logins, sorted by name.
     pub fn logins(&self) -> impl Iterator<Item = LoginView> {
         self.state.additions.audit.logins.iter().map(|(name, login)| LoginView::of(name, login))
     }
@@ -138,7 +138,7 @@ impl Projector {
         self.state.additions.audit.login(name).map(|login| LoginView::of(name, login))
     }
 
-    /// The name under which an account of the login provider logged in first.
+    /// The name under which an account of the login provider first logged in.
     #[must_use]
     pub fn name_of_account(&self, account: &str) -> Option<&str> {
         self.state.additions.accounts.names.get(account).map(String::as_str)
@@ -150,13 +150,13 @@ impl Projector {
         self.state.additions.accounts.is_new(account, name)
     }
 
-    /// All names of the person with this name, in lower case. Limits and approvals go by the first.
+    /// All names of the user with this name, in lower case. Limits and approvals use the first one.
     #[must_use]
     pub fn names_of_person(&self, name: &str) -> Vec<String> {
         self.state.additions.accounts.names_of(name)
     }
 
-    /// How many devices this name changed since then. A change without a device counts as one.
+    /// The number of devices that this name has changed since `since`. A change without a device counts as one.
     #[must_use]
     pub fn devices_changed_by(&self, name: &str, since: Timestamp) -> usize {
         let records = self
@@ -169,7 +169,7 @@ impl Projector {
         records.take_while(|record| record.stamp >= since).map(|record| record.devices.len().max(1)).sum()
     }
 
-    /// The devices that an event concerns, if it is applied next.
+    /// The devices that an event would affect if it were applied next.
     #[must_use]
     pub fn devices_of(&self, event: &Event) -> Vec<DeviceId> {
         self.state.devices_of_event(event)

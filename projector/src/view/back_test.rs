@@ -1,7 +1,8 @@
-//! Compares what other scenarios and policies would have done with a log with what was done.
+//! Back-tests: compares what other scenarios and policies would have done on a log with what actually happened.
 //!
-//! It needs only notes ([`Note`]), so that a year of heartbeats is not folded for each try. Decisions of people
-//! count here too. How a device would have behaved after another step is unknown; it behaves as it did.
+//! A back-test needs only [`Note`]s, so it does not replay a year of heartbeats for each run. Operator decisions apply
+//! too. How a device would have behaved after a different step is unknown, so the back-test assumes the recorded
+//! behavior.
 
 use super::reactions::{Comparison, Reactions, Steps};
 use super::shapes::FlagView;
@@ -18,25 +19,25 @@ use events::vocabulary::shared::FlagKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most flags and devices that a report lists; it counts all.
+/// The maximum number of flags and devices that a report lists. Its counts include all of them.
 pub(crate) const LISTED_MAX: usize = 1_000;
 
-/// From when on the other rules apply. Before that the log's own rules apply.
+/// When the rules under test take effect. Before that, the log's own rules apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrialStart {
     Index(LogIndex),
     Time(Timestamp),
 }
 
-/// The rules to try; where there are none, those that the log adopted apply.
+/// The rules under test. Where none are given, the rules adopted in the log apply.
 #[derive(Clone, Debug, Default)]
 pub struct TrialRules {
     pub scenarios: Option<ScenarioSet>,
-    /// The scenarios stand beside those that the log adopted, instead of replacing them.
+    /// Adds the scenarios to those adopted in the log, instead of replacing them.
     pub beside: bool,
-    /// Text of policies, read before.
+    /// The text of the policies, which the caller has already validated.
     pub policies: Option<String>,
-    /// None means from the first entry on.
+    /// `None` means from the first entry.
     pub since: Option<TrialStart>,
 }
 
@@ -44,14 +45,14 @@ pub struct TrialRules {
 pub struct BackTest {
     judged: Projector,
     instead: TrialRules,
-    /// When the trial began.
+    /// When the rules under test took effect.
     from: Option<Timestamp>,
     signals: u64,
     was: Side,
     would: Side,
 }
 
-/// Flags and reactions of one side.
+/// The flags and responses on one side of the comparison.
 #[derive(Default)]
 struct Side {
     flags: BTreeMap<(FlagKind, FlagSubject), RaisedFlag>,
@@ -75,7 +76,7 @@ pub struct ScenarioHits {
     pub scenario: String,
     pub status: Status,
     pub raises: FlagKind,
-    /// Whom its findings are about.
+    /// The field that identifies the subject of its flags.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub group_by: Option<Field>,
@@ -91,15 +92,15 @@ pub struct ScenarioHits {
     pub first: Option<Timestamp>,
     #[serde(default)]
     pub last: Option<Timestamp>,
-    /// What it counted, also if it found nothing.
+    /// What it counted, even if it raised no flag.
     #[serde(default)]
     pub counted: Tally,
-    /// What its bucket holds; one more raises the flag.
+    /// The capacity of its bucket; one more signal raises the flag.
     #[serde(default)]
     pub capacity: u32,
 }
 
-/// The differences between the two sides.
+/// The differences between the actual history and the history under the tested rules.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct BackTestReport {
@@ -109,13 +110,13 @@ pub struct BackTestReport {
     pub until: Timestamp,
     pub signals: u64,
     pub scenarios: Vec<ScenarioHits>,
-    /// Flags that would have been raised and were not: how many, and the first of them.
+    /// The number of flags that only the tested rules raise. The first of them are listed.
     pub gained_count: u32,
     pub gained: Vec<FlagView>,
-    /// Flags that were raised and would not be.
+    /// The number of flags that were raised, but that the tested rules do not raise.
     pub lost_count: u32,
     pub lost: Vec<RaisedFlag>,
-    /// Raised then and now.
+    /// The number of flags that both sides raise.
     pub same_count: u32,
     /// Subjects with flags, by kind.
     #[serde(default)]
@@ -137,19 +138,19 @@ impl BackTest {
         }
     }
 
-    /// As [`BackTest::new`], for the entries after a state of the log. It begins with that state's flags, counts and
-    /// reactions, instead of computing them from earlier notes.
+    /// Like [`BackTest::new`], but for the entries that follow `state`. It starts with that state's flags, counts and
+    /// responses, instead of computing them from earlier notes.
     #[must_use]
     pub fn after(state: &Projector, rules: TrialRules) -> BackTest {
         BackTest { judged: state.continued_without_log(), ..BackTest::new(rules) }
     }
 
-    /// Takes the notes of the next entry. Entries without notes may be left out.
+    /// Applies the notes of the next entry. The caller may skip entries without notes.
     pub fn take(&mut self, index: LogIndex, stamp: Timestamp, mut notes: Vec<Note>) {
         let begins = self.from.is_none() && self.begins(index, stamp);
         let tried = self.instead.scenarios.as_ref().filter(|_| begins);
         let in_force = self.judged.scenarios().filter(|_| tried.is_none() || self.instead.beside);
-        // Signals that no scenario counts change nothing, and may be missing.
+        // Signals that no scenario counts have no effect, and may be missing.
         notes.retain(|noted| match noted {
             Note::Signal(signal) => tried.into_iter().chain(in_force).any(|set| set.listens_to(signal.kind)),
             _ => true,
@@ -172,7 +173,7 @@ impl BackTest {
         }
     }
 
-    /// Puts the new rules in force, at the time that was asked for.
+    /// Activates the rules under test at the requested time.
     fn begin(&mut self, index: LogIndex, stamp: Timestamp) {
         let at = match self.instead.since {
             Some(TrialStart::Time(since)) => since.max(self.judged.stamp()).min(stamp),
@@ -196,7 +197,7 @@ impl BackTest {
         }
     }
 
-    /// The scenarios that judge now.
+    /// The scenarios that are currently in force.
     #[must_use]
     pub fn scenarios(&self) -> Option<&ScenarioSet> {
         self.judged.scenarios()
@@ -208,13 +209,13 @@ impl BackTest {
         if self.from.is_none() && self.begins(through, until) {
             self.begin(through, until);
         }
-        // Lets steps end until then, and the next ones follow.
+        // Advance the time, so that steps expire and their successors start.
         let came = self.judged.pass_until(until);
         if self.from.is_some() {
             self.would.take_all(came);
         }
         let from = self.from.unwrap_or(until);
-        // A short history says nothing about a whole day.
+        // Do not extrapolate a daily rate from less than a day of history.
         let days = (until.millis_since(from) as f64 / 86_400_000.0).max(1.0);
         let first = |found: &Side, flag: &Flag| {
             let raised = found.flags.get(&(flag.kind, flag.subject.clone()));
@@ -259,7 +260,7 @@ impl BackTest {
             .collect()
     }
 
-    /// What each scenario in force found.
+    /// The results of each scenario in force.
     fn hits(&self, from: Timestamp, days: f64) -> Vec<ScenarioHits> {
         let mut flags = BTreeMap::<&str, Vec<&Flag>>::new();
         for flag in self.judged.flags().filter(|flag| flag.raised_at >= from) {

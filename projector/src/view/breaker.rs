@@ -1,4 +1,4 @@
-//! The blast-radius breaker, as operators see it.
+//! Read models for the circuit breaker that limits automated restrictions.
 
 use crate::apply::working_state::WorkingState;
 use crate::state::breaker::{Breaker, Limits, PartBreaker, PeriodCount};
@@ -6,7 +6,7 @@ use crate::vocabulary::{BreakerPeriod, FleetPart};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// How many devices automation restricted within one period, and how many it may.
+/// The number of devices that automation restricted within one period, and the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct BreakerCount {
@@ -14,23 +14,24 @@ pub struct BreakerCount {
     pub limit: u32,
 }
 
-/// The blast-radius breaker: how many devices automation restricted, and how many it may. While it is open, automation
-/// takes nothing away until the period has passed or a person resets it. If a person tripped it, only a person resets it.
+/// The circuit breaker, which limits how many devices automation may restrict. While it is open, automation restricts
+/// nothing until the period has passed or an operator resets it. A breaker that an operator tripped stays open until an
+/// operator resets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct BreakerView {
     pub open: bool,
-    /// A person stopped automation.
+    /// An operator stopped automation.
     #[serde(default)]
     pub tripped: bool,
-    /// The count of `period`, its limit and its length.
+    /// The number of devices restricted within `period`. The limit and the length refer to the same period.
     pub restricted: u32,
     pub limit: u32,
     pub window_millis: u64,
     /// The period whose limit stopped automation; the hour if none did.
     #[serde(default)]
     pub period: BreakerPeriod,
-    /// When it closes by itself; zero if it is closed or waits for a person.
+    /// When the breaker closes automatically; zero if it is closed or needs a manual reset.
     #[serde(default)]
     pub until: Timestamp,
     /// The count of each period that has a limit.
@@ -43,10 +44,10 @@ pub struct BreakerView {
 }
 
 impl BreakerView {
-    /// `3 of 10 within an hour, 3 of 30 within a day, 8 of 50 within a week`
+    /// For example, `3 of 10 within an hour, 3 of 30 within a day, 8 of 50 within a week`.
     #[must_use]
     pub fn counts(&self) -> String {
-        // A node of an earlier version names only the hour.
+        // Nodes of earlier versions report only the hour.
         let hour = self.hour.unwrap_or(BreakerCount { restricted: self.restricted, limit: self.limit });
         let all = [
             (BreakerPeriod::Hour, Some(hour)),
@@ -101,7 +102,7 @@ impl Breaker {
     }
 }
 
-/// The view of one part for people.
+/// The circuit breaker of one lot or region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct PartView {
@@ -113,7 +114,7 @@ pub struct PartView {
     /// The period whose limit stopped automation; the hour if none did.
     #[serde(default)]
     pub period: BreakerPeriod,
-    /// When automation goes on by itself; zero if it is not stopped.
+    /// When automation resumes; zero if it is not stopped.
     #[serde(default)]
     pub until: Timestamp,
 }

@@ -1,4 +1,4 @@
-//! Views of cases for people and programs.
+//! Read models for cases.
 
 use super::case_words::{OWNER_SPARED, effect, way_back, way_back_after_all};
 use super::device::DeviceView;
@@ -15,45 +15,45 @@ use events::vocabulary::shared::{Factor, FlagKind, Legitimacy, OperationKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// One case.
+/// A case: the record of how one flag is handled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct CaseView {
     pub case: CaseNumber,
     pub standing: CaseStanding,
-    /// Its subject.
+    /// The subject of the flag.
     pub subject: FlagSubject,
-    /// The device that is concerned, also if only its own connection is refused.
+    /// The affected device, even if only its own connection is banned.
     #[serde(default)]
     pub device: Option<DeviceId>,
-    /// The label on the device's case, as a person entered it.
+    /// The label on the terminal's housing, as an operator entered it.
     #[serde(default)]
     pub label: Option<String>,
-    /// The customer's or order's reference of the device's license.
+    /// The customer or order reference of the device's license.
     #[serde(default)]
     pub reference: Option<String>,
     pub flag: FlagId,
     pub kind: FlagKind,
-    /// In plain words.
+    /// The reason, in plain language.
     pub reason: String,
     /// Log indices of its evidence.
     pub evidence: Vec<LogIndex>,
-    /// The step of automation; none while it only asks.
+    /// The automated step; null while automation is only requesting approval.
     pub step: Option<OperationKind>,
-    /// What the customer notices of it, in plain words; empty while automation only asks.
+    /// The effect on the customer, in plain language; empty while automation is only requesting approval.
     #[serde(default)]
     pub effect: String,
-    /// The policy that it followed; none of before the first adoption.
+    /// The policy that applied; null for cases from before the first policy adoption.
     pub policy: Option<String>,
     pub opened: LogIndex,
     pub opened_at: Timestamp,
-    /// When the restriction ends by itself, also if a person prolonged it; zero is without end.
+    /// When the restriction expires, including any extension by an operator; zero means never.
     pub until: Timestamp,
-    /// When it was over; zero while it is in force.
+    /// When the case ended; zero while it is in force.
     pub ended_at: Timestamp,
-    /// How the restriction can be lifted before its end; empty if nothing was taken from the device's owner.
+    /// How to lift the restriction early; empty if the device's owner lost nothing.
     pub way_back: String,
-    /// What automation may do only if people allow it.
+    /// The step that needs approval.
     pub asks: Option<AskView>,
     pub decision: Option<DecisionView>,
 }
@@ -62,7 +62,7 @@ pub struct CaseView {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CaseStanding {
-    /// People are asked to allow a step.
+    /// A step is waiting for approval.
     Asks,
     /// A restriction is in force.
     InForce,
@@ -84,12 +84,12 @@ impl CaseStanding {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AskView {
     pub kind: OperationKind,
-    /// This many different people must allow it.
+    /// The number of different operators who must approve.
     pub needed: u8,
     pub given: Vec<ApprovalView>,
-    /// People can allow it until this time.
+    /// The deadline for approval.
     pub until: Timestamp,
-    /// Allowed, refused or over.
+    /// The request was approved, was refused or has ended.
     pub settled: bool,
 }
 
@@ -112,7 +112,8 @@ pub struct DecisionView {
 }
 
 impl WorkingState {
-    /// Whether automation restricts the terminal, and it asks for the activation code, since others use its identity.
+    /// Whether automation restricts the terminal, and the terminal prompts for the activation code because others use
+    /// its identity.
     fn ends_by_code(&self, slot: Slot, view: &DeviceView<'_>) -> bool {
         let by_automation = view.taken().is_some_and(|taken| matches!(taken.order.cause, Cause::Flag(_)));
         by_automation && self.asks(slot, view.epoch()).has(Factor::Code)
@@ -129,7 +130,7 @@ impl WorkingState {
         let by_code = case.step == Some(OperationKind::Restrict)
             && slot.zip(view.as_ref()).is_some_and(|(slot, view)| self.ends_by_code(slot, view));
         let way_back = match (case.step, &case.decided) {
-            // Nothing was taken, or not from the owner.
+            // Nothing was restricted, or the owner is not affected.
             (None, _) => String::new(),
             (Some(_), _) if spares_owner => String::new(),
             (Some(step), None) => way_back(flag.shown_kind(), step, by_code),
@@ -162,7 +163,7 @@ impl WorkingState {
 }
 
 impl Case {
-    /// Whether its restriction hits only other terminals with the identity of a device that stands so.
+    /// Whether, for a device with this legitimacy, the restriction affects only the other terminals with its identity.
     fn spares(&self, legitimacy: Legitimacy) -> bool {
         matches!(self.step, Some(OperationKind::Restrict | OperationKind::Revoke))
             && !matches!(legitimacy, Legitimacy::Restricted | Legitimacy::Revoked)
@@ -195,7 +196,7 @@ impl Projector {
         self.state.case_view(at)
     }
 
-    /// All cases about one subject, in the order in which they were opened; for a device also those of its connection.
+    /// All cases of one subject, oldest first. For a device, this includes the cases of its connection.
     #[must_use]
     pub fn cases_of(&self, subject: &FlagSubject) -> Vec<CaseView> {
         let state = &self.state;

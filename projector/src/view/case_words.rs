@@ -1,11 +1,11 @@
-//! What a customer notices of a step, and how it can be lifted. The reasons are in `events::case_notice`, since
-//! terminals show them too.
+//! Texts that describe a step's effect on the customer, and how to lift it. The reasons are in `events::case_notice`,
+//! because terminals show them too.
 
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::LicenseId;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
-/// What the customer notices.
+/// The effect of a step on the customer.
 pub(crate) const fn effect(step: OperationKind) -> &'static str {
     match step {
         OperationKind::Restrict => "the device can only install software updates",
@@ -21,15 +21,15 @@ pub(crate) const fn effect(step: OperationKind) -> &'static str {
     }
 }
 
-/// The same of a restriction that spares the owner's terminal.
+/// The effect of a restriction that spares the owner's terminal.
 pub(crate) const OWNER_SPARED: &str =
     "the terminal that counts as the owner's works, and only the other one with its identity is restricted";
 
-/// How the owner of an identity that several terminals use gets the rights back, and the others do not.
+/// How the owner of a cloned identity regains service while the copies stay restricted.
 const BY_CODE: &str = "the customer types the activation code at the terminal: it works again at once, and its copies \
     do not. Whoever lost the code shows the proof of purchase and gets another one: `muster license reissue`";
 
-/// How a step can be lifted before its end. `by_code` says that the terminal asks for the activation code.
+/// How to lift a step early. `by_code` is true if the terminal prompts for the activation code.
 pub(crate) fn way_back(kind: Option<FlagKind>, step: OperationKind, by_code: bool) -> String {
     match by_code {
         true => {
@@ -55,7 +55,7 @@ const fn way_back_by_person(kind: Option<FlagKind>, step: OperationKind) -> &'st
     }
 }
 
-/// The same after somebody found the step right: a case is decided once.
+/// Like `way_back`, for a case that an operator has upheld. A case can be decided only once.
 pub(crate) fn way_back_after_all(
     step: OperationKind,
     subject: &FlagSubject,

@@ -1,4 +1,4 @@
-//! The data of charts, equal on every node and in every replay.
+//! Chart data, which is identical on every node and in every replay.
 
 use crate::state::State;
 use crate::state::charts::{Bar, DAYS_KEPT, HOUR_MILLIS, HOURS_KEPT, HOURS_OF_A_DAY, RegionCounts};
@@ -8,23 +8,23 @@ use events::vocabulary::shared::FlagKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Counts by hour and by day, the oldest first. Hours and days without an entry in the log are left out; the last of each
-/// is not over yet.
+/// Hourly and daily counts, oldest first. Hours and days without a log entry are omitted. The last hour and day are
+/// incomplete.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Charts {
-    /// Two days.
+    /// Covers two days.
     pub hours: Vec<ChartBar>,
-    /// A year.
+    /// Covers one year.
     pub days: Vec<ChartBar>,
     /// Silent devices by region.
     pub silent: BTreeMap<String, u32>,
-    /// Devices by `service.reason`, and under `plays` those that may play. Nodes before 0.2.0 leave it out.
+    /// Device counts by `service.reason`; the key `plays` counts devices that may play. Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub service: BTreeMap<String, u32>,
 }
 
-/// What was counted in one hour or day.
+/// The counts of one hour or day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ChartBar {
@@ -32,7 +32,7 @@ pub struct ChartBar {
     pub regions: BTreeMap<String, RegionBar>,
     /// Flags raised.
     pub flags: BTreeMap<FlagKind, u32>,
-    /// Sessions begun.
+    /// Sessions started.
     pub sessions: BTreeMap<SessionStart, u32>,
 }
 
@@ -41,12 +41,12 @@ pub struct ChartBar {
 pub struct RegionBar {
     /// Heartbeats committed.
     pub heartbeats: u64,
-    /// Devices that were silent when the hour ended; of a day, the most of its hours.
+    /// Devices that were silent at the end of the hour; for a day, the maximum over its hours.
     pub silent: u32,
 }
 
 impl State {
-    /// The bars as they stand; the last ones are not over yet.
+    /// The current bars. The last ones are incomplete.
     pub(crate) fn charts_view(&self) -> Charts {
         let charts = &self.charts;
         let found = RegionCounts { heartbeats: self.counted_by_region(), silent: BTreeMap::new() };

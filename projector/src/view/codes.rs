@@ -1,4 +1,4 @@
-//! Codes, their batches, and the totals of resellers.
+//! Read models for activation codes, code batches and reseller totals.
 
 use super::shapes::{CodeBatchView, CodeState};
 use crate::apply::projector::Projector;
@@ -10,7 +10,7 @@ use events::vocabulary::license::Plan;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// The codes that one reseller got. Codes for the remaining time of a license are not counted.
+/// The codes issued to one reseller. Codes for the remaining time of a license are not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ResellerView {
@@ -21,7 +21,7 @@ pub struct ResellerView {
     pub void: u64,
 }
 
-/// What a code that was sold was used for.
+/// How a sold code was used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CodeUse {
     Created(LicenseId),
@@ -67,7 +67,7 @@ impl Projector {
         }
     }
 
-    /// None for a code that was not used. A reissue does not change it.
+    /// `None` for an unused code. A reissue does not change the result.
     #[must_use]
     pub fn code_use(&self, digest: &CodeDigest) -> Option<CodeUse> {
         match self.state.code(digest)?.status {
@@ -84,7 +84,7 @@ impl Projector {
         self.state.code_at(digest).is_some_and(|at| self.state.restoration(at).is_ok())
     }
 
-    /// The device that refused this unused code last, because it has a license.
+    /// The device that most recently refused this unused code because it already has a license.
     #[must_use]
     pub fn typed_at(&self, digest: &CodeDigest) -> Option<Slot> {
         let code = self.state.code_at(digest)?;
@@ -114,7 +114,7 @@ impl Projector {
         self.code_batch_numbered(*self.state.index.code_batches.get(batch)?)
     }
 
-    /// A batch by its place in the order in which they were issued.
+    /// The batch at this position in order of issue.
     #[must_use]
     pub fn code_batch_numbered(&self, at: u32) -> Option<CodeBatchView> {
         let CodeBatch { batch, plan, reseller, issued, used, void, kind } =
@@ -124,7 +124,7 @@ impl Projector {
         Some(CodeBatchView { batch, plan, reseller, issued, used, void, kind })
     }
 
-    /// The plan of the latest codes with this plan name, in any case.
+    /// The plan of the latest codes with this plan name, compared case-insensitively.
     #[must_use]
     pub fn plan_named(&self, name: &str) -> Option<&Plan> {
         let batches = (0..self.code_batch_count()).rev().filter_map(|at| self.state.code_batches.get(at));
@@ -138,7 +138,7 @@ impl Projector {
         u32::try_from(self.state.codes.len()).unwrap_or(u32::MAX)
     }
 
-    /// The codes of a batch among those with these numbers. Of a license it is its first code.
+    /// The codes of a batch within this range of code numbers. A license is represented by its first code.
     pub fn codes_of_batch(
         &self,
         batch: &CodeBatchId,

@@ -1,4 +1,4 @@
-//! The view of one device for ingress and operators.
+//! The read model of one device, for ingress and operators.
 
 pub(super) mod authorization;
 mod explain;
@@ -38,7 +38,7 @@ pub struct DeviceView<'a> {
     record: &'a Record,
 }
 
-/// One epoch of a device, with what a node needs to open its messages.
+/// One epoch of a device, with what a node needs to decrypt its messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochView<'a> {
     pub epoch: Epoch,
@@ -46,11 +46,11 @@ pub struct EpochView<'a> {
     pub suite: Suite,
     pub generation: Generation,
     pub server_nonce: &'a [u8; 32],
-    /// Of a resume; none for an activation.
+    /// The nonce of the resume request; `None` for an activation.
     pub client_nonce: Option<&'a [u8; 16]>,
     /// The epoch that it succeeds; 0 for the first.
     pub parent: Epoch,
-    /// What the agent can do that asked for it.
+    /// The capabilities of the agent that requested this epoch.
     pub abilities: u8,
     resumption: &'a InlineSecret,
 }
@@ -120,7 +120,7 @@ impl<'a> DeviceView<'a> {
         self.state.speaker(self.slot, epoch).map_or(self.row.legitimacy, |(row, _)| row.legitimacy)
     }
 
-    /// Whether this epoch belongs to another terminal than the one in the device's row.
+    /// Whether this epoch belongs to a terminal other than the one in the device's row.
     #[must_use]
     pub fn is_beside(&self, epoch: Epoch) -> bool {
         self.state.holder_of(self.slot, epoch).is_some()
@@ -139,14 +139,15 @@ impl<'a> DeviceView<'a> {
         self.state.is_contested(self.slot)
     }
 
-    /// Whether this code opens the device's license.
+    /// Whether this is the code of the device's license.
     #[must_use]
     pub fn has_code(&self, code: &events::ids::CodeDigest) -> bool {
         let status = self.state.code_at(code).and_then(|at| Some(self.state.codes.get(at)?.status));
         status.zip(self.record.license).is_some_and(|(status, own)| status == CodeStatus::Used(own))
     }
 
-    /// What it is to prove now. A revoked terminal can redeem nothing, so it is asked for nothing.
+    /// The factors that the terminal must prove now. A revoked terminal cannot redeem anything, so it is not
+    /// challenged.
     #[must_use]
     pub fn asks(&self, epoch: Epoch) -> Factors {
         match self.legitimacy_under(epoch) {
@@ -186,7 +187,7 @@ impl<'a> DeviceView<'a> {
         self.record.sessions().find_map(|session| session.find(epoch)).map(EpochView::of)
     }
 
-    /// The grant for the same resume before, as an answer; none if the resume is new.
+    /// The grant to send again if this resume is a retry; `None` if the resume is new.
     #[must_use]
     pub fn resumed_before(&self, from_epoch: Epoch, client_nonce: &[u8; 16]) -> Option<Box<Grant>> {
         let link =
@@ -194,8 +195,8 @@ impl<'a> DeviceView<'a> {
         self.state.grant(self.slot, link)
     }
 
-    /// The grant for the activation with this transcript, as an answer; none if it is new, or its epoch is not kept
-    /// any more.
+    /// The grant to send again for the activation with this transcript; `None` if the activation is new, or its epoch
+    /// is no longer kept.
     #[must_use]
     pub fn activated_before(&self, transcript: &[u8]) -> Option<Box<Grant>> {
         let link = self.record.activated_before(&Sha256::digest(transcript).into())?;
@@ -208,13 +209,13 @@ impl<'a> DeviceView<'a> {
         self.row.places.here()
     }
 
-    /// The source that spoke last under the current epoch.
+    /// The source of the latest message in the current epoch.
     #[must_use]
     pub fn source(&self) -> Option<&'a SourceId> {
         self.state.sources.get(self.row.source).map(|source| &source.name)
     }
 
-    /// The region that it spoke in last.
+    /// The region of its latest message.
     #[must_use]
     pub fn region(&self) -> Option<&'a str> {
         self.source()?.region()
@@ -236,21 +237,21 @@ impl<'a> DeviceView<'a> {
         self.state.codes.get(license.code).map(|code| license_id(&code.digest))
     }
 
-    /// The counter of its latest license token; 0 unless it may get one.
+    /// The counter of its latest license token; 0 if it is not entitled to one.
     #[must_use]
     pub fn lease(&self) -> u32 {
         self.state.license_at(self.slot).filter(|_| self.is_licensed()).map_or(0, |license| license.leases)
     }
 
-    /// The customer's or the order's reference of its license, as a person entered it.
+    /// The customer or order reference of its license, as an operator entered it.
     #[must_use]
     pub fn reference(&self) -> Option<&'a str> {
         let license = self.state.licenses.get(self.record.license?)?;
         self.state.references.get(license.code)
     }
 
-    /// Whether it has a license that has not ended, whatever state the device is in: its customer notices what is
-    /// done to it.
+    /// Whether it has a license that has not ended, regardless of the device's state. If so, actions against it affect
+    /// a customer.
     #[must_use]
     pub fn has_customer(&self) -> bool {
         self.state.has_customer(self.slot)
@@ -279,7 +280,7 @@ impl<'a> DeviceView<'a> {
         self.row.last_heard
     }
 
-    /// Whether it was heard before, is neither revoked nor retired, and missed three heartbeats.
+    /// Whether it has connected before, is neither revoked nor retired, and has missed three heartbeats.
     #[must_use]
     pub fn is_silent(&self) -> bool {
         self.state.is_silent(self.slot, self.row)
@@ -290,7 +291,7 @@ impl<'a> DeviceView<'a> {
         self.row.heartbeats
     }
 
-    /// The label on its case, as a person entered it.
+    /// The label on the terminal's housing, as an operator entered it.
     #[must_use]
     pub fn label(&self) -> Option<&'a str> {
         self.state.labels.get(self.slot)
@@ -301,7 +302,7 @@ impl<'a> DeviceView<'a> {
     pub fn changed_at(&self) -> Option<Timestamp> {
         let changes = &self.state.additions.last_changes;
         let changed = changes.all.max(changes.devices.get(self.slot)).max(changes.bans.get(self.row.source));
-        // A ban at the auth callout stops counting when the device is heard through another connection.
+        // A ban at the auth callout no longer applies once the device's messages arrive through another connection.
         let is_elsewhere =
             self.source().is_some_and(|source| !source.is_gate() && source.at_gate().is_none());
         let bans = &self.state.bans;

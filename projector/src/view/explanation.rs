@@ -1,4 +1,4 @@
-//! The explanation of a device's state, for a person who sees it for the first time.
+//! Types for the explanation of a device's state, written for an operator who has not seen the device before.
 
 use super::shapes::RolloutDeviceState;
 use events::case_number::CaseNumber;
@@ -15,21 +15,21 @@ use serde::{Deserialize, Serialize};
 pub struct Explanation {
     /// One sentence without its subject, such as `restricted since …: two terminals use its identity`.
     pub sentence: String,
-    /// What a person can do; nothing where there is nothing to do.
+    /// What an operator can do; null if no action is needed.
     pub next_step: Option<String>,
-    /// It should speak, and was not heard since.
+    /// Set if the device should be sending heartbeats, but has sent none since this time.
     pub offline_since: Option<Timestamp>,
-    /// Refused messages with its own key, the latest first.
+    /// Refused messages that were authenticated with the device's own key, newest first.
     pub refusals: Vec<RefusedView>,
     /// The terminals with a cloned identity, as far as they can be distinguished; empty if there is only one.
     pub holders: Vec<HolderView>,
-    /// The last software update that it was offered, while it does not run that version.
+    /// The last software update offered to the device, as long as it does not run that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<UnfinishedUpdate>,
-    /// What authorizers reported about its use of the service, the latest first.
+    /// What authorizers reported about its use of the service, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub usage: Vec<UsageView>,
-    /// What a person can do next, the safest first. Nodes before 0.2.0 leave it out.
+    /// What an operator can do next, safest first. Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<NextAction>,
     /// A valid code that the terminal refused within the last week, because it has a license.
@@ -75,7 +75,7 @@ impl std::fmt::Display for HardwareKeyView {
     }
 }
 
-/// One thing that a person can do for a device.
+/// One action that an operator can take for a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct NextAction {
@@ -92,7 +92,7 @@ pub struct NextAction {
     pub case: Option<CaseNumber>,
 }
 
-/// `RetryUpdate` is about `update` of the explanation, and `ApplyCode` about `unused_code`.
+/// `RetryUpdate` refers to the explanation's `update`, and `ApplyCode` to its `unused_code`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NextActionKind {
@@ -111,7 +111,7 @@ pub enum NextActionKind {
     RenewLicense,
     ApplyCode,
     UnbindKey,
-    /// An action of a later version.
+    /// An action added in a later version.
     #[serde(other)]
     Other,
 }
@@ -139,7 +139,7 @@ pub struct UnusedCode {
 pub struct UsageView {
     /// Such as `rate_limited`. Later versions may add more.
     pub kind: String,
-    /// The last report, for people.
+    /// A human-readable summary of the last report.
     pub summary: String,
     pub reports: u32,
     pub last: Timestamp,
@@ -156,7 +156,7 @@ pub struct UnfinishedUpdate {
     /// Code of `UpdateFailure`, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// The last output of its install hook, or what its agent says about the download.
+    /// The last output of its install hook, or its agent's message about the download.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub words: Option<String>,
     /// The time of that output.
@@ -184,14 +184,14 @@ pub struct HolderView {
     pub source: Option<SourceId>,
     /// When it was granted that epoch.
     pub since: Timestamp,
-    /// When it was granted this epoch and those before it that are kept, ascending.
+    /// The grant times of this epoch and of the earlier epochs that are still kept, ascending.
     pub sessions: Vec<Timestamp>,
-    /// When it was heard last; for a superseded one, when its epoch was granted.
+    /// When it was last seen; for a superseded terminal, when its epoch was granted.
     pub last_heard: Timestamp,
-    /// How often its agent was started, by its own count.
+    /// How often its agent has started, as reported by the agent.
     pub boot_count: u32,
     pub firmware: u32,
-    /// It holds the session now.
+    /// Whether this terminal has the current session.
     pub is_current: bool,
     /// Its own legitimacy, once it is distinguished from the others.
     #[serde(default)]
@@ -201,7 +201,7 @@ pub struct HolderView {
     pub asked: Vec<Factor>,
     #[serde(default)]
     pub proven: Vec<Factor>,
-    /// Whether its software answers challenges, as far as it said.
+    /// Whether its software has reported support for challenges.
     #[serde(default)]
     pub answers: bool,
 }

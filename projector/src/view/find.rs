@@ -1,6 +1,6 @@
-//! Search by what people type: the beginning of an id, a label, or a reference.
+//! Searches by user input: an id prefix, a label or a reference.
 //!
-//! There is no index for it. The caller searches in parts, so that apply waits only for one part at a time.
+//! There is no search index. The caller scans in chunks, so that it blocks the projector for only one chunk at a time.
 
 mod fuzzy_words;
 
@@ -12,7 +12,7 @@ use fuzzy_words::FuzzyWords;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// Fewer letters of a device's id match too many devices.
+/// A shorter prefix of a device id matches too many devices.
 const ID_LETTERS_MIN: usize = 4;
 const ID_LETTERS: usize = 26;
 
@@ -22,9 +22,9 @@ pub struct SearchWords {
     plain: String,
     /// The same without accents.
     base: String,
-    /// Devices whose ids begin so.
+    /// The range of device ids with this prefix.
     devices: Option<RangeInclusive<DeviceId>>,
-    /// Licenses whose ids begin so, if the words have their prefix.
+    /// The range of license ids with this prefix, if the words start like a license id.
     licenses: Option<RangeInclusive<LicenseId>>,
 }
 
@@ -32,7 +32,7 @@ pub struct SearchWords {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hit<T> {
     pub what: T,
-    /// Found by its id, else by its name.
+    /// True if the id matched, false if the name did.
     pub by_id: bool,
     /// The words equal the whole name.
     pub whole: bool,
@@ -71,7 +71,7 @@ fn devices_that_begin(words: &str) -> Option<RangeInclusive<DeviceId>> {
     ids_that_begin(DeviceId::PREFIX, after(DeviceId::PREFIX, words).unwrap_or(words))
 }
 
-/// Ids sort like their texts, so that ids with a common beginning form a range.
+/// Ids sort like their text form, so ids with a common prefix form a range.
 fn ids_that_begin<T: FromStr>(prefix: &str, letters: &str) -> Option<RangeInclusive<T>> {
     if !(ID_LETTERS_MIN..=ID_LETTERS).contains(&letters.len()) || !letters.is_ascii() {
         return None;
@@ -86,14 +86,14 @@ fn ids_that_begin<T: FromStr>(prefix: &str, letters: &str) -> Option<RangeInclus
     Some(first.parse().ok()?..=last.parse().ok()?)
 }
 
-/// What `hit` returns for `count` items from `from` on; none if there are no items from there on.
+/// Collects the results of `hit` for `count` items starting at `from`; `None` if `from` is past the end.
 fn among<T>((from, count): (u32, u32), length: usize, hit: impl FnMut(u32) -> Option<T>) -> Option<Vec<T>> {
     let until = from.saturating_add(count).min(length as u32);
     (from < until).then(|| (from..until).filter_map(hit).collect())
 }
 
 impl Projector {
-    /// The matches among `count` devices from `from` on; none if there are no devices from there on.
+    /// The matches among `count` devices starting at `from`; `None` if `from` is past the end.
     #[must_use]
     pub fn devices_like(&self, sought: &SearchWords, from: Slot, count: u32) -> Option<Vec<Hit<Slot>>> {
         let mut room = String::new();
@@ -108,7 +108,7 @@ impl Projector {
         })
     }
 
-    /// As [`Projector::devices_like`], for labels from which the words differ by typing errors, and their number.
+    /// Like [`Projector::devices_like`], but matches labels despite typos, and returns the number of typos.
     #[must_use]
     pub fn devices_almost_like(
         &self,
@@ -123,7 +123,8 @@ impl Projector {
         })
     }
 
-    /// The licenses among `count` from `from` on whose ids begin with the words; none if there are no more to look at.
+    /// The licenses whose ids begin with the words, among `count` licenses starting at `from`; `None` if there are no
+    /// more to check.
     #[must_use]
     pub fn licenses_like(&self, sought: &SearchWords, from: u32, count: u32) -> Option<Vec<Hit<LicenseId>>> {
         let licenses = sought.licenses.as_ref()?;
@@ -133,8 +134,8 @@ impl Projector {
         })
     }
 
-    /// The codes among `count` from `from` on whose reference contains the words, as the ids of their licenses,
-    /// redeemed or not; none if there are no references from there on.
+    /// The codes whose reference contains the words, among `count` codes starting at `from`. Returns their license ids,
+    /// whether redeemed or not; `None` if `from` is past the last reference.
     #[must_use]
     pub fn references_like(
         &self,
@@ -149,7 +150,7 @@ impl Projector {
         })
     }
 
-    /// As [`Projector::references_like`], for references from which the words differ by typing errors, and their number.
+    /// Like [`Projector::references_like`], but matches references despite typos, and returns the number of typos.
     #[must_use]
     pub fn references_almost_like(
         &self,

@@ -1,5 +1,5 @@
-//! Who took part in a finding. A scenario's finding names them itself. For what the protocol proved they are read from
-//! the state when somebody asks, as far as it still knows them; the log has the rest.
+//! Lists the participants of a flag. A scenario's flag stores them. For a flag that the protocol proved, they are read
+//! on demand from whatever the state still retains; the rest is only in the log.
 
 use super::device::DeviceView;
 use super::scenario::Member;
@@ -14,8 +14,8 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::FlagKind;
 
 impl Projector {
-    /// Who took part in a finding, each with an entry of the log that shows it. The terminals that use one identity are
-    /// told by their sources and epochs.
+    /// The participants of a flag, each with a log entry as evidence. Terminals that share an identity are
+    /// distinguished by source and epoch.
     #[must_use]
     pub fn members_of(&self, flag: &Flag) -> Vec<Member> {
         match (&flag.found, &flag.subject) {
@@ -25,9 +25,9 @@ impl Projector {
         }
     }
 
-    /// Whether people found a flag right; none while nobody judged it. The decision of its case comes first. Without one,
-    /// who confirmed it counts more than who closed it, since people also close a flag that is right. A flag that
-    /// automation closed was judged by nobody.
+    /// Whether operators judged a flag to be correct; `None` if nobody has reviewed it. The decision of its case takes
+    /// precedence. Without one, a confirmation outweighs clearing, because operators also clear correct flags. A flag
+    /// that automation cleared counts as not reviewed.
     #[must_use]
     pub fn is_right(&self, flag: &Flag) -> Option<bool> {
         self.state.is_right(*self.state.index.flags.get(&flag.id)?)
@@ -61,7 +61,7 @@ impl WorkingState {
         std::iter::once(own).chain(others).collect()
     }
 
-    /// While the flag is open, the terminals that are known now; then those whose epochs its evidence shows.
+    /// The currently known terminals while the flag is open; afterwards, those whose epochs appear in its evidence.
     fn holders(&self, flag: &Flag, device: &DeviceId) -> Vec<Member> {
         let Some(view) = self.slot_of(device).and_then(|slot| DeviceView::of(self, slot)) else {
             return Vec::new();
@@ -89,14 +89,14 @@ impl WorkingState {
         }
         let is_open = flag.cleared.is_none();
         if let Some(shared) = record.session.current.as_ref().filter(|_| members.is_empty() && is_open) {
-            // Both speak under one epoch.
+            // Both terminals use the same epoch.
             let source = view.source();
             members.push(Member { who: holder_name(shared.epoch, source), index: shared.granted });
         }
         members
     }
 
-    /// The entry that granted an epoch, and the source that asked for it; none if the epoch is not kept any more.
+    /// The entry that granted an epoch, and the source that requested it; `None` if the epoch is no longer kept.
     fn granted(&self, device: &DeviceId, epoch: Epoch) -> Option<(LogIndex, Option<SourceId>)> {
         let record = self.records.get(self.slot_of(device)?)?;
         let mut links = record.sessions().flat_map(Session::all).map(Standing::link);
@@ -104,13 +104,13 @@ impl WorkingState {
         Some((link.granted, self.sources.get(link.source).map(|source| source.name.clone())))
     }
 
-    /// The rollouts below whose floor the firmware is.
+    /// The rollouts whose minimum version is above the firmware.
     fn rollouts_in(&self, flag: &Flag) -> Vec<Member> {
         let in_evidence = self.rollouts.iter().filter(|rollout| flag.evidence.contains(&rollout.created));
         in_evidence.map(|rollout| Member { who: rollout.id().to_string(), index: rollout.created }).collect()
     }
 
-    /// Whom else the same entries accuse of the same.
+    /// Other subjects that the same entries flagged for the same reason.
     fn accused_with(&self, flag: &Flag) -> Vec<Member> {
         let same_kind = self.flags.iter().filter(|other| other.kind == flag.kind && other.id != flag.id);
         let proven = same_kind.filter(|other| other.found.is_none());

@@ -1,4 +1,4 @@
-//! The views that show one stored value.
+//! Conversions from stored values to their views.
 
 use super::case::{ApprovalView, AskView, DecisionView};
 use super::charts::RegionBar;
@@ -12,7 +12,7 @@ use crate::state::flag::{Flag, Participant, Review, ScenarioMatch};
 use crate::state::order::{Order, OrderResult};
 use crate::state::update::RolloutEnd;
 
-/// A view with the stored fields of the same names, and with those after `;`.
+/// Builds a view from the stored fields of the same names, plus the fields given after `;`.
 macro_rules! view_of {
     ($stored:ident: $from:ty => $view:ident { $($same:ident),+ $(; $($other:ident: $value:expr),+)? }) => {
         impl From<&$from> for $view {

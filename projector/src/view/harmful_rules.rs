@@ -30,14 +30,14 @@ impl Projector {
     }
 }
 
-/// A scenario that names `known` means what it counts.
+/// A scenario that mentions `known` is assumed to count such codes on purpose.
 fn takes_cards_for_guesses(scenario: &Scenario) -> bool {
     scenario.status == Status::Stable
         && (scenario.on, scenario.raises) == (SignalKind::CodeRefused, FlagKind::CodeBruteforce)
         && !scenario.conditions.iter().chain(&scenario.except).any(|(field, _)| *field == Field::Known)
 }
 
-/// A policy that names its scenarios, or asks people, is somebody's own choice.
+/// A policy that names its scenarios, or requires approval, is assumed to be the operator's deliberate choice.
 fn bans_for_guesses(policy: &Policy) -> bool {
     let bans = |rung: &Rung| rung.kind == OperationKind::BanSource && rung.approvals == 0;
     !policy.simulate

@@ -1,4 +1,4 @@
-//! The steps that a breaker holds.
+//! Read models for steps that a circuit breaker is holding back.
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
@@ -9,29 +9,29 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
 
-/// One step that a breaker holds.
+/// A step that a circuit breaker is holding back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct HeldStep {
     pub subject: FlagSubject,
     pub step: OperationKind,
     pub policy: String,
-    /// The finding that led to it.
+    /// The flag that triggered the step.
     pub flag: FlagId,
     pub kind: FlagKind,
-    /// The scenario that found it; none if the protocol proved it.
+    /// The scenario that raised the flag; null if the protocol proved it.
     pub scenario: Option<String>,
-    /// The finding in words; empty from nodes of earlier versions.
+    /// A description of the flag; empty from nodes of earlier versions.
     #[serde(default)]
     pub says: String,
-    /// When the finding was raised.
+    /// When the flag was raised.
     pub found_at: Timestamp,
-    /// The device has a license, or one on the source has, so a customer would notice.
+    /// The device, or a device on the source, has a license, so the step would affect a customer.
     pub licensed: bool,
 }
 
 impl WorkingState {
-    /// A held step, with the number of its finding. [`Projector::held_steps`] fills in `licensed`, for all at once.
+    /// A held step with the number of its flag. [`Projector::held_steps`] fills in `licensed` for all steps at once.
     fn held_step(&self, key: &ClimbKey, climb: &Climb) -> Option<(u32, HeldStep)> {
         let flag = self.flags.get(climb.flag)?;
         let held = HeldStep {
@@ -50,7 +50,7 @@ impl WorkingState {
 }
 
 impl Projector {
-    /// The steps that a breaker holds, each with the number of its finding, the earliest first.
+    /// The steps that a circuit breaker is holding back, each with the number of its flag, oldest first.
     #[must_use]
     pub fn held_steps(&self) -> Vec<(u32, HeldStep)> {
         let held = self.state.held().filter_map(|(key, climb)| self.state.held_step(key, climb));
@@ -62,7 +62,7 @@ impl Projector {
         held
     }
 
-    /// How many steps a breaker holds.
+    /// The number of steps that a circuit breaker is holding back.
     #[must_use]
     pub fn held_count(&self) -> u32 {
         u32::try_from(self.state.held().count()).unwrap_or(u32::MAX)

@@ -1,4 +1,5 @@
-//! Says what the events of a change that waits will do, also those that take nothing away, and what changed since the request.
+//! Describes a pending bulk change for its approver: what each event will do, including harmless ones, and what has
+//! changed since the request.
 
 use crate::apply::projector::Projector;
 use crate::state::license::license_id;
@@ -9,7 +10,7 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Further lines are only counted.
+/// Lines beyond this limit are only counted.
 const STEPS_MAX: usize = 50;
 
 impl Projector {
@@ -76,7 +77,7 @@ impl Projector {
     }
 
     fn describe(&self, event: &Event) -> Vec<String> {
-        // Without the time of day, so that the items of one list fall together.
+        // Omit the time of day, so that the items of one list are grouped together.
         let day = |time: Timestamp| time.to_string().split('T').next().unwrap_or_default().to_owned();
         let until = |end| {
             if end == Timestamp::ZERO { "without end".to_owned() } else { format!("until {}", day(end)) }
@@ -124,7 +125,7 @@ impl Projector {
             Event::DeviceMarkedStolen(_) => "mark a device as stolen".to_owned(),
             Event::OperationOrdered(order) => format!("order {} {}", order.kind, until(order.expires)),
             Event::SourceBanned(ban) => format!("ban {} {}", ban.source, until(ban.until)),
-            // These only accompany others.
+            // These events only accompany others.
             Event::LicenseTokenRecalled(_) | Event::WriteConditioned(_) | Event::LargeChangeUndone(_) => {
                 return Vec::new();
             }

@@ -1,4 +1,4 @@
-//! Whom the steps for a finding hit: before they are taken, and after.
+//! Reports which terminals the steps for a flag affect, both before and after the steps are taken.
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
@@ -12,27 +12,27 @@ use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The most devices of one step that are named; all are counted.
+/// The maximum number of devices listed for one step. The counts include all of them.
 const NAMED_MAX: usize = 20;
 
-/// Whom one step for a finding hits.
+/// The terminals that one step for a flag affects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct StepHits {
     pub step: OperationKind,
-    /// Automation took it. If not, the numbers say whom it would hit now.
+    /// Whether automation has taken the step. If not, the numbers show what it would affect now.
     pub taken: bool,
     pub terminals: u32,
-    /// Those of them that have a license.
+    /// How many of those terminals have a license.
     pub licensed: u32,
-    /// The first of the devices, those with a license first.
+    /// The first affected devices, licensed ones first.
     pub devices: Vec<DeviceId>,
-    /// The same in words, such as `hits 3 terminals on eu.shop-7, 3 with a license`.
+    /// A summary, such as `affects 3 terminals on eu.shop-7, 3 with a license`.
     pub says: String,
 }
 
 impl WorkingState {
-    /// Those of these subjects for which a step hits a customer: devices with a license, and sources that one uses.
+    /// The subjects for which a step affects a customer: licensed devices, and sources that a licensed device uses.
     pub(crate) fn with_customers<'a>(&self, subjects: &[&'a FlagSubject]) -> BTreeSet<&'a FlagSubject> {
         let source_of = |subject: &'a FlagSubject| match subject {
             FlagSubject::Source(source) => Some(source),
@@ -47,8 +47,8 @@ impl WorkingState {
         subjects.iter().copied().filter(has_customer).collect()
     }
 
-    /// The kinds of steps for a finding, each once: those that were taken, and while it is open those of its policies.
-    /// With each: whether it was taken, and whether it applies to the subject.
+    /// The distinct kinds of steps for a flag: those already taken and, while the flag is open, those of its policies.
+    /// Each comes with whether it was taken, and whether it applies to the subject.
     fn steps_for(&self, at: u32, flag: &Flag) -> Vec<(OperationKind, bool, bool)> {
         let in_case = self.case_of_flag(at).and_then(|(_, case)| case.step);
         let is_taken =
@@ -66,7 +66,7 @@ impl WorkingState {
 }
 
 impl Projector {
-    /// Whom each step for a finding hits. For a source it reads every device.
+    /// The terminals that each step for a flag affects. For a source, this scans all devices.
     #[must_use]
     pub fn step_hits(&self, flag: &FlagId) -> Vec<StepHits> {
         let state = &self.state;

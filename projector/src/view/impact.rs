@@ -1,4 +1,4 @@
-//! Whom a write hits, in numbers and in words.
+//! The impact of a write, as counts and as text.
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
@@ -8,29 +8,29 @@ use events::ids::DeviceId;
 use events::vocabulary::{Event, WriteGuarded};
 use serde::{Deserialize, Serialize};
 
-/// Whom a write hits. A write that takes nothing away has the count 0.
+/// The impact of a write. A write without adverse effects has the count 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Impact {
-    /// Terminals, codes and units that it hits: the number to confirm.
+    /// The number of affected terminals, codes and units. This is the number to confirm.
     pub count: u32,
     /// Terminals among them that have an active license.
     pub licensed: u32,
     /// Terminals of the fleet that are neither revoked nor retired.
     pub fleet: u32,
     pub effects: Vec<ImpactEffect>,
-    /// The first of the devices.
+    /// The first affected devices.
     pub devices: Vec<DeviceId>,
-    /// It waits for a second approver.
+    /// The write needs a second approver.
     pub needs_second_person: bool,
     /// Such as `297 of 304 terminals lose their service now`.
     pub says: String,
-    /// Something else to know before confirming, such as paid time that the write does not give back.
+    /// Anything else to know before confirming, such as paid time that the write does not restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// One thing that a write does, and to how many.
+/// One effect of a write, with its count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ImpactEffect {
@@ -40,15 +40,15 @@ pub struct ImpactEffect {
     /// Later versions may add more.
     pub effect: String,
     pub count: u32,
-    /// What an undo cannot give back, in words; none if it gives back everything.
+    /// A description of what an undo cannot restore; null if it restores everything.
     pub irreversible: Option<String>,
 }
 
-/// An effect in words.
+/// The texts that describe an effect.
 struct Words {
     harm: Harm,
     effect: &'static str,
-    /// What follows the number; `{}` is `of 304 terminals`.
+    /// The text after the number; `{}` is replaced with, for example, `of 304 terminals`.
     will: &'static str,
     did: &'static str,
     irreversible: Option<&'static str>,
@@ -139,7 +139,7 @@ const WORDS: [Words; 16] = [
 ];
 
 impl Impact {
-    /// Of a write that takes nothing away.
+    /// The impact of a write without adverse effects.
     #[must_use]
     pub fn none() -> Self {
         Impact { says: Impact::default().sentence(false), ..Impact::default() }
@@ -161,12 +161,12 @@ impl Impact {
         self.says = self.sentence(false);
     }
 
-    /// What an undo cannot give back.
+    /// What an undo cannot restore.
     pub fn irreversible(&self) -> impl Iterator<Item = &str> {
         self.effects.iter().filter_map(|effect| effect.irreversible.as_deref())
     }
 
-    /// With those that only get something.
+    /// The count including those who only benefit.
     #[must_use]
     pub fn total(&self) -> u32 {
         self.effects.iter().fold(0, |sum, effect| sum.saturating_add(effect.count))
@@ -216,7 +216,7 @@ impl WorkingState {
 }
 
 impl Projector {
-    /// Whom the events of this write would hit now. For a ban or a rollout it reads every device.
+    /// The impact that the events of this write would have now. For a ban or a rollout, this scans all devices.
     #[must_use]
     pub fn impact_of(&self, write: &WriteGuarded, list: Option<&str>, events: &[Event]) -> Impact {
         let hits = self.state.hits_of(events, write.hit_by_rules);
@@ -224,7 +224,7 @@ impl Projector {
         Impact { needs_second_person, ..self.state.impact(&hits, false) }
     }
 
-    /// What the license changes and bindings among the events of an undo take away.
+    /// The adverse impact of the license changes and key bindings among the events of an undo.
     #[must_use]
     pub fn harmed_by(&self, undo: &[Event]) -> Impact {
         let changes = undo

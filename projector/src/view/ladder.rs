@@ -1,4 +1,5 @@
-//! Views of ladders for people: their steps, a subject's position and its reason, and what comes next.
+//! Read models for a policy's escalation steps (its `ladder`): a subject's position, the reason for it, and the next
+//! step.
 
 use super::breaker::{BreakerView, PartView};
 use crate::apply::decide::ban::BanGuard;
@@ -17,14 +18,14 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The position of one subject on the ladder of one policy.
+/// The position of one subject in the escalation steps of one policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LadderView {
     pub policy: String,
     /// The policy is simulated.
     pub simulate: bool,
-    /// The finding that led here.
+    /// The flag that triggered the escalation.
     pub flag: FlagId,
     pub kind: FlagKind,
     pub steps: Vec<LadderStep>,
@@ -32,7 +33,7 @@ pub struct LadderView {
     pub now: String,
     /// What comes next, and when.
     pub next: String,
-    /// When the next step comes; zero if it depends on something else.
+    /// When the next step starts; zero if that does not depend on time.
     pub until: Timestamp,
 }
 
@@ -40,9 +41,9 @@ pub struct LadderView {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LadderStep {
     pub kind: OperationKind,
-    /// How long it lasts, in words.
+    /// The duration, as text.
     pub lasts: String,
-    /// How many people must allow it.
+    /// The number of approvals that the step needs.
     pub approvals: u8,
     pub is_here: bool,
 }
@@ -56,7 +57,7 @@ pub struct PoliciesView {
     pub at: Timestamp,
     pub by: String,
     pub reason: String,
-    /// As a person wrote them.
+    /// The policy file as it was written.
     pub text: String,
     pub policies: Vec<Policy>,
     /// What simulated policies would have done, by policy and step.
@@ -79,7 +80,7 @@ impl Projector {
         })
     }
 
-    /// The positions of a subject on the ladders of all policies.
+    /// The positions of a subject in the escalation steps of all policies.
     #[must_use]
     pub fn ladders_of(&self, subject: &FlagSubject) -> Vec<LadderView> {
         let state = &self.state;
@@ -92,7 +93,7 @@ impl Projector {
         self.state.part_views().collect()
     }
 
-    /// The policies that answer what a scenario finds, some of them perhaps for single lots only.
+    /// The policies that respond to a scenario's flags. Some may apply to specific lots only.
     #[must_use]
     pub fn policies_for(&self, scenario: &Scenario) -> Vec<String> {
         self.policies_for_any_lot(Finding {
@@ -103,7 +104,7 @@ impl Projector {
         })
     }
 
-    /// As [`Projector::policies_for`], for what the protocol proves.
+    /// Like [`Projector::policies_for`], for flags that the protocol proves.
     #[must_use]
     pub fn policies_for_proof(&self, kind: FlagKind) -> Vec<String> {
         self.policies_for_any_lot(Finding { kind, lot: None, scenario: None, reports_only: false })
@@ -163,7 +164,7 @@ impl WorkingState {
         }
     }
 
-    /// Which guard keeps a wanted step from being ordered.
+    /// Describes the guard that prevents a due step from being issued.
     fn held_by(&self, key: &ClimbKey, climb: &Climb, rung: &Rung) -> Option<String> {
         if self.is_outdated(key, climb) {
             let seen = self.flags.get(climb.flag)?.last_seen();
@@ -188,7 +189,7 @@ impl WorkingState {
         self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !climb.approved)
     }
 
-    /// Which limit stops automation for somebody in these parts of the fleet.
+    /// Describes the limit that stops automation for a subject in these parts of the fleet.
     pub(crate) fn stopped_in_words(&self, parts: &[FleetPart]) -> Option<String> {
         let fleet = self.breaker_view();
         let part = || parts.iter().filter_map(|part| self.part_view(part)).find(|part| part.open);
@@ -265,7 +266,7 @@ impl WorkingState {
         }
     }
 
-    /// Which guard keeps a wanted ban from being ordered, in words.
+    /// Describes the guard that prevents a due ban from being issued.
     pub(crate) fn ban_held_by(&self, subject: &FlagSubject, climb: &Climb) -> Option<String> {
         let FlagSubject::Source(source) = subject else { return None };
         self.ban_guard(source).filter(|_| !climb.approved).and_then(|guard| match guard {

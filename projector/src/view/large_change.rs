@@ -1,4 +1,4 @@
-//! Bulk changes, as people see them.
+//! Read models for bulk changes.
 
 use super::impact::Impact;
 use crate::apply::held_terms::{Overlap, overlap};
@@ -10,10 +10,10 @@ use events::time::Timestamp;
 use events::vocabulary::{Event, WriteGuarded};
 use serde::{Deserialize, Serialize};
 
-/// Of a change that hit more, nobody checks for a list whether anything is left to undo.
+/// For a change that affected more than this, listings skip the check of whether anything is left to undo.
 const CHECKED_MAX: u32 = 2_000;
 
-/// A write that hits more than a few terminals, or one that had to wait for a second approver.
+/// A bulk change: a write that affects more than a few terminals, or that had to wait for a second approver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LargeChangeView {
@@ -22,29 +22,32 @@ pub struct LargeChangeView {
     pub standing: LargeChangeStanding,
     /// Such as `ban eu.shop-7 without end`.
     pub what: String,
-    /// Whom it hit; if it was not made, whom it would have hit when it was asked for.
+    /// Its impact. If it was not applied, the impact that it would have had when it was requested.
     pub impact: Impact,
-    /// The proven name of who asked for it, in lower case.
+    /// The authenticated name of the requester, in lower case.
     pub author: String,
     pub asked: LargeChangeStep,
     pub confirmed: Option<LargeChangeStep>,
     /// Who rejected or undid it.
     pub ended: Option<LargeChangeStep>,
-    /// While it waits: when it expires.
+    /// While it is pending: when it expires.
     pub waits_until: Option<Timestamp>,
-    /// Something that it took can be given back.
+    /// At least part of the change can be undone.
     pub can_be_undone: bool,
-    /// The right that is needed to confirm, reject or undo it.
+    /// The permission needed to confirm, reject or undo it.
     pub right: String,
-    /// While an adoption waits: the text of the rules.
+    /// While a rule adoption is pending: the text of the rules.
     pub rules: Option<String>,
-    /// While it waits: everything that a confirmation will do, in words. Only in the answer about one change.
+    /// While it is pending: a description of everything that confirming it will do. Only in the response for a single
+    /// change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
-    /// While it waits: whom it would hit now, if that differs from `impact`. Only in the answer about one change.
+    /// While it is pending: its current impact, if that differs from `impact`. Only in the response for a single
+    /// change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub impact_now: Option<Impact>,
-    /// While it waits: what happened to its licenses, devices or author after the request. Only in the answer about one change.
+    /// While it is pending: what has happened to its licenses, devices or author since the request. Only in the
+    /// response for a single change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed_since: Vec<String>,
     /// What the caller may do with it: `confirm`, `reject`, `undo`. Nodes before 0.2.0 leave it out.
@@ -52,7 +55,7 @@ pub struct LargeChangeView {
     pub actions: Option<Vec<String>>,
 }
 
-/// Who did something with a bulk change, why and when.
+/// An action on a bulk change: who took it, why and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LargeChangeStep {
@@ -68,7 +71,7 @@ impl From<&Signature> for LargeChangeStep {
 }
 
 impl Projector {
-    /// Ids and standings of the bulk changes that are kept, the latest first, with the time of their last part.
+    /// The ids and states of the retained bulk changes, newest first, with the time of their last part.
     pub fn large_changes(&self) -> impl Iterator<Item = (LogIndex, LargeChangeStanding, Timestamp)> + '_ {
         let all = self.state.additions.large_changes.all.iter().rev().filter(|change| change.is_large());
         all.map(|change| (change.id, change.standing, change.changed_at))
@@ -108,7 +111,8 @@ impl Projector {
         })
     }
 
-    /// As [`Projector::large_change`], with what a second approver must know. For a ban or a rollout it reads every device.
+    /// Like [`Projector::large_change`], with the details that a second approver needs. For a ban or a rollout, this
+    /// scans all devices.
     #[must_use]
     pub fn large_change_in_detail(&self, id: LogIndex) -> Option<LargeChangeView> {
         let view = self.large_change(id)?;
@@ -129,19 +133,19 @@ impl Projector {
         self.state.additions.large_changes.all.iter().any(|change| change.is_continued_by(&part))
     }
 
-    /// The terminals that spoke last at this source, if it is banned.
+    /// The number of terminals whose latest message came through this source, if it is banned.
     #[must_use]
     pub fn cut_off_by_ban(&self, source: &SourceId) -> usize {
         let banned = self.state.bans.get(source).map(|_| source);
         self.state.on_sources(banned.into_iter()).values().map(Vec::len).sum()
     }
 
-    /// A ban is one event, however many it hits.
+    /// A ban is a single event, however many terminals it affects.
     fn is_ban(&self, change: &LargeChange) -> bool {
         change.hits.findings.is_empty() && self.orders_of_change(change).next().is_none()
     }
 
-    /// The latest change that waits, of which this write is a part or a repetition.
+    /// The latest pending change of which this write is a part or a retry.
     #[must_use]
     pub fn waiting_change_of(
         &self,
@@ -160,7 +164,7 @@ impl Projector {
         )
     }
 
-    /// The events of a change that waits, and whom they hit now.
+    /// The events of a pending change, and their current impact.
     #[must_use]
     pub fn held_events(&self, id: LogIndex) -> Option<(Vec<Event>, Impact)> {
         let change = self.state.additions.large_changes.get(id).filter(|change| change.waits())?;

@@ -1,4 +1,4 @@
-//! Licenses, and what is found by a reference or a label.
+//! Read models for licenses, and lookups by reference or label.
 
 use super::shapes::{Cancellation, LicenseView};
 use crate::apply::changes::{Change, LicenseMoveView, LicenseOperation, PlanChange};
@@ -67,8 +67,9 @@ impl Projector {
         self.state.license_by_id(license)
     }
 
-    /// Whether an order for its device has suspended the license, as policies and operators give them. Such an order records no
-    /// change of the license, whereas a suspension of the license recalls its token by an order in the same entry.
+    /// Whether a device command, from a policy or an operator, has suspended the license. Such a command records no
+    /// license change. In contrast, suspending the license itself records one, and recalls its token with a command in
+    /// the same entry.
     #[must_use]
     pub fn is_suspended_by_order(&self, license: &LicenseId) -> bool {
         let by_order = |at| {
@@ -81,20 +82,21 @@ impl Projector {
         self.state.license_by_id(license).and_then(by_order).unwrap_or(false)
     }
 
-    /// Of the license with this number; not known before level 11.
+    /// When the license with this number last changed; not known before level 11.
     #[must_use]
     pub fn license_changed_at(&self, at: u32) -> Option<Timestamp> {
         let changes = &self.state.additions.last_changes;
         self.state.has_level(features::CHANGE_TIMES).then(|| changes.all.max(changes.licenses.get(at)))
     }
 
-    /// Of the license with this number; zero is without end.
+    /// When the license with this number expires; zero means never.
     #[must_use]
     pub fn license_expires(&self, at: u32) -> Timestamp {
         self.state.licenses.get(at).map_or(Timestamp::ZERO, |license| license.expires)
     }
 
-    /// The codes with this whole reference and their numbers, ascending from `from` on. Of a license it is its first code.
+    /// The codes with exactly this reference and their numbers, ascending from `from`. A license is represented by its
+    /// first code.
     pub fn codes_with_reference<'a>(
         &'a self,
         reference: &'a str,
@@ -104,7 +106,7 @@ impl Projector {
         codes.filter_map(|at| Some((at, self.state.code_digest_at(at)?)))
     }
 
-    /// The numbers of the licenses with this whole reference, and the slots of their devices.
+    /// The numbers of the licenses with exactly this reference, and the slots of their devices.
     pub fn licenses_with_reference<'a>(
         &'a self,
         reference: &'a str,
@@ -116,13 +118,13 @@ impl Projector {
         })
     }
 
-    /// The devices with this whole label.
+    /// The devices with exactly this label.
     pub fn devices_with_label<'a>(&'a self, label: &'a str) -> impl Iterator<Item = Slot> + 'a {
         self.state.index.labels.find(&self.state.labels, label, 0)
     }
 
-    /// A change as it is sent, with the reference of its license. Kept changes have none, so that an erased reference is in no
-    /// answer.
+    /// Adds the license's reference to a change before it is sent. Stored changes omit it, so that an erased reference
+    /// appears in no response.
     #[must_use]
     pub fn with_reference(&self, change: &Change) -> Change {
         let mut told = change.clone();
@@ -145,7 +147,7 @@ impl Projector {
 }
 
 impl LicenseView {
-    /// The end that the customer has paid for, if a cancellation ends the license before it. Zero is without end.
+    /// The end that the customer has paid for, if a cancellation ends the license earlier. Zero means no end.
     #[must_use]
     pub fn paid_until(&self) -> Option<Timestamp> {
         let cancellation = self.cancellation.as_ref().filter(|cancellation| !cancellation.repaid)?;

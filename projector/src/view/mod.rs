@@ -1,5 +1,5 @@
-//! What the API, the console and commands are told: types of their own, made from the state. Server and clients of the
-//! operators' API share them. A new field here changes no snapshot and no digest.
+//! Read models for the API, the console and commands. They are separate types derived from the state, and are shared by
+//! the server and clients of the operator API. A new field here changes no snapshot and no digest.
 
 mod audit;
 pub(crate) mod back_test;

@@ -1,6 +1,7 @@
-//! The findings of a month, and what became of them. The state keeps every flag and case, so this needs no log.
+//! The monthly report of flags and their outcomes. The state keeps every flag and case, so the report does not read the
+//! log.
 //!
-//! A finding belongs to the month in which it was raised, with all that people and automation did about it until now.
+//! A flag belongs to the month in which it was raised, together with all manual and automated responses to it so far.
 
 use super::preview::TrialCopy;
 use crate::apply::working_state::WorkingState;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// What was found in a month, against the month before. Only `by_rule` counts experimental scenarios.
+/// The flags of a month, compared with the previous month. Only `by_rule` includes experimental scenarios.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct MonthReport {
@@ -25,41 +26,42 @@ pub struct MonthReport {
     pub before: FindingCounts,
     /// Each day of the month.
     pub days: Vec<FindingCounts>,
-    /// A scenario by its name, and a proof of the protocol by the kind of its flag. Most findings first.
+    /// By scenario name, or by flag kind for flags that the protocol proved. Rows with the most flags come first.
     pub by_rule: Vec<ReportRow>,
     pub by_reseller: Vec<ReportRow>,
     pub by_lot: Vec<ReportRow>,
     pub by_region: Vec<ReportRow>,
-    /// What the numbers lack, in words.
+    /// Notes on what the numbers do not include.
     pub missing: Vec<String>,
 }
 
-/// The findings of one rule, reseller, lot or region.
+/// The flags of one rule, reseller, lot or region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ReportRow {
-    /// None for findings that belong to none, or to several.
+    /// Null for flags that belong to none, or to several.
     pub name: Option<String>,
-    /// An experimental scenario, whose findings are in no other number.
+    /// The row is an experimental scenario, whose flags are excluded from all other numbers.
     pub experimental: bool,
     pub total: FindingCounts,
     pub before: FindingCounts,
 }
 
-/// What became of some findings.
+/// The outcomes of a set of flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct FindingCounts {
     pub found: u32,
     pub confirmed: u32,
     pub wrong: u32,
-    /// No person judged them.
+    /// Flags that no operator has reviewed.
     pub undecided: u32,
     /// Terminals that automation restricted, revoked or banned, or whose license it suspended.
     pub hit: u32,
-    /// Those of them with a license that are not known to be honest, and whose finding no person judged.
+    /// Those among `hit` that have a license, are not known to be legitimate, and whose flag no operator has reviewed.
     pub hit_undecided: u32,
-    /// Those of them that were honest: the finding was wrong, or the owner of a copied terminal proved himself later.
+    /// Those among `hit` that were legitimate: the flag was a false positive, or the owner of a cloned terminal later
+    /// proved ownership.
     pub honest_hit: u32,
     /// The licenses behind `hit`. An owner and a copy are two terminals and one customer.
     #[serde(default)]
@@ -69,30 +71,30 @@ pub struct FindingCounts {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schema(required = false))]
     pub honest_customers_hit: u32,
-    /// Honest ones that are still hit.
+    /// Legitimate terminals that are still affected.
     pub honest_hit_now: u32,
-    /// For how long the honest ones were hit, all together.
+    /// The total time for which legitimate terminals were affected.
     pub honest_hit_ms: u64,
     pub honest_hit_longest_ms: u64,
-    /// From the oldest evidence to the finding.
+    /// From the oldest evidence to the flag.
     pub to_finding: Option<Delays>,
-    /// From the oldest evidence to the first step of automation that took something.
+    /// From the oldest evidence to the first automated restriction.
     pub to_step: Option<Delays>,
-    /// From the oldest evidence to the first decision of a person.
+    /// From the oldest evidence to the first operator decision.
     pub to_decision: Option<Delays>,
 }
 
-/// How long something took for several findings.
+/// The distribution of a delay over several flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Delays {
     pub findings: u32,
     pub median_ms: u64,
-    /// Nine in ten took at most this time.
+    /// The 90th percentile.
     pub p90_ms: u64,
 }
 
-/// All that the report needs of one finding.
+/// The data that the report needs about one flag.
 struct Finding<'a> {
     flag: &'a Flag,
     origin: Origin,
@@ -101,7 +103,7 @@ struct Finding<'a> {
     hit: Option<Hit>,
 }
 
-/// What automation took for a finding.
+/// An automated restriction for a flag.
 struct Hit {
     since: Timestamp,
     reach: Reach,
@@ -111,7 +113,7 @@ struct Hit {
 }
 
 impl TrialCopy {
-    /// The report for the month from `starts_at` to `ends_at`. It reads only the findings since `before_starts_at`.
+    /// The report for the month from `starts_at` to `ends_at`. It reads only the flags raised since `before_starts_at`.
     #[must_use]
     pub fn month_report(
         &self,
@@ -189,7 +191,7 @@ impl WorkingState {
 
     fn hit_in(&self, case: &Case, flag: &Flag) -> Hit {
         let given = |time: Timestamp| Some(time).filter(|time| *time > Timestamp::ZERO);
-        // A case of before level 11 does not say whom it hit.
+        // A case from before level 11 does not record which terminals it affected.
         let one_terminal = || {
             let slot = flag.subject.device().and_then(|device| self.slot_of(&device));
             Reach { terminals: 1, licensed: slot.is_some_and(|slot| self.has_customer(slot)).into() }
@@ -250,7 +252,7 @@ impl FindingCounts {
         counts
     }
 
-    /// Adds the hits of one device or source. Its terminals count once, however often they were hit.
+    /// Adds the restrictions of one device or source. Its terminals count once, however often they were restricted.
     fn add_hits(&mut self, hits: &[(Option<bool>, &Hit)], now: Timestamp) {
         let (mut terminals, mut undecided, mut honest, mut honest_now) = (0, 0, 0, 0);
         let (mut customers, mut honest_customers) = (0, 0);

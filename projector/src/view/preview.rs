@@ -1,5 +1,5 @@
-//! What would follow at once if other policies or scenarios were adopted now. They are adopted in a copy of the state, by
-//! the code that would do it in reality.
+//! Previews the immediate effects of adopting other policies or scenarios. The preview runs the real adoption code on a
+//! copy of the state.
 
 use crate::apply::decide::ban::BanGuard;
 use crate::apply::decide::may_enter;
@@ -16,39 +16,39 @@ use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most subjects of one step that are named; all are counted.
+/// The maximum number of subjects listed for one step. The counts include all of them.
 const NAMED_MAX: usize = 20;
 
-/// What would follow at once if other rules were adopted now.
+/// The immediate effects of adopting other rules now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AdoptionPreview {
-    /// Open findings that each policy would answer.
+    /// The number of open flags that each policy would respond to.
     pub findings: BTreeMap<String, u32>,
-    /// Devices and sources from which something would be taken.
+    /// Devices and sources that would be restricted in some way.
     pub devices: u32,
     /// Those of them that have a license, or that a device with a license uses.
     #[serde(default)]
     pub licensed: u32,
-    /// How many the breaker allows now.
+    /// How many the circuit breaker currently allows.
     pub allowed: u32,
     /// The steps that would begin, by policy.
     #[serde(default)]
     pub steps: Vec<NextStep>,
 }
 
-/// One step of a policy, and for whom it would begin.
+/// One step of a policy, and the subjects for which it would start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct NextStep {
     pub policy: String,
     pub step: OperationKind,
     pub how: StepStart,
-    /// How many subjects of findings.
+    /// The number of flagged subjects.
     pub count: u32,
     /// Those of them that have a license, or that a device with a license uses.
     pub licensed: u32,
-    /// The first of them.
+    /// The first of those subjects.
     pub subjects: Vec<FlagSubject>,
 }
 
@@ -57,13 +57,13 @@ pub struct NextStep {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = StepBegins))]
 #[serde(rename_all = "snake_case")]
 pub enum StepStart {
-    /// It is taken, unless the breaker holds it.
+    /// The step is taken, unless the circuit breaker holds it back.
     Taken,
-    /// People are asked to allow it.
+    /// The step waits for approval.
     Asked,
     /// The policy is simulated: the step is only counted.
     Simulated,
-    /// The terminal's software answers no challenges, so that people are told.
+    /// The terminal's software does not support challenges, so operators are notified.
     LeftToPeople,
 }
 
@@ -73,7 +73,7 @@ pub struct TrialCopy {
 }
 
 impl Projector {
-    /// A copy in which rules can be adopted to see what follows.
+    /// A copy of the state for previewing a rule adoption.
     #[must_use]
     pub fn trial_copy(&self) -> TrialCopy {
         let WorkingState { stored, index: known, settings, .. } = &self.state;
@@ -100,8 +100,8 @@ impl TrialCopy {
         self.after(|step| step.replace_policies(policies.to_vec()))
     }
 
-    /// Adopts these scenarios in place of the present ones. A flag that an experimental scenario raised leads to a reaction
-    /// with its next signal, if the scenario is stable now.
+    /// Adopts these scenarios in place of the current ones. If an experimental scenario becomes stable, a flag that it
+    /// raised triggers a response with its next signal.
     #[must_use]
     pub fn with_scenarios(self, set: &ScenarioSet) -> AdoptionPreview {
         let is_armed = |flag: &Flag| {
@@ -124,7 +124,7 @@ impl TrialCopy {
     }
 
     fn after(mut self, adopt: impl FnOnce(&mut Step<'_>)) -> AdoptionPreview {
-        // A position that only moves to another name or place begins no step.
+        // A position that is only renamed or renumbered starts no step.
         let course = |key: &ClimbKey, climb: &Climb, state: &WorkingState| {
             let step = state
                 .policy(&key.1)
@@ -189,7 +189,7 @@ impl WorkingState {
         let Some(policy) = self.policy(&key.1) else { return Vec::new() };
         let kind_at = |rung: u8| policy.ladder.get(usize::from(rung)).map(|rung| rung.kind);
         let slot = self.slot_of_subject(&key.0);
-        // A person decided a moment ago, and automation leaves it alone.
+        // An operator decided recently, so automation leaves the subject alone.
         let is_let_alone = |kind| match &key.0 {
             FlagSubject::Source(source) => matches!(self.ban_guard(source), Some(BanGuard::CoolDown(_))),
             _ => slot.is_some_and(|slot| may_enter(self, slot, kind).is_err()),

@@ -22,7 +22,7 @@ pub(crate) struct Steps {
     stopped: u32,
 }
 
-/// The actions of automation on both sides.
+/// Automated actions, as they happened and as they would have happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Reactions {
@@ -30,29 +30,29 @@ pub struct Reactions {
     pub steps: BTreeMap<OperationKind, Comparison>,
     /// Devices with a license that were restricted.
     pub paying: Comparison,
-    /// Findings that people were told of, without any step.
+    /// Flags for which operators were notified, without any other step.
     pub reported: Comparison,
     /// Sources that were banned.
     pub banned: Comparison,
-    /// Steps that people were asked to allow.
+    /// Steps for which approval was requested.
     pub asked: Comparison,
-    /// How often the breaker stopped automation.
+    /// How often the circuit breaker stopped automation.
     pub stopped: Comparison,
-    /// The most steps that would have waited for the breaker at the same time.
+    /// The peak number of steps that the circuit breaker would have held back at once.
     pub held_most: u32,
-    /// Devices that would have been challenged if their software answered challenges.
+    /// Devices that would have been challenged if their software supported challenges.
     pub unable: u32,
-    /// Steps that were not taken and would have been: how many, and the first of them.
+    /// The number of steps that only the tested rules take. The first of them are listed.
     pub more_count: u32,
     pub more: Vec<Hit>,
-    /// Steps that were taken and would not have been.
+    /// The number of steps that were taken, but that the tested rules do not take.
     pub fewer_count: u32,
     pub fewer: Vec<Hit>,
-    /// What a back-test cannot tell, in words.
+    /// Notes on what the back-test cannot determine.
     pub not_known: Vec<String>,
 }
 
-/// A number as it was, and as it would have been. For things with names also how many are new, and how many are gone.
+/// An actual count, and the count under the tested rules. For identifiable items, also how many were added and removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Compared))]
 pub struct Comparison {
@@ -68,7 +68,7 @@ pub struct Comparison {
 pub struct Hit {
     pub device: DeviceId,
     pub step: OperationKind,
-    /// The finding that led to it.
+    /// The kind of flag that triggered the step.
     pub because: FlagKind,
     pub index: LogIndex,
     pub at: Timestamp,
@@ -107,7 +107,7 @@ impl Steps {
         self.taken.values().filter(|hit| is_meant(hit)).map(|hit| hit.device).collect()
     }
 
-    /// Steps that `other` did not take, the first one first.
+    /// Steps that `other` did not take, oldest first.
     fn not_in(&self, other: &Steps) -> Vec<&Hit> {
         let is_new = |(key, _): &(&(OperationKind, DeviceId), &Hit)| !other.taken.contains_key(*key);
         let mut hits: Vec<_> = self.taken.iter().filter(is_new).map(|(_, hit)| hit).collect();
@@ -115,7 +115,7 @@ impl Steps {
         hits
     }
 
-    /// Devices that lost something after a challenge that they never got in reality.
+    /// The number of devices restricted after a challenge that they never actually received.
     fn unanswered(&self, was: &Steps) -> usize {
         let challenged = |hit: &Hit| {
             let challenge = self.taken.get(&(OperationKind::Challenge, hit.device));
@@ -135,7 +135,7 @@ impl Comparison {
         }
     }
 
-    /// For things without names.
+    /// Compares counts of items that have no identity.
     fn numbers(was: u32, would: u32) -> Comparison {
         Comparison { was, would, more: would.saturating_sub(was), fewer: was.saturating_sub(would) }
     }

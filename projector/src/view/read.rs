@@ -1,4 +1,4 @@
-//! Reading the state: for ingress, with each message (cheap, without allocation), and for operators.
+//! Read access to the state, for ingress (on every message, so cheap and without allocation) and for operators.
 
 use super::breaker::BreakerView;
 use super::charts::Charts;
@@ -50,13 +50,14 @@ impl Projector {
         self.state.slot_of_record(record)
     }
 
-    /// Judges a heartbeat whose tag has verified.
+    /// Classifies a heartbeat whose authentication tag is valid.
     #[must_use]
     pub fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         self.state.judge(slot, heard)
     }
 
-    /// As [`Projector::judge`], even if the sender knows later entries: for a node that knows that there are none.
+    /// Like [`Projector::judge`], even if the sender claims to know later entries. For a node that knows that there are
+    /// none.
     #[must_use]
     pub fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         self.state.judge_regardless(slot, heard)
@@ -67,8 +68,8 @@ impl Projector {
         self.state.judge_code(slot, code)
     }
 
-    /// Whether this activation would be granted: its code is valid, and neither a code nor a re-key is too early. A repetition is
-    /// granted again.
+    /// Whether this activation would be granted: its code is valid, and neither the code nor the re-key comes too
+    /// early. A retry is granted again.
     pub fn judge_activation(
         &self,
         slot: Slot,
@@ -140,7 +141,7 @@ impl Projector {
         self.state.sources.iter().map(source_view)
     }
 
-    /// Sources that are refused, by name.
+    /// Banned sources, by name.
     pub fn bans(&self) -> impl Iterator<Item = &Ban> + '_ {
         self.state.bans.iter()
     }
@@ -150,7 +151,7 @@ impl Projector {
         self.state.bans.get(source).is_some()
     }
 
-    /// Whether the terminal of this id, or one of this lot without a key, is refused at the auth callout.
+    /// Whether the auth callout refuses the terminal with this id, or a keyless terminal of this lot.
     #[must_use]
     pub fn is_banned_at_gate(&self, who: &str) -> bool {
         self.state.bans.has_at_gate(who)
@@ -168,7 +169,7 @@ impl Projector {
         self.state.bans.last()
     }
 
-    /// A source by its place in the order in which they were first heard.
+    /// The source at this position in order of first appearance.
     #[must_use]
     pub fn source_numbered(&self, at: u32) -> Option<SourceView> {
         self.state.sources.get(at).map(source_view)
@@ -190,7 +191,7 @@ impl Projector {
         self.state.flags_of(subject)
     }
 
-    /// When and by whom they were adopted.
+    /// When and by whom the scenarios were adopted.
     #[must_use]
     pub fn adoption(&self) -> Option<AdoptionView> {
         self.state.detection.adopted.as_ref().map(Into::into)
@@ -206,29 +207,30 @@ impl Projector {
         self.state.open_flag(kind, subject)
     }
 
-    /// All orders, settled ones included, in the order in which they were given.
+    /// All commands, including completed ones, in order of issue.
     pub fn operations(&self) -> impl DoubleEndedIterator<Item = &Order> + '_ {
         self.state.operations.iter()
     }
 
-    /// All orders for a device, settled ones included, in the order in which they were given.
+    /// All commands for a device, including completed ones, in order of issue.
     pub fn operations_of(&self, device: &DeviceId) -> impl DoubleEndedIterator<Item = &Order> + '_ {
         let theirs = self.state.index.operations_of.get(device).map(Vec::as_slice).unwrap_or_default();
         theirs.iter().filter_map(|&at| self.state.operations.get(at))
     }
 
-    /// The last signed heads of the log, by size.
+    /// The latest signed checkpoints of the log, by size.
     pub fn checkpoints(&self) -> impl DoubleEndedIterator<Item = &CheckpointView> + '_ {
         self.state.checkpoints.iter()
     }
 
-    /// The state of the blast-radius breaker.
+    /// The state of the circuit breaker.
     #[must_use]
     pub fn breaker(&self) -> BreakerView {
         self.state.breaker_view()
     }
 
-    /// What people decided about members since the cluster was formed; none stands for a node that was removed.
+    /// Membership changes that operators have made since the cluster was formed. `None` means that the node was
+    /// removed.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, Option<&MemberPlace>)> + '_ {
         self.state.members.iter()
     }
@@ -239,8 +241,8 @@ impl Projector {
         self.state.charts_view()
     }
 
-    /// Silent devices by region, among `count` slots from `from` on; none if there are no devices from there on. A
-    /// caller asks for a whole fleet in parts, so that apply waits only for one part at a time.
+    /// Silent devices by region, among `count` slots starting at `from`; `None` if `from` is past the end. The caller
+    /// scans the fleet in chunks, so that it blocks the projector for only one chunk at a time.
     #[must_use]
     pub fn silent_by_region(&self, from: Slot, count: u32) -> Option<BTreeMap<String, u32>> {
         let is_there = (from as usize) < self.state.rows.len();
@@ -259,7 +261,7 @@ impl Projector {
         }
     }
 
-    /// What happened to a device: the beginning, and what came last. Empty for an unknown device.
+    /// The first and the latest lines of a device's history. Empty for an unknown device.
     #[must_use]
     pub fn story(&self, device: &DeviceId) -> Vec<StoryLine> {
         let mut lines = self.story_without_reasons(device);
@@ -278,7 +280,8 @@ impl Projector {
         self.state.records.get(slot).map_or(0, |record| record.story.told())
     }
 
-    /// The last line of a device's story. What comes in many messages, as a spool does, is one line whose words change.
+    /// The last line of a device's history. An event that spans many messages, such as a spool upload, is one line
+    /// whose text changes.
     pub(crate) fn story_end(&self, slot: Slot) -> Option<StoryLine> {
         self.state.records.get(slot)?.story.end_line()
     }
@@ -295,19 +298,19 @@ impl Projector {
         self.state.flags.get(at)
     }
 
-    /// How many orders were given, settled ones included.
+    /// The number of commands issued, including completed ones.
     #[must_use]
     pub fn operation_count(&self) -> u32 {
         u32::try_from(self.state.operations.len()).unwrap_or(u32::MAX)
     }
 
-    /// The order that was given as number `at`, counted from 0.
+    /// The command that was issued as number `at`, counted from 0.
     #[must_use]
     pub fn operation_numbered(&self, at: u32) -> Option<&Order> {
         self.state.operations.get(at)
     }
 
-    /// The entry that did what this key was used for, if it is among the last.
+    /// The entry that applied the request with this idempotency key, if the key is still retained.
     #[must_use]
     pub fn request(&self, key: &[u8; 16]) -> Option<LogIndex> {
         let written = self.state.index.keyed_writes.get(key).map(|(_, first)| *first);

@@ -1,5 +1,5 @@
-//! Reasons in words: of a finding for its customer, and in a device's history the evidence of flags, the cause of orders, and
-//! who changed a license.
+//! Human-readable reasons: a flag's reason for the customer and, in the device history, the evidence of flags, the
+//! cause of commands and the author of license changes.
 
 use super::shapes::FlagView;
 use super::story::{ReasonIn, StoryLine};
@@ -11,11 +11,12 @@ use events::case_notice;
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
-/// Nodes have the stored flag and clients its view, and both say the same.
+/// Implements the same texts for the stored flag, which nodes use, and for its view, which clients use.
 macro_rules! sentences {
     ($flag:ty) => {
         impl $flag {
-            /// Its kind, if the sentence of that kind follows from its evidence. A scenario may raise any kind for any signal.
+            /// The flag's kind, if its evidence supports the standard sentence for that kind. A scenario may raise any
+            /// kind for any signal.
             #[must_use]
             pub fn shown_kind(&self) -> Option<FlagKind> {
                 let Some(signal) = self.found.as_ref().and_then(|found| SignalKind::named(&found.signal))
@@ -38,7 +39,7 @@ macro_rules! sentences {
                 (shown == self.kind).then_some(shown)
             }
 
-            /// The reason in one sentence for the customer. It names no evidence and nobody else.
+            /// The reason in one sentence for the customer. It reveals neither evidence nor other parties.
             #[must_use]
             pub fn reason(&self) -> &str {
                 if let Some(found) = self.found.as_ref().filter(|found| !found.tell_customer.is_empty()) {
@@ -65,7 +66,7 @@ macro_rules! sentences {
                 }
             }
 
-            /// The finding in a sentence; none if no scenario found it.
+            /// A one-sentence description of the flag; `None` if no scenario raised it.
             #[must_use]
             pub fn says(&self) -> Option<String> {
                 let found = self.found.as_ref()?;
@@ -123,7 +124,7 @@ impl Projector {
     }
 }
 
-/// `evidence at log index 12, 14`
+/// For example, `evidence at log index 12, 14`.
 #[must_use]
 pub fn evidence(indices: &[LogIndex]) -> String {
     let shown: Vec<_> = indices.iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! How far the fleet has returned after a restore from a backup.
+//! Tracks how much of the fleet has reconnected after a restore from a backup.
 
 use crate::history::frozen::FrozenState;
 use events::ids::Generation;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The progress is shown for this long, which is the default lease of a license token.
 pub(crate) const SHOWN_MILLIS: u64 = 72 * 3_600_000;
 
-/// The last restore, and who has returned since.
+/// The last restore, and how many terminals have reconnected since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct RestoreProgress {
@@ -16,9 +16,9 @@ pub struct RestoreProgress {
     pub generation: Generation,
     /// Changes after this time were lost. Null if the backup was of a cluster before feature level 12.
     pub recovery_point: Option<Timestamp>,
-    /// Licensed terminals that were heard since the restore.
+    /// Licensed terminals seen since the restore.
     pub returned: u64,
-    /// Licensed terminals that were heard in the last day before the recovery point, and not since.
+    /// Licensed terminals that were seen in the last day before the recovery point, but not since.
     pub not_returned: u64,
     /// Terminals that were activated after the recovery point, have contacted the cluster, and need their code again.
     pub awaiting_code: u64,

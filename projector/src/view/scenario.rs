@@ -1,4 +1,4 @@
-//! Views of scenarios for operators: findings, adopted scenarios, exceptions.
+//! Read models for scenarios: their matches, the adopted set, and exceptions.
 
 use super::shapes::FlagView;
 use crate::state::detection::Detection;
@@ -7,28 +7,28 @@ use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The finding of a scenario, kept with its flag.
+/// The details of a scenario match, stored with its flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Found))]
 pub struct ScenarioFinding {
     pub scenario: String,
     pub version: u32,
-    /// The scenario is experimental: policy does nothing about the flag.
+    /// The scenario is experimental, so policies ignore the flag.
     pub reports_only: bool,
     /// With placeholders in braces; [`FlagView::says`] fills them in.
     pub says: String,
-    /// The scenario's own words for the customer; empty if it has none.
+    /// The scenario's own text for the customer; empty if it has none.
     #[serde(default)]
     pub tell_customer: String,
-    /// The signal that it counted; empty if it was found before level 11.
+    /// The signal that it counted; empty for flags raised before feature level 11.
     #[serde(default)]
     pub signal: String,
     /// The participants: for distinct values, all in the bucket when it overflowed; otherwise the last few that were
     /// named besides the flag's subject.
     pub members: Vec<Member>,
-    /// Honest causes of the same signals.
+    /// Legitimate causes of the same signals.
     pub honest: Vec<String>,
-    /// Groups that were dropped for lack of places, whose contents were lost.
+    /// The number of groups evicted because of the scenario's memory limit. Their counts were lost.
     pub gave_way: u64,
 }
 
@@ -44,7 +44,7 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AdoptionView {
-    /// The log index from which on they apply.
+    /// The log index from which they apply.
     pub index: LogIndex,
     pub at: Timestamp,
     pub by: String,
@@ -53,7 +53,7 @@ pub struct AdoptionView {
     pub text: String,
 }
 
-/// A subject that scenarios do not count until then.
+/// A temporary exception: a subject whose signals scenarios do not count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AllowanceView {

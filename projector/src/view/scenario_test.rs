@@ -1,4 +1,4 @@
-//! Runs the test cases of scenarios, on the same projector as nodes.
+//! Runs the test cases of scenarios on the same projector that nodes use.
 
 use super::shapes::FlagView;
 use crate::apply::notes::Note;
@@ -12,11 +12,11 @@ use events::time::Timestamp;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When the first signal of a case comes.
+/// The time of the first signal of a case.
 const BEGINNING: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
-/// A case that does not say how large a group is does not show that it is small. The group then has the devices that the
-/// case names, and at least so many.
+/// The minimum group size for a case that does not set `active`, since such a case does not imply a small group. The
+/// size is the number of devices that the case names, if that is larger.
 const ACTIVE_UNLESS_SAID: u32 = 100;
 
 /// The devices that a case names in each group.
@@ -44,14 +44,14 @@ impl Case {
             let sizes = GroupSizes::from_fn(|field| self.size_of(field, &signal, &named));
             let _ = fold.take_noted(index, now, vec![Note::Signal(Box::new(Signal { sizes, ..signal }))]);
         })?;
-        // Nothing follows the last signal.
+        // No signal follows the last one, so let all pending `without` timeouts expire.
         while let Some(due) = fold.state.detection.next_absence() {
             let _ = fold.take_noted(fold.applied() + 1, due, Vec::new());
         }
         Ok(self.judged(set, &fold))
     }
 
-    /// Hands over each signal, with its number and time.
+    /// Passes each signal to `take`, with its number and time.
     fn play(&self, mut take: impl FnMut(u64, Timestamp, Signal)) -> Result<(), String> {
         let (mut now, mut index) = (BEGINNING, 0);
         for series in &self.signals {
@@ -116,7 +116,7 @@ fn add_device(named: &mut NamedDevices, signal: &Signal) {
     }
 }
 
-/// How near a scenario came to a finding. `active` is the size of its group, if the case says it.
+/// Explains how close a scenario came to raising a flag. `active` is the size of its group, if the case sets it.
 fn nearly(scenario: &Scenario, fold: &Projector, signals: u64, active: Option<u32>) -> String {
     let (name, tally) = (&scenario.name, fold.tally(&scenario.name));
     if tally.signals > 0 {

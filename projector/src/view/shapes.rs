@@ -1,4 +1,4 @@
-//! Views of the state for operators, as JSON. Server and clients of the operators' API share them.
+//! JSON views of the state, shared by the server and clients of the operator API.
 
 use super::device::service::Service;
 use super::scenario::ScenarioFinding;
@@ -44,14 +44,14 @@ pub struct DeviceSummary {
     /// Bit set of `events::vocabulary::heartbeat::condition`.
     pub condition: u8,
     pub heartbeats: u64,
-    /// Those that came later, from the terminal's spool.
+    /// Heartbeats that arrived late, from the terminal's spool.
     pub spooled: u64,
-    /// Zero if it was never heard.
+    /// Zero if the device has never been seen.
     pub last_heard: Timestamp,
     pub directive: Option<DirectiveView>,
     /// Open flags on this device.
     pub flags: Vec<FlagId>,
-    /// The label on its case, as a person entered it.
+    /// The label on the terminal's housing, as an operator entered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
     /// Missing from nodes of earlier versions.
@@ -62,7 +62,7 @@ pub struct DeviceSummary {
     pub changed_at: Option<Timestamp>,
 }
 
-/// A finding with its evidence.
+/// A flag: a detected attack, with its evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct FlagView {
@@ -80,15 +80,15 @@ pub struct FlagView {
     /// The amount of evidence, unlisted entries included.
     pub count: u64,
     pub cleared: Option<FlagDecision>,
-    /// A person found it right.
+    /// Set if an operator confirmed the flag.
     #[serde(default)]
     pub confirmed: Option<Box<FlagDecision>>,
-    /// The finding of the scenario that raised it; none if the protocol proved it.
+    /// The match of the scenario that raised the flag; null if the protocol proved it.
     #[serde(default)]
     pub found: Option<Box<ScenarioFinding>>,
 }
 
-/// A person closed a flag, or found it right.
+/// An operator's decision to clear or confirm a flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Cleared))]
 pub struct FlagDecision {
@@ -98,11 +98,11 @@ pub struct FlagDecision {
     pub reason: String,
 }
 
-/// An order and how it ended.
+/// A command and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct OperationView {
-    /// Its directive's id holds the log index of the order.
+    /// The directive's id contains the log index of the command.
     pub directive: DirectiveView,
     pub device: DeviceId,
     pub cause: Cause,
@@ -110,7 +110,7 @@ pub struct OperationView {
     pub settled: Option<OrderEnd>,
 }
 
-/// How an order ended.
+/// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Settled))]
 pub struct OrderEnd {
@@ -132,11 +132,11 @@ pub struct LicenseView {
     pub batch: CodeBatchId,
     pub created: LogIndex,
     pub created_at: Timestamp,
-    /// Zero is without end.
+    /// When the license expires; zero means never.
     pub expires: Timestamp,
-    /// Leases given so far.
+    /// The number of leases granted so far.
     pub leases: u32,
-    /// What people did to it, in order.
+    /// The changes made to the license, in order.
     pub moves: Vec<LicenseMoveView>,
     /// Its reference, such as an order number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -147,13 +147,14 @@ pub struct LicenseView {
     /// When anything but `leases` changed last; missing before feature level 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Timestamp>,
-    /// It is `suspended` by a pause, and resumes by itself then. `expires` includes the whole pause.
+    /// Set if the license is `suspended` by a pause; it resumes automatically at this time. `expires` includes the
+    /// whole pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<Timestamp>,
     /// A scheduled plan change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_plan: Option<PlanChange>,
-    /// The `index` of the move that an undo would take back. It also depends on codes and on the device, so it can change
+    /// The `index` of the move that an undo would revert. It also depends on codes and on the device, so it can change
     /// without `changed_at`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoable: Option<LogIndex>,
@@ -167,9 +168,9 @@ pub struct Cancellation {
     pub stamp: Timestamp,
     pub by: String,
     pub reason: String,
-    /// The end that the license had before; zero is without end. A renewal to it undoes the cancellation.
+    /// The previous expiry of the license; zero means never. A renewal to this time undoes the cancellation.
     pub former_expires: Timestamp,
-    /// A device that hears nothing after the cancellation can go on until then at the latest.
+    /// The latest time until which a device that stays offline after the cancellation can keep playing.
     pub offline_until: Timestamp,
     /// The time until `former_expires` was refunded or converted to a code, so the customer has no claim to it. Also
     /// true for a cancellation with immediate effect from before level 12, which may have been a refund.
@@ -188,7 +189,7 @@ pub struct RolloutEndView {
     pub reason: String,
 }
 
-/// One rollout of software update.
+/// A software update rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct RolloutView {
@@ -205,7 +206,7 @@ pub struct RolloutView {
     /// Counted from 1; 0 while only the chosen devices get the offer.
     pub phase: u8,
     pub phase_began: Timestamp,
-    /// The phase lasted its time, but too few devices with the offer run the new version yet.
+    /// The phase's duration has passed, but too few devices with the offer run the new version yet.
     pub awaits_results: bool,
     /// Devices that got the offer.
     pub offered: u32,
@@ -218,25 +219,26 @@ pub struct RolloutView {
     pub by: String,
     pub reason: String,
     pub end: Option<RolloutEndView>,
-    /// Of the artifact, in hexadecimal.
+    /// The SHA-384 digest of the artifact, in hexadecimal.
     #[serde(default)]
     pub sha384: String,
-    /// Lots that another rollout took out of it.
+    /// Lots that another rollout has taken over.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub without: Vec<LotId>,
-    /// What an operator planned; none of one that was created before there were plans.
+    /// The operator's plan; null for a rollout that was created before plans existed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<RolloutPlan>,
     /// Counts up with each retry, from 1.
     #[serde(default)]
     pub attempt: u16,
-    /// Since when it does not go on by itself: a person decides.
+    /// When the rollout stalled. It needs an operator's decision to continue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stalled: Option<Timestamp>,
     /// Why pending devices do not get the artifact: the ten most frequent reasons, the most frequent first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cannot_download: Vec<DownloadFault>,
-    /// Every terminal in use that it is for runs its version or a later one. It still offers the update to new ones while it runs.
+    /// Every targeted terminal in use runs this version or a later one. While the rollout runs, it still offers the
+    /// update to new terminals.
     #[serde(default)]
     pub complete: bool,
 }
@@ -245,7 +247,7 @@ pub struct RolloutView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct DownloadFault {
-    /// As their agents say it.
+    /// The reason as their agents report it.
     pub reason: String,
     pub devices: u32,
 }
@@ -260,7 +262,7 @@ pub struct RolloutDeviceView {
     /// Code of `UpdateFailure`, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// The last output of its install hook, or what its agent says about the download.
+    /// The last output of its install hook, or its agent's message about the download.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub words: Option<String>,
     /// The time of that output.
@@ -269,7 +271,8 @@ pub struct RolloutDeviceView {
     /// The version that it runs.
     pub firmware: u32,
     pub last_heard: Timestamp,
-    /// Its agent knows plans: it retries a failed rollout, respects windows, and reports the output of its hook.
+    /// Its agent supports rollout plans: it retries a failed rollout, respects windows, and reports the output of its
+    /// hook.
     pub knows_plans: bool,
 }
 
@@ -282,7 +285,7 @@ pub enum RolloutDeviceState {
     Waiting,
     /// It got the offer; there is no result yet.
     Pending,
-    /// Its hook said "not now" and is asked again.
+    /// Its hook deferred the installation, and will be run again.
     NotNow,
     Installed,
     Failed,
@@ -303,7 +306,7 @@ pub enum CodeState {
     Void,
 }
 
-/// One issue of codes; several events may carry parts of it.
+/// A batch of codes that were issued together. It may span several events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct CodeBatchView {
@@ -343,7 +346,7 @@ pub struct StationView {
     pub revoked: bool,
 }
 
-/// A source: the name to which the NATS server confines a connection.
+/// A source: the NATS user to which the NATS server confines a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct SourceView {
@@ -360,7 +363,7 @@ pub struct SourceView {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct BanView {
     pub source: SourceId,
-    /// The ban ends at this time; zero is without end.
+    /// When the ban expires; zero means never.
     pub until: Timestamp,
     pub cause: Cause,
     /// The log index of the ban.
@@ -368,7 +371,7 @@ pub struct BanView {
     pub at: Timestamp,
 }
 
-/// The fleet in numbers.
+/// Fleet totals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Counts {
@@ -378,7 +381,7 @@ pub struct Counts {
     pub licenses: BTreeMap<LicenseState, u32>,
     /// Open flags by kind.
     pub flags: BTreeMap<FlagKind, u32>,
-    /// Orders that are not settled, by kind.
+    /// Commands that are not complete, by kind.
     pub unsettled: BTreeMap<OperationKind, u32>,
     /// Heartbeats committed.
     pub heartbeats: u64,

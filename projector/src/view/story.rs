@@ -1,4 +1,4 @@
-//! A device's history in words.
+//! Renders a device's history as text. Released consoles parse some of these lines.
 
 use crate::state::packed_list::PackedList;
 use crate::state::story::{HistoryEvent, SpoolSummary, StoredHistoryLine, Story};
@@ -15,25 +15,25 @@ pub struct StoryLine {
     pub index: LogIndex,
     pub stamp: Timestamp,
     pub what: String,
-    /// If this line only says how many lines are missing here: their number.
+    /// Set if this line only marks a gap: the number of omitted lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_out: Option<u64>,
-    /// It belongs to the life of every device, such as a renewed session key.
+    /// The event is routine for every device, such as a renewed session key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub routine: bool,
     /// The bulk change that caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub large_change: Option<LogIndex>,
-    /// Where its reason stands. `what` gets the reason when the line is read, since a flag's evidence grows.
+    /// Where its reason is stored. The reason is appended to `what` at read time, because a flag's evidence grows.
     #[serde(skip)]
     pub(crate) reason: Option<ReasonIn>,
 }
 
-/// What holds the reason of a line.
+/// Where the reason of a line is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReasonIn {
     Flag(FlagId),
-    /// The order that the line's entry made.
+    /// The command that the line's entry issued.
     Order(OperationKind),
     /// What the line's entry did to this license.
     License(LicenseId),

@@ -1,4 +1,4 @@
-//! The events that take back a bulk change. What has ended since, or what somebody changed again, stays as it is.
+//! Builds the events that undo a bulk change. Anything that has since ended or been changed again is left as it is.
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
@@ -19,7 +19,7 @@ use events::vocabulary::{
 };
 use std::collections::BTreeSet;
 
-/// Makes the events in the name of one person.
+/// Builds the events on behalf of one operator.
 #[derive(Clone, Copy)]
 struct Undo<'a> {
     fold: &'a Projector,
@@ -28,7 +28,7 @@ struct Undo<'a> {
 }
 
 impl Projector {
-    /// The events of each item belong into one entry.
+    /// The events of each item must be committed in one entry.
     pub fn undo_of<'a>(
         &'a self,
         id: LogIndex,
@@ -51,7 +51,7 @@ impl Projector {
         })
     }
 
-    /// What an undo would not give back because it was changed again or has ended, a sentence for each device or license.
+    /// One sentence for each device or license that an undo would skip, because it was changed again or has ended.
     #[must_use]
     pub fn left_alone_by_undo(&self, id: LogIndex) -> Vec<String> {
         let undo = Undo { fold: self, by: "", reason: "" };
@@ -119,14 +119,14 @@ impl Projector {
             .filter_map(|(_, at)| Some((*at, self.state.operations.get(*at)?)))
     }
 
-    /// What this entry did to licenses, without what timers did at the same time.
+    /// The license changes of this entry, excluding those that timers made at the same time.
     fn moves_at(&self, index: LogIndex) -> impl Iterator<Item = &LicenseChange> {
         let moves = self.state.moves.with_key(index, |done| done.index);
         moves.filter(|done| done.before.is_some() || done.detail == ChangeDetail::None)
     }
 
-    /// One `LicenseChangeUndone` takes back all moves of a license in an entry, so only the first of those is listed. Later
-    /// entries come last.
+    /// One `LicenseChangeUndone` reverts all changes to a license in an entry, so only the first of those is listed.
+    /// Later entries come last.
     fn moves_of_change<'a>(&'a self, change: &'a LargeChange) -> impl Iterator<Item = &'a LicenseChange> {
         let mut listed = BTreeSet::new();
         let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
@@ -152,7 +152,7 @@ impl<'a> Undo<'a> {
         bans.chain(rollouts)
     }
 
-    /// Whether a step of this entry belongs to an undo, or was taken back by one. Neither counts as a later change.
+    /// Whether a step of this entry belongs to an undo, or was reverted by one. Neither counts as a later change.
     fn is_undone(self, index: LogIndex, is_reversible: bool) -> bool {
         self.fold.state.additions.large_changes.undone().any(|change| {
             change.undo_entries.contains(&index)
@@ -180,7 +180,7 @@ impl<'a> Undo<'a> {
         })
     }
 
-    /// Takes back the bindings and unbindings that are still the latest of their devices.
+    /// Reverts the bindings and unbindings that are still the latest of their devices.
     fn bindings(self, change: &'a LargeChange) -> impl Iterator<Item = Event> + 'a {
         self.changed_bindings(change).filter_map(move |(device, latest)| {
             let (by, reason) = self.signature();
@@ -204,7 +204,7 @@ impl<'a> Undo<'a> {
         })
     }
 
-    /// A step that the change let automation take.
+    /// Reverts an automated step that the change released.
     fn step(self, flag: u32) -> Option<Event> {
         let (number, case) = self.fold.state.case_of_flag(flag)?;
         let (by, reason) = self.signature();
@@ -251,7 +251,7 @@ impl<'a> Undo<'a> {
                 let throttle = state.records.get(slot)?.incidents.throttle?;
                 (throttle.by == at && !is_bound).then(|| self.reinstate(device, None))
             }
-            // Beside a change of a license, such an order only recalls the token.
+            // If it accompanies a license change, such a command only recalls the token.
             OperationKind::SuspendLicense
                 if self.fold.moves_at(order.directive.id.index).next().is_none() =>
             {
@@ -265,7 +265,8 @@ impl<'a> Undo<'a> {
         }
     }
 
-    /// Reinstating also ends a suspension and an earlier restriction, which the change did not cause. So both are ordered again.
+    /// Reinstating also ends a suspension and an earlier restriction, which the change did not cause, so both are
+    /// issued again.
     fn reinstate(self, device: DeviceId, earlier: Option<&Order>) -> Vec<Event> {
         let order = |kind, expires| {
             let (name, reason) = self.signature();
@@ -288,7 +289,8 @@ impl<'a> Undo<'a> {
         let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
         let at = state.license_by_id(&license)?;
         if done.has_terms() {
-            // The undo of a restriction reinstates the device and suspends its license again, which is no change since.
+            // Undoing a restriction reinstates the device and suspends its license again. That does not count as a
+            // later change.
             let is_suspension = (done.what, &done.detail) == (LicenseMove::Suspended, &ChangeDetail::None);
             match state.reversal(at, done.index) {
                 Ok(_) => {
@@ -351,7 +353,7 @@ impl<'a> Undo<'a> {
         Some(events)
     }
 
-    /// The orders of these kinds since the device was last reinstated, the latest first.
+    /// The commands of these kinds since the device was last reinstated, newest first.
     fn orders(
         self,
         device: &DeviceId,

@@ -1,4 +1,5 @@
-//! Names that nobody has: a rule, an exception, a ban or a filter for a misspelled shop would select nothing, and nobody would notice.
+//! Warns about names that the cluster does not know. A rule, exception, ban or filter with a misspelled name would
+//! otherwise silently match nothing.
 
 use crate::apply::projector::Projector;
 use crate::rules::scenario::Scenario;
@@ -9,12 +10,12 @@ use crate::vocabulary::subject::FlagSubject;
 use events::ids::SourceId;
 use std::collections::BTreeSet;
 
-/// Unknown names that are told of one scenario, since the search for what was meant reads all names.
+/// The maximum number of unknown names reported per scenario, because each suggestion scans all names.
 const NAMES_SHOWN_MAX: usize = 4;
 
 impl Projector {
-    /// What is unknown about somebody, with the name that was probably meant; none if the cluster knows him. Addresses are
-    /// digests that people copy, and are not looked up.
+    /// A warning about an unknown subject, with the name that was probably meant; `None` if the cluster knows it.
+    /// Addresses are not checked, because they are digests that users copy and paste.
     #[must_use]
     pub fn unknown_name(&self, subject: &FlagSubject) -> Option<String> {
         let state = &self.state;
@@ -39,7 +40,7 @@ impl Projector {
         }
         let name = subject.name();
         let meant = self.in_a_region(subject).or_else(|| near::near(&name, self.alike(subject)));
-        // Both may look alike, in two Unicode forms.
+        // The two names may look identical but use different Unicode forms.
         let hint = match meant {
             Some(known) if same(known, &name) => format!(" in this spelling (copy `{known}`)"),
             _ => did_you_mean(meant),
@@ -58,7 +59,7 @@ impl Projector {
         }
     }
 
-    /// As [`Projector::unknown_name`], of a source whose region may be left out.
+    /// Like [`Projector::unknown_name`], for a source whose region may be omitted.
     #[must_use]
     pub fn unknown_source(&self, source: &SourceId) -> Option<String> {
         if let Some(terminal) = source.at_gate() {
@@ -78,7 +79,7 @@ impl Projector {
         Some(format!("the cluster knows no {subject}{}", did_you_mean(nearest)))
     }
 
-    /// As [`Projector::unknown_name`], of a reseller in any spelling.
+    /// Like [`Projector::unknown_name`], for a reseller in any spelling.
     #[must_use]
     pub fn unknown_reseller(&self, name: &str) -> Option<String> {
         names::unknown("reseller", name, self.alike(&FlagSubject::Reseller(name.to_owned())))
@@ -116,7 +117,7 @@ impl Projector {
         Some(source.name.as_str())
     }
 
-    /// The names of the same kind, if people type them.
+    /// The known names of the same kind, for kinds that users type by hand.
     fn alike(&self, subject: &FlagSubject) -> BTreeSet<&str> {
         let sources = || self.state.sources.iter().map(|source| &source.name);
         match subject {
@@ -132,7 +133,7 @@ impl Projector {
         }
     }
 
-    /// The first of those whom the conditions of a scenario name, and the cluster does not know.
+    /// Warnings for the first unknown names in a scenario's conditions.
     #[must_use]
     pub fn unknown_names_in(&self, scenario: &Scenario) -> Vec<String> {
         let conditions = scenario.all_conditions().flat_map(|(_, conditions)| conditions);

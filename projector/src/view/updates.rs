@@ -1,4 +1,4 @@
-//! Reading rollouts, for nodes and operators.
+//! Read models for rollouts, for nodes and operators.
 
 use super::shapes::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
 use crate::apply::projector::Projector;
@@ -15,14 +15,14 @@ use events::vocabulary::shared::Legitimacy;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The most reasons that the view of a rollout names.
+/// The maximum number of download faults that a rollout's view lists.
 const FAULTS_SHOWN: usize = 10;
 
 /// An offer for one terminal, and what its operator planned for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OfferedUpdate<'a> {
     pub signed: &'a [u8],
-    /// For a device whose agent knows plans.
+    /// Set for a device whose agent supports plans.
     pub plan: Option<(&'a RolloutPlan, u16)>,
 }
 
@@ -61,7 +61,7 @@ impl Projector {
         Some(RolloutView { cannot_download: faults.collect(), complete, ..view })
     }
 
-    /// If none is, this reads every device.
+    /// Scans all devices if none is behind.
     fn is_any_behind(&self, rollout: &RolloutView) -> bool {
         let lots = self
             .state
@@ -78,8 +78,8 @@ impl Projector {
         })
     }
 
-    /// The signed offer for a terminal of this lot that runs `firmware`, if one is out for it now. `subject` is its device id,
-    /// or the record digest of one without a key.
+    /// The signed offer that currently applies to a terminal of this lot that runs `firmware`. `subject` is its device
+    /// id, or the record digest of a terminal without a key.
     #[must_use]
     pub fn offer_for(&self, lot: &LotId, subject: &[u8; 16], firmware: u32) -> Option<OfferedUpdate<'_>> {
         let at = self.state.active_rollout_of(lot)?;
@@ -112,8 +112,9 @@ impl Projector {
         })
     }
 
-    /// Devices of a rollout in the order of their slots: at most `limit` that are `wanted` among `count` slots from
-    /// `from` on, and the slot to continue from. It is bounded, so that apply does not wait for a million devices.
+    /// Returns at most `limit` of a rollout's devices that are `wanted`, among `count` slots starting at `from`, in
+    /// slot order, and the slot to continue from. The scan is bounded, so that a million devices do not block the
+    /// projector.
     pub fn rollout_devices(
         &self,
         rollout: &RolloutId,
@@ -133,7 +134,7 @@ impl Projector {
         Some((found, (until < end).then_some(until)))
     }
 
-    /// Rollouts that do not go on by themselves.
+    /// The number of rollouts that cannot continue without an operator.
     #[must_use]
     pub fn stalled_rollouts(&self) -> u64 {
         let active = self.state.index.active_rollouts.keys();
@@ -186,7 +187,7 @@ fn tried_of(record: &Record, at: u32) -> Option<UpdateResult> {
     record.incidents.tried.filter(|tried| tried.rollout == at).map(|tried| tried.result)
 }
 
-/// A terminal's words must not steer the screen of an operator.
+/// Sanitizes text from a terminal, so that it cannot control an operator's screen.
 fn printable(words: &str) -> String {
     words.replace(char::is_control, " ")
 }

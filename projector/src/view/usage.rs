@@ -1,5 +1,5 @@
-//! Turns what an authorizer saw into the entries that are worth logging. An authorizer knows nothing about heartbeats, so it
-//! reports its active sessions, and the node compares them with the state. Ordinary sessions give no entry.
+//! Selects the anomalies in an authorizer's report for logging. An authorizer knows nothing about heartbeats, so it
+//! reports its active sessions, and the node compares them with the state. Ordinary sessions produce no entry.
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An address is crowded with this many devices whose heartbeats come from other places.
 pub const CROWD_MIN: usize = 10;
-/// A device sends no heartbeats if it missed this many while it used the service.
+/// A device counts as sending no heartbeats if it missed this many while it used the service.
 const MISSED_HEARTBEATS: u64 = 3;
 /// A report may arrive this late, in milliseconds, which makes its sessions look younger than they are.
 const REPORT_DELAY_MILLIS: u64 = 60_000;
@@ -30,7 +30,7 @@ pub struct SessionSeen {
     pub refused: bool,
 }
 
-/// The sessions of one report, with what the state says about each. It is filled in parts, so that no read of the state
+/// The sessions of one report, each with its data from the state. It is filled in chunks, so that no read of the state
 /// takes long.
 #[derive(Default)]
 pub struct SessionSurvey {
@@ -111,7 +111,7 @@ impl SessionSurvey {
             self.stopped_copies.entry(address).or_default().extend(elsewhere.then_some(device));
         } else if !session.refused {
             let entry = match is_silent {
-                // A terminal that was just switched on plays before its first heartbeat.
+                // A terminal that was just switched on can play before its first heartbeat.
                 true if u64::from(session.age_seconds) * 1000 <= patience => None,
                 true => due(UsageKind::WithoutHeartbeats),
                 false => due(UsageKind::CrowdedAddress).filter(|_| elsewhere),
@@ -122,8 +122,8 @@ impl SessionSurvey {
         Some(())
     }
 
-    /// The entries to log. Silence counts only where an outage does not explain it: nearly all devices at the address are
-    /// silent, while most other active devices of their region are heard.
+    /// The entries to log. Silence counts only where an outage does not explain it: nearly all devices at the address
+    /// are silent, while most other active devices of their region send heartbeats.
     #[must_use]
     pub fn entries(self, silent_regions: &BTreeSet<String>) -> Vec<UsageEntry> {
         let in_regions = Silence::by_region(self.sessions.values());

@@ -1,11 +1,11 @@
-//! The complete history of a device. The state keeps only the first and latest lines; this collects all of them while
-//! the log is folded.
+//! The complete history of a device. The state keeps only the first and latest lines; this module collects all of them
+//! during a replay of the log.
 
 use super::story::StoryLine;
 use crate::apply::projector::Projector;
 use events::ids::{DeviceId, LogIndex};
 
-/// Collects the history of one device while the log is folded.
+/// Collects the history of one device during a replay of the log.
 pub struct WholeStory {
     device: DeviceId,
     lines: Vec<StoryLine>,
@@ -56,7 +56,7 @@ impl WholeStory {
         }
     }
 
-    /// Replaces the last line if its text changed: a spool comes in many heartbeats, and they share one line.
+    /// Replaces the last line if its text changed. A spool arrives in many heartbeats, which share one line.
     fn retell(&mut self, line: Option<StoryLine>, is_shown: bool) {
         let Some(line) = line else { return };
         let is_other = |last: &StoryLine| last.index == line.index && last.what != line.what;

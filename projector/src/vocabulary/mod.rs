@@ -1,5 +1,5 @@
-//! The words that rules, the state and answers share. They are stored and released clients know them, so their fields and
-//! the order of their variants stay as they are.
+//! Types shared by rules, the state and API responses. They are stored, and released clients depend on them, so their
+//! fields and the order of their variants must not change.
 
 pub(crate) mod subject;
 
@@ -8,7 +8,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use serde::{Deserialize, Serialize};
 
-/// A time whose changes a restore has lost.
+/// A period whose changes were lost in a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LostPeriod {
@@ -32,16 +32,16 @@ pub enum LicenseState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CodeKind {
-    /// They stay unused.
+    /// The codes stay unused.
     #[default]
     Activation,
-    /// They extend it.
+    /// The codes extend the license.
     TopUp,
-    /// They extend it if it has the plan of the code.
+    /// The codes extend the license if it has the same plan.
     SamePlanTopUp,
-    /// They stay unused. The batch is the paid time of a license that was ended early.
+    /// The codes stay unused. The batch represents the paid time of a license that was ended early.
     Remainder,
-    /// A kind of a later version.
+    /// A kind added in a later version.
     #[serde(other)]
     Other,
 }
@@ -58,7 +58,7 @@ impl CodeKind {
     }
 }
 
-/// What a person can do to a license.
+/// A change that an operator can make to a license.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -67,7 +67,7 @@ pub enum LicenseMove {
         from: DeviceId,
         to: DeviceId,
     },
-    /// Zero is without end.
+    /// An expiry of zero means never.
     Renewed {
         expires: Timestamp,
     },
@@ -79,7 +79,7 @@ pub enum LicenseMove {
     },
 }
 
-/// Where a rollout of software update stands.
+/// The state of a software update rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -95,11 +95,11 @@ pub enum RolloutStanding {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RolloutEnding {
-    /// By a person, or because too many terminals failed.
+    /// Aborted by an operator, or because too many terminals failed.
     Aborted,
     /// A newer version replaced it.
     Replaced,
-    /// Its offer is void.
+    /// Its offer has expired.
     Expired,
 }
 
@@ -112,11 +112,11 @@ pub enum SessionStart {
     Activation,
     /// With a fresh key, and without a code.
     Rekey,
-    /// From the session before: a start of the agent.
+    /// Resumed from the previous session when the agent started.
     Resume,
 }
 
-/// A time for which the breaker has a limit.
+/// A period for which the circuit breaker has a limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -127,7 +127,7 @@ pub enum BreakerPeriod {
     Week,
 }
 
-/// `an hour`
+/// For example, `an hour`.
 impl std::fmt::Display for BreakerPeriod {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
@@ -138,7 +138,7 @@ impl std::fmt::Display for BreakerPeriod {
     }
 }
 
-/// A part of the fleet that has a breaker of its own.
+/// A part of the fleet that has its own circuit breaker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -162,16 +162,16 @@ impl std::fmt::Display for FleetPart {
 pub struct DirectiveView {
     pub id: DirectiveId,
     pub kind: OperationKind,
-    /// Void after this; zero is without end.
+    /// The directive expires at this time; zero means never.
     pub expires: Timestamp,
 }
 
-/// What became of a bulk change.
+/// The state of a bulk change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LargeChangeStanding {
-    /// For a second approver.
+    /// Waiting for a second approver.
     Waiting,
     Done,
     Undone,

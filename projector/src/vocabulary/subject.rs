@@ -1,4 +1,4 @@
-//! The subject of a flag, as people write it: `source eu.shop-7`.
+//! The subject of a flag, and its text form, such as `source eu.shop-7`.
 
 use crate::text::excerpt;
 use crate::text::names::key;
@@ -27,12 +27,12 @@ pub enum FlagSubject {
 }
 
 impl FlagSubject {
-    /// Reads what a person typed, in any case. The projector and rules take only the exact spelling.
+    /// Parses user input, ignoring case. The projector and rules accept only the exact spelling.
     pub fn typed(text: &str) -> Result<Self, String> {
         text.parse().or_else(|wrong| key(text).parse().map_err(|_| wrong))
     }
 
-    /// Its kind: `device`, `source`, ……
+    /// Its kind, such as `device` or `source`.
     #[must_use]
     pub const fn what(&self) -> &'static str {
         match self {
@@ -66,7 +66,7 @@ impl FlagSubject {
         }
     }
 
-    /// The device itself, or the one whose own connection at the auth callout it is.
+    /// The subject's device: the device itself, or the device that owns this connection at the auth callout.
     #[must_use]
     pub fn device(&self) -> Option<DeviceId> {
         match self {
@@ -113,7 +113,7 @@ fn wanted(text: &str) -> String {
     format!("expected one of {all} and its name, such as `source eu.shop-7`; got `{}`", excerpt(text))
 }
 
-/// An id says by itself what it names.
+/// An id's prefix identifies the kind of subject.
 fn named_by_id(text: &str) -> Option<FlagSubject> {
     let factory = || {
         let lot = text.parse().map(FlagSubject::Lot).ok();

@@ -1,9 +1,9 @@
-//! Checks policies, each alone and all together.
+//! Validates policies, individually and as a set.
 
 use super::{INTERVAL_MS_MAX, Policy, Rung, takes};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
-/// An error of a single policy comes with the number of the step that is wrong.
+/// An error in a single policy includes the number of the invalid step.
 pub(crate) type CheckResult = Result<(), (usize, String)>;
 
 pub(crate) fn alone(policy: &Policy) -> CheckResult {
@@ -58,7 +58,7 @@ pub(crate) fn limits(policy: &Policy) -> CheckResult {
     }
 }
 
-/// The next step is the same for a shorter time.
+/// Whether the next step is of the same kind, but shorter.
 fn eases(rung: &Rung, next: &Rung) -> bool {
     rung.takes() && rung.kind == next.kind && next.lasts_ms < rung.most()
 }
@@ -73,8 +73,8 @@ pub(super) fn span(millis: u64) -> humantime::FormattedDuration {
     humantime::format_duration(std::time::Duration::from_millis(millis))
 }
 
-/// An error between policies: a finding must match one ladder only, simulated ones excepted. Each policy comes with its
-/// place in the text, and so does the error.
+/// Finds a conflict between policies: a flag may match only one policy, not counting simulated ones. Each policy comes
+/// with its position in the text, and so does the error.
 pub(crate) fn together(policies: &[(usize, Policy)]) -> Option<(usize, String)> {
     let acting: Vec<_> = policies.iter().filter(|(_, policy)| !policy.simulate).collect();
     for (at, (first, one)) in acting.iter().enumerate() {
@@ -100,7 +100,7 @@ fn share_lots(one: &Policy, other: &Policy) -> bool {
     }
 }
 
-/// A policy that names a scenario answers its findings instead of one that names none.
+/// A policy that names a scenario takes precedence for its flags over a policy that names none.
 fn share_scenarios(one: &Policy, other: &Policy) -> bool {
     match (&one.scenarios, &other.scenarios) {
         (Some(one), Some(other)) => one.iter().any(|name| other.contains(name)),

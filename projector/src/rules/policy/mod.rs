@@ -1,9 +1,10 @@
-//! Policies: which finding leads to which steps. They are text files that people write and the log adopts.
+//! Policies map flags to escalation steps (a `ladder`). Operators write them as text files, which are adopted into the
+//! log.
 //!
 //! ```text
 //!   text ─▶ read.rs ─▶ check.rs ─▶ [Policy] ─▶ apply/decide/ladder.rs
-//!            words, types  sense                 who stands where, and what comes next
-//!   text of a person ─▶ select.rs: do the named scenarios and lots exist?
+//!           parsing    validation              each subject's position and next step
+//!   operator's text ─▶ select.rs: do the named scenarios and lots exist?
 //! ```
 
 mod check;
@@ -23,49 +24,49 @@ use serde::{Deserialize, Serialize};
 /// The policies that a new cluster adopts.
 pub const SHIPPED: &str = include_str!("../../../policies/shipped.toml");
 
-/// Policies of one file.
+/// The maximum number of policies in one file.
 pub const POLICIES_MAX: usize = 64;
-/// Steps of one ladder.
+/// The maximum number of steps in one policy.
 pub const STEPS_MAX: usize = 8;
-/// A file, in bytes.
+/// The maximum size of a file, in bytes.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
-/// The longest interval that a throttle names, in milliseconds. A terminal that was told one hears of the throttle's end
-/// only after it, and must not count as silent until then.
+/// The longest heartbeat interval that a throttle may set, in milliseconds. A throttled terminal learns that the
+/// throttle has ended only after this interval, and must not count as silent until then.
 pub const INTERVAL_MS_MAX: u32 = 15 * 60_000;
 
-/// Which findings lead to which steps.
+/// A policy: the escalation steps that follow certain flags.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Policy {
     pub name: String,
-    /// The kinds of findings to which it applies.
+    /// The kinds of flags to which it applies.
     pub flags: Vec<FlagKind>,
-    /// Findings of these scenarios only, in place of policies that name none; none is all.
+    /// Limits the policy to flags of these scenarios, for which it overrides policies that name none; null means all.
     #[serde(default)]
     pub scenarios: Option<Vec<String>>,
-    /// Devices of these lots only; none is all.
+    /// Limits the policy to devices of these lots; null means all.
     pub lots: Option<Vec<LotId>>,
     pub ladder: Vec<Rung>,
-    /// After this time without a finding, a subject moves down by one step, in milliseconds.
+    /// After this many milliseconds without a flag, a subject moves down by one step.
     pub quiet_ms: u64,
     /// It only reports what it would do.
     pub simulate: bool,
 }
 
-/// One step of a ladder.
+/// One escalation step of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Rung {
     pub kind: OperationKind,
-    /// For a restricting step: its first duration. For others: the time until the next step, while the finding is
-    /// open. In milliseconds; zero is without end.
+    /// For a restricting step: its first duration. For others: the time until the next step, while the flag is open. In
+    /// milliseconds; zero means no end.
     pub lasts_ms: u64,
-    /// Each repetition lasts twice as long, up to `most_ms`; then comes the next step.
+    /// Each repetition lasts twice as long, up to `most_ms`; after that, the next step follows.
     pub doubles: bool,
     pub most_ms: u64,
-    /// This many different people must allow it first.
+    /// The number of different operators who must approve the step first.
     pub approvals: u8,
-    /// What a challenge asks for.
+    /// The factors that a challenge asks for.
     pub factors: Vec<String>,
     /// For a throttle: the heartbeat interval in milliseconds; zero is ten times the usual one.
     pub interval_ms: u32,
@@ -96,19 +97,19 @@ impl Rung {
     }
 }
 
-/// What policies look at in a finding.
+/// The properties of a flag that policies match on.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     pub kind: FlagKind,
     pub lot: Option<LotId>,
     /// The scenario that raised it; none if the protocol proved it.
     pub scenario: Option<String>,
-    /// That scenario is experimental: only simulated policies answer it.
+    /// That scenario is experimental, so only simulated policies respond to the flag.
     pub reports_only: bool,
 }
 
 impl Policy {
-    /// The step for the next finding after this one was taken, and its repetitions.
+    /// The step and repetition count for the next flag, after this step was taken.
     pub(crate) fn step_after(&self, rung: u8, repeats: u8) -> (usize, u8) {
         let last = self.ladder.len().saturating_sub(1);
         let rung = usize::from(rung).min(last);
@@ -136,7 +137,7 @@ impl Policy {
     }
 }
 
-/// The policies that answer a finding. One that names its scenario takes the place of those that name none.
+/// The policies that respond to a flag. A policy that names the flag's scenario overrides those that name none.
 pub(crate) fn answering<'a>(
     policies: &'a [Policy],
     finding: &'a Finding,

@@ -23,29 +23,30 @@ const STEPS: [(&str, OperationKind, &[&str]); 7] = [
     ("ban_source", OperationKind::BanSource, &["again", "most", "approvals"]),
     ("revoke", OperationKind::Revoke, &["approvals", "within"]),
 ];
-/// What a terminal can be asked to prove.
+/// The factors that a challenge can ask a terminal to prove.
 const FACTORS: [&str; 4] = ["otp", "hardware", "signature", "code"];
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 86_400_000;
-/// The shortest restriction, since a terminal learns of it with a heartbeat.
+/// The shortest restriction, since a terminal learns of it only with a heartbeat.
 const LASTS_MS_MIN: u64 = MINUTE;
-/// The longest restriction; for more, people must decide.
+/// The longest automated restriction; a longer one needs an operator's decision.
 const LASTS_MS_MAX: u64 = 366 * DAY;
 const QUIET_MS: u64 = 30 * DAY;
 const MOST_MS: u64 = 30 * DAY;
 const WAIT_MS: u64 = DAY;
-/// How long people are asked.
+/// How long an approval request stays open.
 const ASK_MS: u64 = 7 * DAY;
 const NAME_CHARS_MAX: usize = 48;
 const APPROVALS_MAX: i64 = 2;
 
-/// Reads one file that a person wrote, and checks it as a whole.
+/// Parses an operator's file, and validates it as a whole.
 pub fn read(text: &str) -> Read<Vec<Policy>> {
     read_checked(text, false)
 }
 
-/// Reads a text that was adopted. Limits that came later do not count for it; the projector applies them.
+/// Parses a text that was already adopted. Limits that were added later are not checked here; the projector enforces
+/// them.
 pub fn read_adopted(text: &str) -> Read<Vec<Policy>> {
     read_checked(text, true)
 }
@@ -78,7 +79,7 @@ fn read_checked(text: &str, is_adopted: bool) -> Read<Vec<Policy>> {
     Ok(policies.into_iter().map(|(_, policy)| policy).collect())
 }
 
-/// Which findings a policy answers.
+/// Selects the flags that a policy responds to.
 struct Selector {
     flags: Vec<FlagKind>,
     scenarios: Option<Vec<String>>,
@@ -95,7 +96,7 @@ impl Reader<'_> {
         let (name, table) = self.rule(("policy", key, NAME_CHARS_MAX), value)?;
         let mut wrong = Mistakes::default();
         let known = wrong.keep(self.known(table, "a policy", &POLICY_FIELDS));
-        // A misspelled field is not told as a missing one, too.
+        // Do not also report a misspelled field as missing.
         let mut need = |field: &str, such: &str| match table.get(field) {
             None if known.is_some() => {
                 let what = format!("[policy.{name}] lacks `{field}`, such as {field} = {such}");

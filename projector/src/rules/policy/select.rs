@@ -1,7 +1,7 @@
-//! Refuses policies that can do nothing: the scenarios or lots that they name do not exist, or no step applies to whom the
-//! findings are about.
+//! Rejects policies that can have no effect: the scenarios or lots that they name do not exist, or no step applies to
+//! the subjects of their flags.
 //!
-//! Only people's files are checked so. What the log adopted stays in force when a scenario is removed.
+//! Only files submitted by operators are checked. An adopted policy stays in force when a scenario is removed.
 
 use crate::rules::file::{Item, Read, Reader};
 use crate::rules::scenario::shipped::shipped;
@@ -13,10 +13,10 @@ use events::vocabulary::shared::FlagKind;
 use std::collections::{BTreeMap, BTreeSet};
 use toml::de::DeTable;
 
-/// What the protocol proves without scenarios.
+/// The kinds of flags that the protocol proves without scenarios.
 pub const PROVEN: [FlagKind; 3] = [FlagKind::Clone, FlagKind::Rollback, FlagKind::Tamper];
 
-/// The most lots that an error lists.
+/// The maximum number of lots that an error lists.
 const LOTS_LISTED: usize = 8;
 
 /// What policies can select.
@@ -28,11 +28,11 @@ pub struct PolicyTargets {
     pub lots: Option<BTreeSet<LotId>>,
 }
 
-/// The findings of a scenario.
+/// The kind and subject of a scenario's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FindingType {
     pub kind: FlagKind,
-    /// Whom they are about; none if that is not known here.
+    /// The field that identifies their subject; `None` if that is not known here.
     pub about: Option<Field>,
 }
 
@@ -43,7 +43,7 @@ impl PolicyTargets {
         set.iter().map(|scenario| (scenario.name.clone(), finds(scenario))).collect()
     }
 
-    /// Checks a text of sound policies. An error names the line, the nearest name, and what there is.
+    /// Checks a text of otherwise valid policies. An error gives the line, the closest name, and the available names.
     pub fn check(&self, text: &str) -> Read<()> {
         Reader::rules(text, "policy", |reader, _, policy| self.check_one(reader, policy)).map(drop)
     }
@@ -88,7 +88,7 @@ impl PolicyTargets {
         }
     }
 
-    /// Refuses a ladder of which no step applies to whom the findings are about.
+    /// Rejects a policy in which no step applies to the subjects of its flags.
     fn check_ladder(&self, reader: &Reader<'_>, policy: &DeTable<'_>, when: &DeTable<'_>) -> Read<()> {
         let texts = |key| values(when, key).iter().filter_map(|item| item.get_ref().as_str());
         let (names, kinds): (Vec<_>, Vec<_>) = (texts("scenario").collect(), texts("flag").collect());
@@ -134,7 +134,7 @@ impl PolicyTargets {
     }
 }
 
-/// Whom a finding of the protocol is about.
+/// The possible subjects of a flag that the protocol proves.
 const fn proven_about(kind: FlagKind) -> &'static [Field] {
     match kind {
         FlagKind::Clone | FlagKind::Rollback => &[Field::Device],

@@ -1,19 +1,19 @@
-//! How a scenario differs from the one of the same name before it, as far as that decides what must be tested on history.
+//! Classifies how a scenario differs from its previous version, to decide whether it needs a back-test.
 
 use super::{Conditions, Scenario, Status};
 use crate::rules::signal::{Field, Value};
 use serde::Serialize;
 
-/// What a new set does about one scenario.
+/// How a new set changes one scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Alteration {
     New,
-    /// It finds something else than before.
+    /// It detects something different than before.
     CountsOtherwise,
-    /// It finds what it found before, and from now on policies answer.
+    /// It detects the same as before, and policies now respond to its flags.
     Armed,
-    /// It finds no more than before: it was demoted, counts less, or has other words.
+    /// It detects no more than before: it was demoted, counts less, or was reworded.
     Eased,
     Removed,
 }
@@ -35,7 +35,7 @@ impl Alteration {
         }
     }
 
-    /// Whether nobody knows yet what the scenario finds.
+    /// Whether it is still unknown what the scenario detects.
     #[must_use]
     pub fn is_untried(self) -> bool {
         matches!(self, Alteration::New | Alteration::CountsOtherwise)
@@ -49,13 +49,14 @@ impl Alteration {
 }
 
 impl Scenario {
-    /// Whether its buckets hold the same as those of `other` after the same signals. `capacity` and `share` only say when one is full.
+    /// Whether its buckets have the same contents as those of `other` after the same signals. `capacity` and `share`
+    /// only determine when a bucket is full.
     pub(crate) fn counts_as(&self, other: &Scenario) -> bool {
         self.selects_as(other)
             && (&self.except, self.leak_every_millis) == (&other.except, other.leak_every_millis)
     }
 
-    /// Whether it puts the same signals into the same buckets, but for `except`.
+    /// Whether it puts the same signals into the same buckets, ignoring `except`.
     fn selects_as(&self, other: &Scenario) -> bool {
         (self.on, &self.conditions, self.group_by, self.distinct)
             == (other.on, &other.conditions, other.group_by, other.distinct)
@@ -63,8 +64,8 @@ impl Scenario {
                 == (&other.after, &other.without, other.utc_offset_minutes)
     }
 
-    /// Whether each finding of it would have been one of `other`, too: it counts the same signals or fewer of them, in a
-    /// bucket that is as large or larger and leaks as fast or faster.
+    /// Whether `other` would also raise each of its flags: it counts the same signals or fewer, in a bucket that is at
+    /// least as large and leaks at least as fast.
     fn finds_no_more_than(&self, other: &Scenario) -> bool {
         // With a larger `capacity`, the bucket of a large group leaks more slowly.
         let holds_more = if other.share.is_some() {

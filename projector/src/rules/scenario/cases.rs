@@ -1,11 +1,11 @@
-//! Test cases of scenarios: described signals, and the expected result. They run on the same projector as nodes.
+//! Test cases for scenarios: a list of signals, and the expected result. They run on the same projector that nodes use.
 //!
 //! ```toml
 //! [[case]]
 //! name    = "a shop tries a dozen codes"
-//! raises  = "code_bruteforce"               # or "nothing": an honest case
+//! raises  = "code_bruteforce"               # or "nothing": legitimate behavior
 //! on      = "source eu.shop-7"              # optional
-//! scenario = "code-guessing-source"         # optional: by which rule
+//! scenario = "code-guessing-source"         # optional: the scenario that must raise the flag
 //! active  = 8                               # optional: the devices of each group, or { address = 8, lot = 5000 }
 //! signals = [{ signal = "code_refused", times = 12, every = "1m", source = "eu.shop-7", device = "*" }]
 //! ```
@@ -25,13 +25,13 @@ use events::vocabulary::shared::{ComponentKind, Factor, FlagKind, OperationKind}
 use sha2::{Digest, Sha256};
 use toml::de::DeValue;
 
-/// Signals of one case.
+/// The maximum number of signals in one case.
 const SIGNALS_MAX: u32 = 1_000_000;
 
-/// What an honest case raises.
+/// The value of `raises` for a case that must raise no flag.
 pub(crate) const NOTHING: &str = "nothing";
 
-/// The fields of a case, and of its signals beside those that each signal has.
+/// The fields of a case, and the fields of a signal series other than the signal's own.
 const CASE_FIELDS: [&str; 6] = ["name", "raises", "on", "scenario", "active", "signals"];
 
 const SIGNALS_EXAMPLE: &str =
@@ -46,26 +46,26 @@ pub struct Case {
     pub(crate) on: Option<Subject>,
     /// Which scenario must have raised it.
     pub(crate) scenario: Option<String>,
-    /// How many active devices its groups have, as far as it says that.
+    /// The number of active devices in its groups, where the case sets it.
     pub(crate) active: Vec<(Field, u32)>,
     pub(crate) signals: Vec<SignalSeries>,
 }
 
-/// Whom the flag must be on, and how the case names him.
+/// The expected subject of the flag, and its spelling in the case.
 #[derive(Clone, Debug)]
 pub(crate) struct Subject {
     pub is: FlagSubject,
     pub written: String,
 }
 
-/// A number of equal signals.
+/// A series of identical signals.
 #[derive(Clone, Debug)]
 pub(crate) struct SignalSeries {
     pub kind: SignalKind,
     pub times: u32,
-    /// Between two of them.
+    /// The time between two signals.
     pub every_millis: u64,
-    /// Before the first of them.
+    /// The delay before the first signal.
     pub after_millis: u64,
     pub facts: Vec<(Field, String)>,
 }
@@ -80,7 +80,7 @@ impl Reader<'_> {
         let table = self.table(item, "a case", "[[case]] with its fields below")?;
         let mut wrong = Mistakes::default();
         let known = wrong.keep(self.known(table, "a case", &CASE_FIELDS));
-        // A misspelled field is not told as a missing one, too.
+        // Do not also report a misspelled field as missing.
         let mut need = |key: &str, such: &str| match table.get(key) {
             None if known.is_some() => wrong
                 .keep(self.refuse(&item.span(), format!("this case lacks `{key}`, such as {key} = {such}"))),

@@ -7,7 +7,7 @@ use crate::rules::file::{Item, Read, Reader};
 use crate::rules::signal::{Field, SIZED, SignalKind};
 use serde::Serialize;
 
-/// 100 %, as [`Scenario::share`] says it.
+/// 100 % in the unit of [`Scenario::share`].
 pub(super) const WHOLE: u32 = 10_000;
 
 /// Time zones lie between these offsets, in minutes.
@@ -32,8 +32,8 @@ pub(crate) struct BucketSize {
 }
 
 impl Scenario {
-    /// The bucket of a group with so many active devices. A bucket that grew leaks faster, so that a full one is empty
-    /// after the same time.
+    /// The bucket for a group with `active` devices. A larger bucket leaks faster, so that a full bucket always drains
+    /// in the same time.
     pub(crate) fn bucket_for(&self, active: u32) -> BucketSize {
         let least = u64::from(self.capacity);
         let grown = u64::from(active) * u64::from(self.share.unwrap_or(0)) / u64::from(WHOLE);

@@ -1,12 +1,12 @@
-//! Scenarios for readers of feature level 10: members and command lines of release `8917827`. They refuse a whole text for
-//! one field that they do not know.
+//! Downgrades scenarios for readers at feature level 10: nodes and command lines of release `8917827`. They reject a
+//! whole text if it has a field that they do not know.
 
 use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};
 use super::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::{Field, SignalKind};
 
 impl Scenario {
-    /// This scenario without what later levels brought.
+    /// This scenario without the features of later levels.
     fn for_level_10(&self) -> Scenario {
         if self.needs_level_12() {
             return self.for_level_11();
@@ -18,7 +18,7 @@ impl Scenario {
         let is_new = |field| {
             matches!(field, Field::Known | Field::Elsewhere | Field::Plan | Field::Weekday | Field::Part)
         };
-        // Without its share, a rule about everyday signals may find everybody, and such a reader refuses that.
+        // Without its share, a rule about routine signals may flag every device, and such a reader rejects that.
         let counts_otherwise = self.share.is_some() && self.on.comes_with_each_start()
             || self.after.is_some()
             || self.without.is_some()
@@ -28,7 +28,7 @@ impl Scenario {
         if counts_otherwise { older.placeholder() } else { older }
     }
 
-    /// It has the name of this scenario, so that such a reader can keep or remove it, and finds nothing.
+    /// A placeholder keeps this scenario's name, so that such a reader can keep or remove it, but raises no flags.
     fn placeholder(self) -> Scenario {
         Scenario {
             status: Status::Experimental,
@@ -49,7 +49,7 @@ impl Scenario {
 }
 
 impl ScenarioSet {
-    /// This set without what level 11 brought.
+    /// This set without the features of level 11.
     #[must_use]
     pub fn for_level_10(&self) -> ScenarioSet {
         ScenarioSet { scenarios: self.iter().map(|one| (one.name.clone(), one.for_level_10())).collect() }
@@ -61,7 +61,8 @@ impl ScenarioSet {
         self.iter().any(|one| *one != one.for_level_10())
     }
 
-    /// A set that a reader of level 10 sent back. Each scenario that it did not change stays as it is in force.
+    /// Completes a set that a level 10 reader sent back. Each scenario that the reader did not change keeps its version
+    /// in force.
     #[must_use]
     pub fn completed_from(mut self, in_force: &ScenarioSet) -> ScenarioSet {
         for whole in in_force.iter() {

@@ -12,7 +12,8 @@ impl Scenario {
         self.signals().any(SignalKind::is_usage)
     }
 
-    /// A placeholder finds nothing. It keeps name, flag and subject, so that policies that name it pass the reader's checks.
+    /// A placeholder raises no flags. It keeps the name, flag kind and subject, so that policies that name it pass the
+    /// reader's checks.
     pub(super) fn for_level_11(&self) -> Scenario {
         if !self.needs_level_12() {
             return self.clone();

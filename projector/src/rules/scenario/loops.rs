@@ -1,11 +1,11 @@
-//! Finds loops: scenarios may count flags of others, but a flag must not raise itself.
+//! Detects cycles. A scenario may count the flags of other scenarios, but a flag must not raise itself.
 
 use super::{Conditions, Scenario, ScenarioSet};
 use crate::rules::signal::{Field, SignalKind, Value};
 use events::vocabulary::shared::FlagKind;
 
-/// A scenario that counts the flags that it raises, and those by way of which it does: each counts what the one before
-/// raises, and the first what the last does.
+/// Finds a cycle of scenarios, in which each counts the flags of the previous one, and the first counts those of the
+/// last.
 pub(crate) fn find(set: &ScenarioSet) -> Option<Vec<&Scenario>> {
     set.iter().find_map(|first| {
         let mut chains = vec![vec![first]];

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   TOML ─read─▶ ScenarioSet ─text─▶ ScenariosAdopted ─▶ every node reads the same text at the same index
-//!   signal ─▶ each scenario: on? where? after? without? ─▶ its group's bucket ─▶ flows over ─▶ flag
+//!   signal ─▶ each scenario: on? where? after? without? ─▶ its group's bucket ─▶ overflow ─▶ flag
 //! ```
 //!
 //! Every scenario sees every signal, in any order. Its memory is bounded, see [`limits`].
@@ -25,34 +25,34 @@ use events::vocabulary::shared::FlagKind;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Limits of scenarios, and so of their memory and time.
+/// Limits on scenarios, which bound their memory and processing time.
 pub mod limits {
     /// Scenarios of one set.
     pub const SCENARIOS_MAX: usize = 64;
     /// The text of one set, in bytes.
     pub const TEXT_BYTES_MAX: usize = events::limits::SCENARIOS_BYTES_MAX;
-    /// How much a bucket holds.
+    /// The capacity of a bucket.
     pub const CAPACITY_MAX: u32 = 1_000_000;
-    /// How many distinct values a bucket holds.
+    /// The capacity of a bucket that counts distinct values.
     pub const DISTINCT_MAX: u32 = 256;
-    /// Places of one scenario: each group takes one, and one more for each further value that it holds.
+    /// Memory slots of one scenario: each group uses one, plus one for each further value that it stores.
     pub const PLACES_MAX: usize = 8_192;
-    /// Signals that a bucket holds for each active device.
+    /// The bucket capacity per active device.
     pub const PER_DEVICE_MAX: u32 = 1_000;
     /// From one second to a year.
     pub const LEAK_MILLIS_MIN: u64 = 1_000;
     pub const LEAK_MILLIS_MAX: u64 = 366 * 86_400_000;
-    /// Fields of one `where`, and values of one field: the terminals of a stolen pallet.
+    /// Fields of one `where`, and values of one field, enough for the terminals of a stolen pallet.
     pub const CONDITIONS_MAX: usize = 8;
     pub const VALUES_MAX: usize = 1_000;
-    /// Characters of a name, and of what a scenario says.
+    /// Characters of a name, and of a scenario's descriptive texts.
     pub const NAME_CHARS_MAX: usize = 64;
     pub const WORDS_CHARS_MAX: usize = 200;
-    /// Honest cases that a scenario names.
+    /// Legitimate causes that a scenario lists in `honest`.
     pub const HONEST_MAX: usize = 8;
 }
 
-/// Whether policy may act on what a scenario finds.
+/// Whether policies may act on a scenario's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ScenarioStatus))]
 #[serde(rename_all = "snake_case")]
@@ -75,15 +75,15 @@ impl Status {
 /// Fields of a signal, each with the values that it may have.
 pub type Conditions = Vec<(Field, Vec<Value>)>;
 
-/// One rule, checked.
+/// One validated detection rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Scenario {
     pub name: String,
     pub version: u32,
     pub status: Status,
-    /// The finding in words; `{count}` and the field that it groups by in braces are filled in.
+    /// The flag's description; `{count}` and the `group_by` field in braces are filled in.
     pub says: String,
-    /// The reason that a customer reads, as it is; empty if the rule brings none.
+    /// The reason shown verbatim to the customer; empty if the rule has none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub tell_customer: String,
     pub on: SignalKind,
@@ -106,13 +106,13 @@ pub struct Scenario {
     pub distinct: Option<Field>,
     /// The bucket's capacity; one more raises the flag.
     pub capacity: u32,
-    /// The bucket holds this part of the group's active devices, if that is more than `capacity`. In hundredths of a
-    /// percent; `per_device = 2` is 200 %.
+    /// The bucket's capacity as a share of the group's active devices, used if it exceeds `capacity`. In hundredths of
+    /// a percent; `per_device = 2` is 200 %.
     #[serde(rename = "share_of_10000", skip_serializing_if = "Option::is_none")]
     pub share: Option<u32>,
     pub leak_every_millis: u64,
     pub raises: FlagKind,
-    /// Honest causes of the same signals.
+    /// Legitimate causes of the same signals.
     pub honest: Vec<String>,
 }
 
@@ -139,7 +139,7 @@ impl Scenario {
         signal.local_value(field, self.utc_offset_minutes.unwrap_or(0))
     }
 
-    /// All its conditions, each list with the key that it stands under.
+    /// All its lists of conditions, each with its TOML key.
     pub(crate) fn all_conditions(&self) -> impl Iterator<Item = (&'static str, &Conditions)> {
         let after = self.after.as_ref().map(|other| ("after", &other.conditions));
         let without = self.without.as_ref().map(|other| ("without", &other.conditions));
@@ -187,7 +187,7 @@ impl ScenarioSet {
         self.scenarios.is_empty()
     }
 
-    /// These scenarios and those of `other`, which take the place of others with the same name.
+    /// These scenarios plus those of `other`, which replace any with the same name.
     #[must_use]
     pub fn with(&self, other: &ScenarioSet) -> ScenarioSet {
         let mut scenarios = self.scenarios.clone();
@@ -195,7 +195,7 @@ impl ScenarioSet {
         ScenarioSet { scenarios }
     }
 
-    /// These scenarios without some.
+    /// These scenarios without the named ones.
     #[must_use]
     pub fn without(&self, names: &[String]) -> ScenarioSet {
         let mut scenarios = self.scenarios.clone();

@@ -35,7 +35,7 @@ const FIELDS: [(&str, &str); 18] = [
     ("honest", "[\"a batch of misprinted cards\"]"),
 ];
 
-/// Signals that every legitimate terminal causes, so a single one is no finding.
+/// Signals that every legitimate terminal causes, so a single one must not raise a flag.
 const EVERYDAY: [SignalKind; 7] = [
     SignalKind::Activated,
     SignalKind::Resumed,
@@ -76,7 +76,7 @@ impl Reader<'_> {
     fn scenario_of(&self, fields: &Fields<'_>) -> Read<Scenario> {
         let mut wrong = Mistakes::default();
         let known = wrong.keep(self.known(fields.table, "a scenario", &FIELDS.map(|(field, _)| field)));
-        // A misspelled field is not told as a missing one, too.
+        // Do not also report a misspelled field as missing.
         let mut need = |key: &str| match known {
             Some(()) => wrong.keep(fields.need(key)),
             None => fields.get(key),
@@ -127,7 +127,7 @@ impl Reader<'_> {
             wrong.keep(self.share(item, key, by, distinct.is_some()))
         };
         let share = [share("share"), share("per_device")].into_iter().flatten().next();
-        // What legitimate terminals do not cause follows none of their signals.
+        // If legitimate terminals do not cause the `after` signal, none of their signals can follow it.
         let selects_by_order = fields.get("after").is_some()
             || without.iter().flatten().any(|without| EVERYDAY.contains(&without.signal));
         if let (Some(on), Some(0), Some([]), Some(item)) = (on, holds, wanted.as_deref(), capacity)
@@ -351,13 +351,13 @@ impl Reader<'_> {
     }
 }
 
-/// A signal without such a field.
+/// The error message for a field that the signal does not have.
 pub(crate) fn has_no(on: SignalKind, text: &str, fields: &[&'static str]) -> String {
     let hint = near::hint(text, fields.iter().copied());
     format!("a `{on}` signal has no field `{}`; it has {}{hint}", excerpt(text), fields.join(", "))
 }
 
-/// Whether a subject has one value of the field for ever, so that there is nothing to count.
+/// Whether a subject always has the same value in the field, so that there are no distinct values to count.
 fn never_differs(group_by: Field, distinct: Field) -> bool {
     let of_device = matches!(distinct, Field::Lot | Field::Station);
     let of_code = matches!(distinct, Field::Batch | Field::Reseller);

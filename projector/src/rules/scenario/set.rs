@@ -5,16 +5,16 @@ use super::{Scenario, ScenarioSet, loops};
 use crate::rules::file::{Item, Read, Reader, RuleError};
 use std::collections::BTreeMap;
 
-/// Where a scenario stands: the number of its text, and the offset in it.
+/// The position of a scenario: the number of its text, and the offset in it.
 type TextOffset = (usize, usize);
 
 impl ScenarioSet {
-    /// Reads a text that was adopted. Whether its scenarios make sense was asked before, perhaps by other rules.
+    /// Parses a text that was already adopted. Its plausibility was checked at adoption, possibly by different rules.
     pub fn read_adopted(text: &str) -> Read<ScenarioSet> {
         ScenarioSet::read_checked(&[("", text)], true, |_| None).map_err(|(_, error)| error)
     }
 
-    /// `doubt` says what is wrong with a scenario that can be read and makes no sense.
+    /// `doubt` returns the problem with a scenario that parses but is implausible.
     pub(crate) fn read_checked(
         files: &[(&str, &str)],
         is_adopted: bool,
@@ -51,7 +51,7 @@ impl ScenarioSet {
                 let what = format!("[scenario.{}] is also in {other}; give one another name", scenario.name);
                 return Err(refuse(place, what));
             }
-            // Between two of them is an empty line.
+            // An empty line separates two scenarios.
             bytes += scenario.text().len() + usize::from(!set.is_empty());
             if bytes > TEXT_BYTES_MAX {
                 let what = format!(

@@ -1,4 +1,4 @@
-//! The canonical text of a set: what the log keeps. Equal sets have equal texts.
+//! The canonical text of a scenario set, which the log stores. Equal sets have equal texts.
 
 use super::compare::WHOLE;
 use super::{Conditions, OtherSignal, Scenario, ScenarioSet};
@@ -6,7 +6,7 @@ use crate::rules::signal::{Field, Value};
 use std::fmt::Write as _;
 
 impl ScenarioSet {
-    /// Reads back as the same set.
+    /// The text parses back to the same set.
     #[must_use]
     pub fn text(&self) -> String {
         self.iter().map(Scenario::text).collect::<Vec<_>>().join("\n")
@@ -90,7 +90,7 @@ fn percent(hundredths: u32) -> String {
 
 fn literal(field: Field, value: &Value) -> String {
     match value {
-        // It may be of any kind, so its name alone is not enough.
+        // The subject may be of any kind, so its name alone is not enough.
         Value::Subject(subject) if field == Field::Subject => quoted(&subject.to_string()),
         Value::Subject(_) | Value::Word(_) | Value::Below(_) | Value::Above(_) => quoted(&value.to_string()),
         Value::Number(_) | Value::YesNo(_) => value.to_string(),
@@ -114,7 +114,7 @@ fn quoted(text: &str) -> String {
     quoted
 }
 
-/// In the largest unit that says it exactly.
+/// Formats a duration in the largest unit that represents it exactly.
 pub(crate) fn duration(millis: u64) -> String {
     let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
     let exact = units.iter().find(|(_, unit)| millis >= *unit && millis.is_multiple_of(*unit));

@@ -16,7 +16,7 @@ macro_rules! words {
                 match self { $($name::$variant => $text),+ }
             }
 
-            /// The one of this name.
+            /// The variant with this name.
             #[must_use]
             pub fn named(text: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.as_str() == text)
@@ -32,46 +32,46 @@ macro_rules! words {
 }
 
 words! {
-    /// What happened. Routine heartbeats are no signal.
+    /// The kinds of signals. Routine heartbeats produce none.
     SignalKind {
-        /// A code opened a license, or the license's own code a new session.
+        /// A code created a license, or the license's own code opened a new session.
         Activated => "activated",
-        /// An activation with a code that the device must not have, existing or not.
+        /// An activation with a code that the device may not use, whether or not the code exists.
         CodeRefused => "code_refused",
         /// The refused code exists: it is another device's, void, or not for this device now.
         CodeReused => "code_reused",
-        /// A person gave a license to another device; `device` is the new owner.
+        /// An operator transferred a license to another device; `device` is the new owner.
         LicenseMoved => "license_moved",
-        /// A person suspended the device's license, because its payment was taken back for example.
+        /// An operator suspended the device's license, for example after a chargeback.
         LicenseSuspended => "license_suspended",
         Resumed => "resumed",
         /// A fresh session without a code.
         Rekeyed => "rekeyed",
-        /// A superseded session was resumed: two may hold one secret, or flash forgot.
+        /// A superseded session was resumed: two terminals may share one secret, or a flash write was lost.
         Fork => "fork",
-        /// What was answered before came again.
+        /// A message that was already answered arrived again.
         Replayed => "replayed",
         NotAuthentic => "not_authentic",
         Malformed => "malformed",
         /// A retired version or cipher suite was asked for.
         DowngradeRefused => "downgrade_refused",
         RateExceeded => "rate_exceeded",
-        /// A device was told to do something, verified that, and did not.
+        /// A device verified a command, but did not carry it out.
         Disobeyed => "disobeyed",
         /// A boot check found altered hardware or an altered record.
         Tampered => "tampered",
-        /// A device speaks from another region than before, which is still heard.
+        /// A device connects from a different region than before, and the previous region is still online.
         Moved => "moved",
         /// A device runs older firmware than before.
         FirmwareLowered => "firmware_lowered",
-        /// Nothing was heard of a device for long.
+        /// A device has sent nothing for a long time.
         Silent => "silent",
         HeardAgain => "heard_again",
         ChallengeFailed => "challenge_failed",
         ChallengePassed => "challenge_passed",
         /// A flag was raised, by the protocol's own proofs or by another scenario.
         Flag => "flag",
-        /// A hardware component of a device in use differs from what was burned, and did not before.
+        /// A hardware component of a device in use has started to differ from its factory record.
         PartExchanged => "part_exchanged",
         /// Requests of a device exceeded its rate limit at the protected service.
         ServiceRateLimited => "service_rate_limited",
@@ -79,7 +79,7 @@ words! {
         ServiceShared => "service_shared",
         /// A device uses the service and sends no heartbeats.
         ServiceWithoutHeartbeats => "service_without_heartbeats",
-        /// Somebody used an older license token than the terminal that sends the device's heartbeats holds.
+        /// A client used a license token older than that of the terminal that sends the device's heartbeats.
         ServiceOutdatedToken => "service_outdated_token",
         /// A device is one of many at an address from which they send no heartbeats.
         ServiceCrowdedAddress => "service_crowded_address",
@@ -96,21 +96,22 @@ words! {
         Lot => "lot",
         Station => "station",
         Reseller => "reseller",
-        /// Issue of activation codes.
+        /// The batch of activation codes.
         Batch => "batch",
         Code => "code",
         Record => "record",
-        /// Region that a device spoke from before.
+        /// The region that a device connected from before.
         From => "from",
-        /// Minutes since it spoke from there, since it was heard last, since it was burned, or for which it used its license.
+        /// Minutes since the device connected from there, was last seen or was provisioned, or for which it used its
+        /// license.
         Minutes => "minutes",
         /// The hour of the day: in UTC, or by the scenario's offset.
         Hour => "hour",
         Firmware => "firmware",
         BootCount => "boot_count",
-        /// Whether an optional component differs from what was burned.
+        /// Whether an optional component differs from the factory record.
         Mismatched => "mismatched",
-        /// Whether an order waits for the device.
+        /// Whether a command is pending for the device.
         Directed => "directed",
         /// Whether it is the device's first session.
         First => "first",
@@ -118,13 +119,13 @@ words! {
         NewAddress => "new_address",
         /// Why a code was refused, or what a boot check found.
         Reason => "reason",
-        /// What the device was told to do.
+        /// The command that the device was given.
         Operation => "operation",
         /// What had to be proven.
         Factor => "factor",
         /// Kind of the flag.
         Kind => "kind",
-        /// What the flag is on.
+        /// The subject of the flag.
         Subject => "subject",
         /// Whether the refused code exists. It is false before level 11.
         Known => "known",
@@ -152,7 +153,7 @@ words! {
 words! {
     /// Why a code that exists was refused.
     CodeTrouble {
-        /// It opened another device's license.
+        /// It belongs to another device's license.
         Used => "used",
         /// It was voided, or another code took its place.
         Void => "void",
@@ -162,7 +163,7 @@ words! {
 }
 
 impl SignalKind {
-    /// The fields that it may have; each is there where it is known.
+    /// The fields that a signal of this kind may have. Each is present only if its value is known.
     #[must_use]
     pub const fn fields(self) -> &'static [Field] {
         use Field::*;

@@ -1,12 +1,11 @@
 //! Signals: typed facts that scenarios count.
 //!
-//! Code that applies an event calls [`Step::signal`] for relevant facts, which adds lot, station, reseller and
-//! address of the device. Signals are judged once the whole entry is applied, so their order within it does not
-//! matter.
+//! Code that applies an event calls [`Step::signal`] for relevant facts, which adds the device's lot, station, reseller
+//! and address. Signals are evaluated once the whole entry is applied, so their order within it does not matter.
 //!
-//! - `device` is set only if its own key or signature was verified, so that a forged message accuses nobody.
-//! - Refusals that muster itself caused (lag, restarts) give no signal.
-//! - Routine heartbeats give none either.
+//! - `device` is set only if its own key or signature was verified, so that a forged message cannot frame a device.
+//! - Refusals that muster itself caused (lag, restarts) produce no signal.
+//! - Routine heartbeats produce none either.
 
 mod kind;
 mod sizes;
@@ -31,7 +30,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signal {
     pub kind: SignalKind,
-    /// How often it happened, since refusals come as sums.
+    /// How often it happened, since refusals are logged as totals.
     pub count: u32,
     /// Only if the device was authenticated.
     pub device: Option<DeviceId>,
@@ -62,14 +61,14 @@ pub struct Signal {
     pub sizes: GroupSizes,
     pub detail: Option<Detail>,
     pub subject: Option<FlagSubject>,
-    /// Whether the device has a license that has not ended, and answers challenges; for back-tests.
+    /// Whether the device has a license that has not ended, and supports challenges; for back-tests.
     pub licensed: bool,
     pub answers: bool,
     /// Whether a terminal with a license uses the source; for back-tests.
     pub source_is_licensed: bool,
 }
 
-/// Fields of single kinds.
+/// Fields that only specific kinds have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Detail {
     Code(CodeTrouble),
@@ -81,7 +80,7 @@ pub enum Detail {
     Sharing(SharingReason),
 }
 
-/// How long something lasted, as a signal says it.
+/// A duration in the form used by a signal's `minutes` field.
 pub(crate) fn minutes_between(from: Timestamp, until: Timestamp) -> u32 {
     u32::try_from(until.millis_since(from) / 60_000).unwrap_or(u32::MAX)
 }

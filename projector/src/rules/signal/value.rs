@@ -26,7 +26,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Whether a signal's value meets this one of a condition.
+    /// Whether a signal's value satisfies this condition value.
     pub(crate) fn takes(&self, value: &Value) -> bool {
         match (self, value) {
             (Value::Below(limit), Value::Number(number)) => number < limit,
@@ -50,7 +50,7 @@ impl std::fmt::Display for Value {
 }
 
 impl Signal {
-    /// Whom a field names.
+    /// The subject that a field identifies.
     pub(crate) fn subject(&self, field: Field) -> Option<FlagSubject> {
         match self.value(field)? {
             Value::Subject(subject) => Some(subject),
@@ -58,12 +58,12 @@ impl Signal {
         }
     }
 
-    /// As [`Signal::value`], at a place whose clock is so many minutes ahead of UTC.
+    /// Like [`Signal::value`], in a time zone that is `offset_minutes` ahead of UTC.
     pub(crate) fn local_value(&self, field: Field, offset_minutes: i32) -> Option<Value> {
         if offset_minutes == 0 || !matches!(field, Field::Hour | Field::Weekday) || !self.kind.has(field) {
             return self.value(field);
         }
-        // A week is added, so that an offset below zero stays above it.
+        // Add a week, so that a negative offset cannot make the result negative.
         let utc = (7 + self.weekday?) * DAY_MINUTES + self.hour? % 24 * 60 + self.minute;
         let local = utc.saturating_add_signed(offset_minutes);
         Some(if field == Field::Hour { Value::Number(local / 60 % 24) } else { weekday(local / DAY_MINUTES) })
@@ -131,7 +131,7 @@ impl SignalKind {
         }
     }
 
-    /// Parses a value of a field that a person wrote as a condition; the error says what is allowed.
+    /// Parses a field's value in a condition. The error lists the allowed values.
     pub fn read(self, field: Field, text: &str) -> Result<Value, String> {
         fn id<T: FromStr<Err = IdError>>(text: &str) -> Result<T, String> {
             text.parse().map_err(|error: IdError| error.to_string())

@@ -12,10 +12,10 @@ use events::vocabulary::license::Plan;
 /// A device's right to use the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Authorization<'a> {
-    /// Why it may not play; the same as `reason` of [`DeviceView::service`].
+    /// Why it may not play; the same as the `reason` of [`DeviceView::service`].
     pub refusal: Option<ServiceReason>,
     pub license: Option<(LicenseId, &'a Plan)>,
-    /// A license token with a lower lease counter opens no session.
+    /// A license token with a lower lease counter cannot open a session.
     pub min_lease_to_open: u32,
     /// Sessions that were opened with a lower lease counter are refused.
     pub min_lease_to_continue: u32,
@@ -35,7 +35,7 @@ impl<'a> DeviceView<'a> {
         }
     }
 
-    /// The latest first.
+    /// Newest first.
     pub(super) fn usage(&self) -> Vec<UsageView> {
         let views = self.record.incidents.usage.iter().map(|usage| {
             let amount = usage.amount;

@@ -1,7 +1,7 @@
-//! Explains in one sentence a device's state and its reason, and what a person can do next.
+//! Explains a device's state and its cause in one sentence, and suggests the operator's next step.
 //!
-//! A next step has typed actions, the safest first, and a text without words of people. The text names the same commands
-//! between backticks, because released consoles make their buttons from those.
+//! A next step has typed actions, safest first, and a text that contains no user input. The text names the same
+//! commands in backticks, because released consoles parse them to build their buttons.
 
 use super::DeviceView;
 use super::order_in_force::OrderInForce;
@@ -78,7 +78,7 @@ impl DeviceView<'_> {
             Some(unused) => self.with_unused_code((sentence, next_step), unused),
             None => (sentence, next_step),
         };
-        // A device whose update failed works, so there is no text for this action.
+        // A device whose update failed still works, so this action has no text.
         let retry = update.as_ref().and_then(|update| update.failure.as_ref()).map(|_| RetryUpdate.into());
         let (next_step, actions) = match next_step {
             Some(NextStep { text, actions }) => (Some(text), actions),
@@ -132,7 +132,7 @@ impl DeviceView<'_> {
         let at = self.record.incidents.tried?.rollout;
         let (rollout, own) = (self.state.rollouts.get(at)?, self.state.rollout_device(at, self.slot)?);
         let (firmware, state) = (rollout.offer()?.firmware, own.state);
-        // A rollout that has ended offers nothing that could still be installed.
+        // A rollout that has ended has nothing left to install.
         let matters = state == RolloutDeviceState::Failed
             || (state != RolloutDeviceState::Installed && rollout.is_active());
         let (failure, words, said_at) = (own.failure, own.words, own.said_at);
@@ -207,7 +207,7 @@ impl DeviceView<'_> {
                 .last()
         };
         let why = if self.row.has(marks::FORKED) {
-            // Before level 12 forks were not counted, and equal ones are kept once.
+            // Before level 12, forks were not counted, and identical forks are stored only once.
             let times = match usize::from(self.record.incidents.forks).max(self.record.session.forks.len()) {
                 0 | 1 => "once".to_owned(),
                 forks => format!("{forks} times"),
@@ -232,7 +232,7 @@ impl DeviceView<'_> {
         }
     }
 
-    /// What it was asked to prove, why, and what came of it.
+    /// Describes the challenge: its factors, reason and result.
     fn challenged(&self) -> Option<String> {
         let contest = &self.record.incidents.contest;
         let challenge = contest.challenge?;
@@ -248,7 +248,7 @@ impl DeviceView<'_> {
         Some(format!("it was asked at {} to prove {factors} ({why}), and {result}", challenge.asked_at))
     }
 
-    /// Its `clone` finding is open, and nothing is taken yet.
+    /// The device has an open `clone` flag, but is not restricted yet.
     fn cloned(&self) -> Sentences {
         let (device, sentence) = (self.id(), "suspect: two terminals use its identity");
         let asking = self.state.open_clone(self.slot).and_then(|flag| self.state.case_of_flag(flag));
@@ -275,7 +275,7 @@ impl DeviceView<'_> {
         (sentence.to_owned(), Some(NextStep::new(next, &[AskForCode, Restrict])))
     }
 
-    /// Restricted or revoked by an order.
+    /// The device is restricted or revoked by a command.
     fn bound(&self) -> Sentences {
         let (device, standing) = (self.id(), self.legitimacy());
         let sentence = match self.taken() {
@@ -312,8 +312,8 @@ impl DeviceView<'_> {
         Some(NextStep::new(text, &[Reinstate]))
     }
 
-    /// How the owner of a copied identity gets the service back. Whoever calls may hold the copy, so the question that
-    /// only the owner can answer comes first.
+    /// How the owner of a cloned identity regains service. The caller may have the copy, so the first step is the check
+    /// that only the owner can pass.
     fn by_code(&self) -> NextStep {
         let device = self.id();
         let has_code = |holder: &HolderView| {
@@ -340,7 +340,7 @@ impl DeviceView<'_> {
         time_and_reason(order.ordered_at, order.directive.expires, *case, &self.why(&order.cause))
     }
 
-    /// Messages of the device do not arrive, so nothing else that the cluster does reaches it.
+    /// The device's messages are blocked, so no other action of the cluster reaches it.
     fn cut_off(&self, ban: &Ban) -> Sentences {
         let (besides, next) = self.standing();
         let (source, case) = (&ban.source, self.case_of_ban(ban));
@@ -390,14 +390,14 @@ impl DeviceView<'_> {
     }
 }
 
-/// Since when, until when, under which number, and why.
+/// Formats the start, end, case number and reason.
 fn time_and_reason(since: Timestamp, until: Timestamp, case: Option<NumberedCase<'_>>, why: &str) -> String {
     let until = if until == Timestamp::ZERO { "without end".to_owned() } else { format!("until {until}") };
     let case = case.map_or_else(String::new, |(at, _)| format!(", case {}", CaseNumber::of(at)));
     format!("since {since}, {until}{case}: {why}")
 }
 
-/// A complete sentence as a part of another one.
+/// Converts a complete sentence for use inside another one.
 fn in_a_sentence(text: &str) -> String {
     let mut letters = text.trim_end_matches('.').chars();
     letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect()

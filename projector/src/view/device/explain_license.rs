@@ -50,7 +50,7 @@ impl DeviceView<'_> {
         }
     }
 
-    /// Why its license gives no service; none if it is active, or there is none.
+    /// Why its license grants no service; `None` if the license is active, or the device has none.
     pub(super) fn without_service(&self) -> Option<Sentences> {
         let (at, id, license) = (self.record.license?, self.license()?, self.state.license_at(self.slot)?);
         let (problem, next, action) = match license.state {

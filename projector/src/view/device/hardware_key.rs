@@ -7,7 +7,7 @@ use events::identity::hardware_key::HardwareKey;
 use events::vocabulary::shared::Legitimacy;
 
 impl DeviceView<'_> {
-    /// The key without whose signature the device gets no session.
+    /// The key that must sign the device's session requests.
     #[must_use]
     pub fn bound_key(&self) -> Option<HardwareKey> {
         self.state.bound_key(self.slot)
@@ -19,7 +19,7 @@ impl DeviceView<'_> {
         self.state.key_record(self.slot).map(|known| known.key)
     }
 
-    /// Whether a node should log that it refused a request for its signature.
+    /// Whether a node should log that it refused a request because of its signature.
     #[must_use]
     pub fn is_key_refusal_news(&self) -> bool {
         self.state.is_key_refusal_news(self.slot)
@@ -36,7 +36,8 @@ impl DeviceView<'_> {
         Some(HardwareKeyView { key: known.key, bound: known.is_bound, since: known.since, refused })
     }
 
-    /// Adds a refusal that no heartbeat has followed. The cluster cannot tell a failed chip from a copy of a terminal that is off.
+    /// Adds a refusal that no heartbeat has followed. The cluster cannot distinguish a failed chip from a copy of a
+    /// terminal that is switched off.
     pub(super) fn with_key_refusal(&self, (sentence, next_step): Sentences) -> Sentences {
         let refused = self.state.key_record(self.slot).and_then(|known| known.refused);
         let Some((cause, at)) = refused.filter(|(_, at)| self.last_heard() <= *at) else {

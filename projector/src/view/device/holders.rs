@@ -9,8 +9,8 @@ use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 
 impl DeviceView<'_> {
-    /// Finds the holders of an identity: where two successors follow one epoch, two terminals hold its secret. Each
-    /// is identified by its last epoch.
+    /// Finds the terminals that use an identity. If an epoch has two successors, two terminals have its secret. Each
+    /// terminal is identified by its last epoch.
     pub(super) fn holders(&self) -> Vec<HolderView> {
         if !self.record.incidents.contest.holders.is_empty() {
             return self.contenders();
@@ -40,7 +40,7 @@ impl DeviceView<'_> {
         if holders.len() > 1 { holders } else { Vec::new() }
     }
 
-    /// The terminals that are distinguished already; the one in the device's row comes first.
+    /// The terminals that the projector already tracks separately, starting with the one in the device's row.
     fn contenders(&self) -> Vec<HolderView> {
         let view = |Claimant { row, session, proof, .. }: Claimant<'_>| {
             let proof = self.state.with_code(self.slot, proof);

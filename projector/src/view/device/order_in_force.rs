@@ -1,4 +1,5 @@
-//! What is taken from a terminal now, by which order, and the number of the case under which support finds it.
+//! Finds the command (`Order`) that currently restricts a terminal, and the case number under which support can look it
+//! up.
 
 use super::DeviceView;
 use crate::apply::lookup::NumberedCase;
@@ -16,17 +17,16 @@ use events::vocabulary::challenge::abilities::SHOWS_WORDS;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::Legitimacy;
 
-/// An order that restricts a terminal, or suspends its license, and is in force.
+/// A command in force that restricts a terminal or suspends its license.
 #[derive(Clone, Copy)]
 pub(crate) struct OrderInForce<'a> {
     pub order: &'a Order,
-    /// None if automation had no part in it.
+    /// `None` if automation was not involved.
     pub case: Option<NumberedCase<'a>>,
 }
 
 impl WorkingState {
-    /// A terminal that is restricted gets no license token either, so its restriction counts before the suspension of
-    /// its license.
+    /// A restricted terminal gets no license token either, so a restriction takes precedence over a license suspension.
     pub(crate) fn taken(&self, slot: Slot, epoch: Epoch) -> Option<OrderInForce<'_>> {
         let (row, record) = (self.rows.get(slot)?, self.records.get(slot)?);
         let incidents = &record.incidents;
@@ -45,14 +45,14 @@ impl WorkingState {
         Some(OrderInForce { order, case: self.case_of_order(order) })
     }
 
-    /// The order by which automation suspended the device's license.
+    /// The command with which automation suspended the device's license.
     fn license_held_by(&self, slot: Slot) -> Option<u32> {
         let record = self.records.get(slot)?;
         let license = self.licenses.get(record.license?)?;
         record.incidents.license_held_by.filter(|_| license.state == LicenseState::Suspended)
     }
 
-    /// The case of an order. A person who restricts longer what automation restricted goes on with its case.
+    /// The case of a command. An operator's extension of an automated restriction continues the same case.
     fn case_of_order(&self, order: &Order) -> Option<NumberedCase<'_>> {
         match &order.cause {
             Cause::Flag(flag) => self.case_of_flag(*self.index.flags.get(flag)?),
@@ -66,19 +66,19 @@ impl<'a> DeviceView<'a> {
         self.state.taken(self.slot, self.epoch())
     }
 
-    /// The ban that keeps all messages of this device away.
+    /// The ban that blocks all messages of this device.
     #[must_use]
     pub fn ban(&self) -> Option<&'a Ban> {
         let bans = &self.state.bans;
         // Before its first message at the auth callout the device has no source, or that of an earlier connection.
         let at_gate = || bans.get(&SourceId::of_terminal(self.id()));
-        // A heartbeat that was under way at the auth callout may be logged after the ban.
+        // A heartbeat that was in flight at the auth callout may be logged after the ban.
         let counts = |ban: &&Ban| self.source().is_some_and(SourceId::is_gate) || ban.at >= self.last_heard();
         self.source().and_then(|source| bans.get(source)).or_else(|| at_gate().filter(counts))
     }
 
-    /// The cases of the device's connection: all of its own one at the auth callout; of one that others use too only the case
-    /// of the ban.
+    /// The cases of the device's connection: all cases of its own connection at the auth callout, but for a shared
+    /// connection only the case of the ban.
     pub(crate) fn cases_of_connection(&self) -> Vec<u32> {
         let own = self.source().filter(|source| source.at_gate().is_some());
         let own = own.and_then(|source| self.state.index.flags_of.get(&FlagSubject::Source(source.clone())));
@@ -95,7 +95,7 @@ impl<'a> DeviceView<'a> {
 }
 
 impl Projector {
-    /// What the screen of the terminal with this epoch shows while something that automation took is not given back.
+    /// The notice that the terminal with this epoch displays while an automated restriction is in force.
     #[must_use]
     pub fn case_notice(&self, slot: Slot, epoch: Epoch) -> Option<CaseNotice> {
         let OrderInForce { order, case } = self.state.taken(slot, epoch)?;
@@ -104,7 +104,7 @@ impl Projector {
         Some(CaseNotice { case: CaseNumber::of(at), kind, until: order.directive.expires })
     }
 
-    /// The reason of that notice, if the terminal cannot tell it from the kind, and its agent shows words.
+    /// The reason text for that notice, if the terminal cannot derive it from the kind, and its agent can display text.
     #[must_use]
     pub fn case_words(&self, slot: Slot, epoch: Epoch) -> Option<String> {
         let flag = self.state.flags.get(self.state.taken(slot, epoch)?.case?.1.flag)?;

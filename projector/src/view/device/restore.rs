@@ -5,7 +5,7 @@ use crate::view::restore::SHOWN_MILLIS;
 use events::vocabulary::challenge::abilities::HAS_EXTENSIONS;
 
 impl DeviceView<'_> {
-    /// Whether a restore has lost its activation, and it has no license since.
+    /// Whether a restore lost its activation, and it has had no license since.
     #[must_use]
     pub fn has_lost_activation(&self) -> bool {
         self.state.has_lost_activation(self.slot)
@@ -21,7 +21,7 @@ impl DeviceView<'_> {
         ))
     }
 
-    /// What to add about a terminal that has not been heard since the last restore, and the next step.
+    /// The additional explanation for a terminal that has not connected since the last restore, and the next step.
     pub(super) fn missing_since_restore(&self) -> Option<(String, String)> {
         let at = self.state.restored_at().filter(|at| self.state.stamp.millis_since(*at) < SHOWN_MILLIS)?;
         self.state.has_returned(self.state.rows.get(self.slot)?).filter(|has_returned| !has_returned)?;

@@ -1,4 +1,4 @@
-//! Whether a device may play, in codes that a program can act on.
+//! Reports whether a device may play, in machine-readable codes.
 
 use super::DeviceView;
 use crate::apply::projector::Projector;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Whether a device may play. One that does not hear the cluster can go on until its license token ends.
+/// Whether a device may play. A device that cannot reach the cluster can continue until its license token expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Service {
@@ -29,19 +29,20 @@ pub struct Service {
     /// Further reasons, which remain when the first one is gone.
     #[cfg_attr(feature = "schema", schema(value_type = Vec<String>))]
     pub also: Vec<ServiceReason>,
-    /// When `may_play` changes by itself: the end of the license, or of all reasons. Null if it does not.
+    /// When `may_play` changes automatically: at the end of the license, or when all reasons have ended. Null if it
+    /// does not.
     pub until: Option<Timestamp>,
     /// What the customer can do about `reason`: `enter_code`, `renew`, `wait` or `contact_support`. Later versions may add more.
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub action: Option<CustomerAction>,
-    /// The number that the customer tells support, if automation took the service.
+    /// The case number that the customer quotes to support, if automation blocked the service.
     pub case: Option<CaseNumber>,
 }
 
 /// The key for devices that may play, in counts by reason.
 pub const PLAYS: &str = "plays";
 
-/// Those whose service a ban may concern.
+/// The devices whose service a ban may affect.
 #[derive(Default)]
 pub struct BannedDevices {
     sources: BTreeSet<u32>,
@@ -49,7 +50,7 @@ pub struct BannedDevices {
 }
 
 impl Service {
-    /// What the terminal is told; none if it may play.
+    /// The notice for the terminal; `None` if it may play.
     #[must_use]
     pub fn notice(&self) -> Option<ServiceNotice> {
         Some(ServiceNotice {
@@ -73,7 +74,8 @@ impl Projector {
         banned
     }
 
-    /// Adds the devices in `slots` to `counts`, by the reason why they may not play. Of most it reads only the row.
+    /// Adds the devices in `slots` to `counts`, by the reason why they may not play. For most devices it reads only the
+    /// row.
     pub fn count_service(
         &self,
         slots: Range<Slot>,
@@ -103,14 +105,14 @@ impl Projector {
             .then(|| device.service().notice())?
     }
 
-    /// Those of these devices that have no active license. It reads only their rows.
+    /// The devices among `slots` that have no active license. Reads only their rows.
     #[must_use]
     pub fn without_active_license(&self, slots: impl Iterator<Item = Slot>) -> BTreeSet<Slot> {
         slots.filter(|slot| self.state.rows.get(*slot).is_some_and(|row| !row.has(marks::LICENSED))).collect()
     }
 }
 
-/// One reason, with its end (zero is none) and its cause.
+/// One reason that blocks service, with its end (zero means never) and its cause.
 struct Obstacle<'a> {
     reason: ServiceReason,
     until: Timestamp,
@@ -149,7 +151,8 @@ impl<'a> DeviceView<'a> {
         }
     }
 
-    /// In the order in which they must go: a banned device cannot redeem a code, and a restricted one gets no token.
+    /// In the order in which they must be resolved: a banned device cannot redeem a code, and a restricted one gets no
+    /// token.
     fn obstacles(&self) -> Vec<Obstacle<'a>> {
         let lasting = |reason| Obstacle { reason, until: Timestamp::ZERO, cause: None };
         let ordered = |reason, order: Option<u32>| match order.and_then(|at| self.state.operations.get(at)) {

@@ -1,8 +1,8 @@
-//! Finds names in spite of typing errors: how many the words may have.
+//! Fuzzy name matching, and the number of typos that it tolerates.
 
 use crate::text::typing_errors::TypedWord;
 
-/// Letters that search words need for one tolerated error, and for two.
+/// The minimum lengths of search words for one and for two tolerated typos.
 const LETTERS_FOR_ONE: usize = 4;
 const LETTERS_FOR_TWO: usize = 8;
 
@@ -23,7 +23,7 @@ impl FuzzyWords {
         }
     }
 
-    /// The errors between the words and the most similar part of a name; none if there are too many.
+    /// The edit distance between the words and the most similar part of a name; `None` if it is too large.
     pub(crate) fn errors_in(&mut self, name: &str) -> Option<u8> {
         // Nothing needs to be compared if too many letters are missing.
         if name.len() + usize::from(self.errors_max()) < self.0.len() {
