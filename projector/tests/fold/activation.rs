@@ -60,7 +60,7 @@ fn rule_16_the_owner_of_a_license_presents_its_code_again_and_nothing_is_consume
 fn the_code_of_its_own_license_is_too_fast_after_a_few_and_costs_nothing() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
-    // Answers that were lost count as much as those that arrived.
+    // Lost replies count the same as delivered ones.
     for _ in 0..REACTIVATIONS_MAX {
         let event = terminal.activation(&world, Some(code(1)));
         granted(world.tell(event));
@@ -77,8 +77,8 @@ fn the_code_of_its_own_license_is_too_fast_after_a_few_and_costs_nothing() {
     assert_eq!(world.flags(), []);
 }
 
-/// Who sold the box holds its secrets and its code: without a limit he would push the honest epoch out of those that
-/// are kept, and nothing would tell the two apart.
+/// The seller of a terminal has its secrets and its code. Without a limit, the seller could evict the legitimate epoch
+/// from the retained ones, and the two terminals could no longer be distinguished.
 #[test]
 fn a_copy_with_the_code_cannot_replace_the_honest_epoch_and_is_flagged_as_a_clone() {
     let mut world = World::new();
@@ -92,7 +92,7 @@ fn a_copy_with_the_code_cannot_replace_the_honest_epoch_and_is_flagged_as_a_clon
     assert_eq!(world.tell(event), Outcome::Refused(RejectionReason::RateExceeded));
     honest.resume(&mut world);
     assert_eq!(honest.beat(&mut world), COMMITTED, "the owner takes its session back");
-    // A first time may be flash that lies; the thief who does it again is told.
+    // The first occurrence may be a lost flash write; a thief who repeats it is detected.
     world.wait(REKEY_REST_MILLIS);
     thief.activate(&mut world, code(1));
     assert_eq!(thief.beat(&mut world), COMMITTED);
@@ -326,7 +326,7 @@ fn rule_20_a_lease_is_renewed_by_verdicts_long_before_it_ends_and_counts_up() {
     assert_eq!(leases, [2, 3, 4, 5, 6, 7, 8, 9], "an eighth of 72 hours is nine hours");
 }
 
-/// What a resume brings, and the terminal that took it in; it does not speak under its epoch yet.
+/// The result of a resume, and the terminal that has received it but not yet used its new epoch.
 fn resumed(world: &mut World, terminal: &mut Terminal) -> (Option<u32>, Terminal) {
     let event = terminal.resumption(world);
     let Outcome::Resumed(grant) = world.tell(event) else { panic!("the resume is granted") };

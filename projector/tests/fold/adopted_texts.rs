@@ -1,9 +1,9 @@
-//! Scenarios and policies that a log may hold. Nodes read them again at every start, so each later version must read
-//! them, and the same from them.
+//! Golden tests for scenario and policy texts that a log may contain. Nodes parse them again at every start, so each
+//! later version must accept them and give them the same meaning.
 //!
-//! `adopted/*/NAME.toml` is a text as people write it, and `NAME.json` says what it means. A log holds scenarios in their
-//! canonical form, `NAME.logged.toml`. `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p projector adopted` writes the files that are
-//! missing and never touches one that is there.
+//! `adopted/*/NAME.toml` is a text as an operator writes it, and `NAME.json` is its parsed meaning. A log stores
+//! scenarios in their canonical form, `NAME.logged.toml`. `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p projector
+//! adopted` writes missing files and never changes an existing one.
 
 #![allow(clippy::disallowed_methods, reason = "a test that keeps texts; the library touches no file")]
 
@@ -14,7 +14,7 @@ use projector::signal::{self, Field};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// The texts that people wrote, with their paths.
+/// The source texts, with their paths.
 fn written(what: &str) -> Vec<(PathBuf, String)> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/adopted").join(what);
     let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
@@ -28,7 +28,7 @@ fn written(what: &str) -> Vec<(PathBuf, String)> {
     texts
 }
 
-/// The text of a file. If it is missing and writing was asked for, it is written first.
+/// Reads a golden file. If it is missing and `MUSTER_WRITE_GOLDEN` is set, it is written first.
 fn kept(path: &Path, today: impl Fn() -> String) -> String {
     if !path.exists() && std::env::var_os("MUSTER_WRITE_GOLDEN").is_some() {
         std::fs::write(path, today()).unwrap();
@@ -99,7 +99,7 @@ fn of_policy(policy: &Policy) -> Value {
             "interval_ms": rung.interval_ms,
         })
     };
-    // `all` means those of later versions too.
+    // `all` includes kinds added in later versions.
     let flags = match policy.flags == FlagKind::ALL {
         true => json!("all"),
         false => policy.flags.iter().map(|kind| kind.as_str()).collect(),
@@ -141,7 +141,7 @@ fn every_version_reads_the_same_policies_from_an_adopted_text() {
     }
 }
 
-/// The numbers are not the limits' names, so that nobody lowers a limit.
+/// The test uses literals instead of the limits' constants, so that lowering a limit fails it.
 #[test]
 fn every_version_reads_as_many_rules_and_as_long_texts_as_the_first_one() {
     let one = |at: usize, filler: usize| {
@@ -153,7 +153,7 @@ fn every_version_reads_as_many_rules_and_as_long_texts_as_the_first_one() {
             "x".repeat(filler)
         )
     };
-    // An empty line stands between two scenarios.
+    // An empty line separates two scenarios.
     let filler = 49_152 / 64 - 1 - ScenarioSet::read_adopted(&one(0, 0)).unwrap().text().len();
     let scenarios: String = (0..64).map(|at| one(at, filler + usize::from(at == 0))).collect();
     let scenarios = ScenarioSet::read_adopted(&scenarios).unwrap();

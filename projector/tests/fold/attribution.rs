@@ -1,5 +1,5 @@
-//! Who is blamed: sources for what they send, records and lots for what they report, devices only for what they
-//! proved (protocol.md rules 3, 16 and 25).
+//! Attribution of flags: sources are flagged for what they send, records and lots for what they report, and devices
+//! only for authenticated messages (protocol.md rules 3, 16 and 25).
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{HOUR, LOT, World, record_digest, source};

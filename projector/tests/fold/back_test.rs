@@ -1,5 +1,5 @@
-//! A log judged again from what its entries gave: by what was in force it comes out as it was, and by other rules as a live
-//! fold would have judged.
+//! Back-tests from the notes of a log. The original rules must reproduce the original result, and other rules must give
+//! the same result as a live projector would.
 
 use crate::bans::obey;
 use crate::challenges::{MINUTE, after_a_challenge, asking_before, both_speak, lose_a_challenge};
@@ -22,7 +22,7 @@ use projector::scenario::{
 use projector::view::FlagSubject;
 use projector::{Outcome, Projector};
 
-/// Folds the log once more for what its entries give, and judges that.
+/// Replays the log to collect its notes, and back-tests the rules on them.
 fn tried(world: &World, instead: TrialRules) -> BackTestReport {
     let (mut fold, mut test) = (Projector::new().keeping_signals(), BackTest::new(instead));
     let mut fleet = FleetWatch::default();
@@ -49,7 +49,7 @@ fn adopt(world: &mut World, text: &str) {
     world.accept(PoliciesAdopted { text: text.to_owned(), by, reason });
 }
 
-/// Two speak as one; the leader orders what follows.
+/// Two terminals use one identity; the leader issues the resulting commands.
 fn be_cloned(world: &mut World, terminal: &mut Terminal) {
     let mut copy = terminal.clone();
     let _ = terminal.beat(world);
@@ -188,7 +188,7 @@ fn the_breaker_of_a_back_test_knows_how_large_the_fleet_is() {
     fleet[..13].iter_mut().for_each(|terminal| be_cloned(&mut world, terminal));
     assert_eq!(world.fold.fleet().devices, 1299);
     let report = tried(&world, policies(&clones("{ restrict = \"1d\" }")));
-    // One in a hundred: twelve; the thirteenth waits.
+    // The limit is one percent, which is twelve; the thirteenth waits.
     assert_eq!(report.reactions.steps[&OperationKind::Restrict].would, 12, "{:#?}", report.reactions);
     assert_eq!((report.reactions.held_most, report.reactions.stopped.would), (1, 1));
     let lot = format!(
@@ -250,7 +250,7 @@ fn what_people_answered_banned_and_let_in_comes_out_as_it_was() {
 fn a_challenge_gets_the_answer_that_it_got_in_the_log_however_late() {
     let restrict = "{ restrict = \"24h\" }";
     let (mut world, mut honest) = asking_before(restrict, ANSWERS_CHALLENGES);
-    // A copy speaks once and is silent from then on.
+    // A copy sends one heartbeat and is silent from then on.
     let _ = crate::challenges::be_cloned(&mut world, &mut honest);
     let _ = world.obey_wants();
     honest.rekey(&mut world);

@@ -1,4 +1,4 @@
-//! Sources that are shut out of NATS.
+//! Bans of NATS users (sources).
 
 use crate::terminal::Terminal;
 use crate::world::{HOUR, World, device, source};
@@ -71,7 +71,7 @@ fn unban(source: &str) -> SourceUnbanned {
     SourceUnbanned { source: source.parse().unwrap(), by: "ada".into(), reason: "it was found".into() }
 }
 
-/// What the leader does with what policy wants.
+/// Issues the actions that policies request, as the leader does.
 pub(crate) fn obey(world: &mut World) -> Vec<Outcome> {
     let order = |WantBan { source, cause, until }| SourceBanned { source, until, cause };
     let wanted: Vec<_> = world.fold.wanted_bans().into_iter().map(order).collect();
@@ -152,7 +152,7 @@ fn a_source_is_banned_once_for_a_finding_however_its_policy_is_renamed() {
     assert_eq!((world.flags(), obey(&mut world)), (vec![], vec![]));
 }
 
-/// The policy about noisy sources that comes with muster: people are told, and ten minutes later the source is banned.
+/// The shipped policy for noisy sources: it notifies operators, and bans the source ten minutes later.
 fn with_shipped_policies() -> World {
     let mut world = World::new();
     adopt(&mut world, projector::policy::SHIPPED);

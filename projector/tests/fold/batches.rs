@@ -1,4 +1,4 @@
-//! Batches: once each, whole or not at all, and readable or the node halts.
+//! Batches are applied once and atomically, and an unreadable batch halts the node.
 
 use crate::terminal::Terminal;
 use crate::world::{HOUR, World, code};

@@ -1,4 +1,4 @@
-//! A wrong rule goes on for days, and nobody looks.
+//! The circuit breaker, when a faulty rule runs unnoticed for days.
 
 use crate::terminal::Terminal;
 use crate::world::{DAY, HOUR, World, device};
@@ -6,7 +6,7 @@ use events::vocabulary::{BreakerReset, HeldStepAllowed};
 use projector::view::{BreakerCount, BreakerPeriod, FlagSubject};
 use projector::{Change, Outcome};
 
-/// Finds every new customer.
+/// Flags every new customer.
 pub(crate) const NEW_CUSTOMERS: &str = "[scenario.new]\nstatus = \"stable\"\non = \"activated\"\nwhere = { first = true }\n\
                                         group_by = \"device\"\ncapacity = 0\nleak_every = \"1d\"\nraises = \"zombie\"\n";
 pub(crate) const RESTRICTS: &str =

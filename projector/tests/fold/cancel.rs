@@ -1,4 +1,4 @@
-//! Licenses that end early, sales that are taken back, and cards that are lost before they were used.
+//! Cancelled licenses, refunded sales, and code cards that are lost before use.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};

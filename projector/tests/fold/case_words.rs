@@ -1,4 +1,4 @@
-//! What a case tells support to do for its customer.
+//! The instructions that a case gives to support.
 
 use crate::challenges::{about, asking_before, be_cloned, both_speak, lose_a_challenge, standing};
 use crate::terminal::Terminal;

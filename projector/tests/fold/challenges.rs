@@ -1,4 +1,4 @@
-//! Who of several terminals with one identity is the customer's, found out by what they can prove.
+//! Challenges, which determine which of several terminals with one identity is the customer's.
 
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, code, source};
@@ -16,7 +16,7 @@ fn factors(factors: &[Factor]) -> Factors {
     factors.iter().copied().collect()
 }
 
-/// A policy that asks about clones first, and then takes these steps.
+/// A policy that challenges clones first, and then takes these steps.
 pub(crate) fn after_a_challenge(name: &str, steps: &str) -> PoliciesAdopted {
     let challenge = "{ challenge = [\"otp\", \"signature\"], within = \"15m\" }";
     let text =
@@ -24,7 +24,7 @@ pub(crate) fn after_a_challenge(name: &str, steps: &str) -> PoliciesAdopted {
     PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() }
 }
 
-/// A cluster that asks before it restricts, and a terminal whose agent answers.
+/// A cluster that challenges before it restricts, and a terminal whose agent supports challenges.
 fn asking(abilities: u8) -> (World, Terminal) {
     asking_before(AFTER_CHALLENGE, abilities)
 }
@@ -47,7 +47,7 @@ pub(crate) fn about(terminal: &Terminal) -> FlagSubject {
     FlagSubject::Device(terminal.id)
 }
 
-/// A copy of all that lies on flash speaks in turn with the terminal, until both are known.
+/// A full copy of the terminal's flash sends heartbeats in turn with the terminal, until both are detected.
 pub(crate) fn be_cloned(world: &mut World, honest: &mut Terminal) -> Terminal {
     let entropy = honest.entropy + 500_000;
     let mut copy = Terminal { source: source("garage-9"), entropy, ..honest.clone() };
@@ -76,10 +76,10 @@ pub(crate) fn both_speak(world: &mut World, one: &mut Terminal, other: &mut Term
     }
 }
 
-/// A copy is found, and the customer's terminal alone proves itself. What follows was not ordered yet.
+/// A copy is detected, and only the customer's terminal passes the challenge. The next step has not been issued yet.
 #[track_caller]
 pub(crate) fn lose_a_challenge(world: &mut World, honest: &mut Terminal) -> Terminal {
-    // What an earlier copy took from its random generator does not come again.
+    // Do not repeat the random values of an earlier copy.
     honest.entropy += 1_000_000;
     let mut copy = be_cloned(world, honest);
     assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
@@ -215,7 +215,7 @@ fn where_one_proves_it_and_the_other_cannot_be_asked_people_decide_and_what_they
     let seen = copy.resumption(&world);
     assert!(matches!(world.tell(seen), Outcome::Resumed(_)));
     assert_eq!(copy.beat(&mut world), COMMITTED);
-    // A node says it when an agent can do less than before.
+    // A node logs this when an agent reports fewer capabilities than before.
     let told = events::vocabulary::AbilitiesSeen {
         device: copy.id,
         boot: copy.resumption(&world).boot,
@@ -268,7 +268,7 @@ fn a_terminal_that_is_off_has_not_failed_a_challenge_and_is_asked_when_it_is_bac
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();
-    // The customer sleeps; the copy holds all secrets and answers.
+    // The customer's terminal is off; the copy has all secrets and answers.
     assert_eq!(copy.beat(&mut world), COMMITTED);
     copy.rekey(&mut world);
     assert_eq!(copy.beat(&mut world), COMMITTED);
@@ -293,7 +293,7 @@ fn a_terminal_cannot_answer_for_another_one_with_the_same_identity() {
     both_speak(&mut world, &mut honest, &mut copy, 1);
     copy.rekey(&mut world);
     assert_ne!(asks(&world, &honest), Factors::NONE, "what the copy proves it proves for itself");
-    // Another start of the copy, which nobody was granted anything for.
+    // The copy starts again, with a boot for which no session was granted.
     let mut third = Terminal { entropy: copy.entropy + 9_000, boot: 4_242, ..copy.clone() };
     let unknown = third.activation(&world, None);
     assert_eq!(
@@ -355,7 +355,7 @@ fn a_late_equal_proof_of_the_other_terminal_reopens_the_decision() {
     let mut copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();
     both_speak(&mut world, &mut honest, &mut copy, 2);
-    // The copy is believed, since the power of the customer's terminal failed just now.
+    // The copy is trusted, because the customer's terminal has just lost power.
     copy.rekey(&mut world);
     assert_eq!(copy.beat(&mut world), COMMITTED);
     world.wait(15 * MINUTE);

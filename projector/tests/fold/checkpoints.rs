@@ -1,4 +1,5 @@
-//! Signed heads of the log: the projector keeps the last ones and has each compared, whatever it says.
+//! Signed checkpoints of the log: the projector keeps the latest ones, and has the node verify each, whatever its
+//! contents.
 
 use crate::world::{CLUSTER, INTERVAL, World};
 use events::vocabulary::{CheckpointSigned, ClusterCreated};

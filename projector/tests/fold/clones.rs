@@ -1,4 +1,5 @@
-//! Copies: how two holders of one secret are told from one legitimate terminal (protocol.md rules 2 and 4).
+//! Clone detection: distinguishing two terminals that share a secret from one legitimate terminal (protocol.md rules 2
+//! and 4).
 
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, source};
@@ -137,7 +138,8 @@ fn a_case_that_is_shown_needs_no_more_evidence_until_somebody_closes_it() {
     assert_eq!(world.effects.iter().filter(raised).count(), 1, "people hear of it once");
 }
 
-/// The copy takes the session away by a re-key, the honest one takes it back by a resume: a fork.
+/// The copy takes over the session with a re-key, and the legitimate terminal takes it back with a resume, which is a
+/// fork.
 #[track_caller]
 fn rekey_and_take_back(
     world: &mut World,
@@ -199,7 +201,7 @@ fn a_root_that_follows_a_restore_never_counts_although_the_device_had_never_re_k
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
-    // Flash that lies takes it back to before the re-key.
+    // A lost flash write reverts the terminal to its state before the re-key.
     let mut lying_flash = Terminal { entropy: 40_000, ..terminal.clone() };
     rekey_and_take_back(&mut world, &mut terminal, &mut lying_flash);
     world.wait(HOUR);

@@ -1,4 +1,4 @@
-//! Rules that compare: with the size of the group, with other signals, with local time, and with the parts of before.
+//! Rules that compare a signal with the group size, other signals, local time, or earlier hardware components.
 
 use crate::scenarios::guarded;
 use crate::terminal::{COMMITTED, Terminal};
@@ -49,7 +49,7 @@ fn boots(world: &mut World, terminal: &mut Terminal) {
     assert_eq!(terminal.beat(world), COMMITTED);
 }
 
-/// Terminals behind one address. The first `forgetful` ones will go on from before their last boot.
+/// Terminals behind one address. The first `forgetful` ones will resume from the state before their last boot.
 fn place(world: &mut World, units: std::ops::Range<u32>, network: u8, forgetful: usize) -> Vec<Terminal> {
     let one = |(number, unit)| {
         let mut terminal = Terminal::alive(world, unit);
@@ -92,7 +92,7 @@ fn a_place_that_gets_another_address_takes_its_size_along() {
     let mut world = guarded();
     let mut hotel = place(&mut world, 1..21, 1, 4);
     world.wait(8 * DAY);
-    // Those that forgot a write arrive first.
+    // The terminals that lost a write arrive first.
     for terminal in &mut hotel {
         connects(&mut world, terminal, 2);
         boots(&mut world, terminal);

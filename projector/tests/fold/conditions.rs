@@ -1,4 +1,4 @@
-//! A write that names what its sender read is declined if somebody changed that meanwhile.
+//! Conditional writes: a write is declined if the data that its sender read has changed since.
 
 use crate::terminal::Terminal;
 use crate::world::{DAY, World};

@@ -1,4 +1,4 @@
-//! After a person decided for somebody, automation takes nothing from them for an hour.
+//! After an operator's decision in favor of a subject, automation does not restrict it for an hour.
 
 use crate::bans::obey;
 use crate::terminal::Terminal;
@@ -16,7 +16,7 @@ fn with_policy(flag: &str, ladder: &str) -> World {
     world
 }
 
-/// Two speak as one.
+/// Two terminals use one identity.
 fn be_cloned(world: &mut World, terminal: &mut Terminal) -> FlagSubject {
     let mut copy = terminal.clone();
     let _ = terminal.beat(world);
@@ -25,7 +25,7 @@ fn be_cloned(world: &mut World, terminal: &mut Terminal) -> FlagSubject {
     FlagSubject::Device(terminal.id)
 }
 
-/// A finding right after the decision leads to a restriction an hour later.
+/// A flag right after the decision leads to a restriction an hour later.
 #[track_caller]
 fn is_left_alone(mut world: World, mut terminal: Terminal, decision: impl Into<Event>) {
     world.accept(decision);

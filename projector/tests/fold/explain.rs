@@ -1,4 +1,4 @@
-//! Why a device stands as it does, told to a person.
+//! Explanations of a device's state for operators.
 
 use crate::breaker::{NEW_CUSTOMERS, RESTRICTS};
 use crate::challenges::{MINUTE, asking_before, be_cloned};
@@ -139,7 +139,7 @@ fn a_suspect_device_is_explained_by_what_made_it_suspect() {
     says(&world, &terminal, "kim cleared that flag");
 }
 
-/// A new customer whom this rule finds and a policy restricts.
+/// A new customer whom this rule flags and a policy restricts.
 fn restricted_by(rule: &str, abilities: u8) -> (World, Terminal) {
     let mut world = World::new();
     world.adopt(rule, RESTRICTS);

@@ -151,7 +151,7 @@ fn rule_19_secrets_wrapped_anew_take_the_place_of_the_old_and_nothing_else_chang
     assert_eq!(world.fold.lot(&LOT).unwrap().tamper_key, anew(10));
     let under = world.fold.freeze().wrapped_under();
     assert_eq!(under.device, [(2, 2)].into());
-    // The factory's word comes again, wrapped under the key that it was wrapped under then.
+    // The same import arrives again, wrapped under the same key as before.
     assert_eq!(world.tell(device(1)), Outcome::Duplicate);
     assert_eq!(world.fold.device(slot).unwrap().pre_shared_key(), anew(9));
 }

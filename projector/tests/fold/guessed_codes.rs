@@ -1,4 +1,5 @@
-//! Refused codes: cards that exist are no guesses, a device that guesses waits, and paying terminals keep their connection.
+//! Refused codes: existing codes do not count as guesses, a guessing device must wait, and licensed terminals keep
+//! their connection.
 
 use crate::bans::obey;
 use crate::terminal::Terminal;
@@ -42,7 +43,7 @@ fn try_void_card(world: &mut World, device: DeviceId, card: u32, count: u32) {
     }
 }
 
-/// Three tills pay, twenty customers type one voided card each, and a quarter of an hour passes.
+/// Three checkout terminals have licenses, twenty customers each enter one voided code, and 15 minutes pass.
 fn sell_misprinted_cards(world: &mut World) {
     (1..=3).for_each(|unit| drop(Terminal::alive(world, unit)));
     for unit in 100..120 {

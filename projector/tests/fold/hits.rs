@@ -1,4 +1,4 @@
-//! Whom each step for a finding hits.
+//! The terminals that each step for a flag affects.
 
 use crate::bans::obey;
 use crate::challenges::{asking_before, lose_a_challenge};
@@ -14,7 +14,7 @@ fn steps(world: &World) -> Vec<String> {
     hits.iter().map(|hits| format!("{} {}", hits.step, hits.says)).collect()
 }
 
-/// Three paying tills use a connection on which somebody replays messages.
+/// Three licensed checkout terminals use a connection on which an attacker replays messages.
 fn shop(level: u16, ladder: &str) -> (World, Vec<Terminal>) {
     let mut world = World::of_level(level);
     world.adopt(

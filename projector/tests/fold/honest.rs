@@ -1,5 +1,5 @@
-//! Legitimate terminals under every kind of trouble are never flagged and never locked out; two holders of one secret are
-//! always found (protocol.md, "Honest cases that must stay honest").
+//! Property tests: legitimate terminals are never flagged or locked out under any fault, and two terminals that share a
+//! secret are always detected (see the legitimate cases in protocol.md).
 
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, source};
@@ -10,7 +10,7 @@ use projector::view::FlagSubject;
 use projector::{HeardHeader, Judgement, Outcome};
 use proptest::prelude::*;
 
-/// What can happen to a terminal and its messages.
+/// A fault that can affect a terminal or its messages.
 #[derive(Clone, Debug)]
 enum Trouble {
     Beat,
@@ -23,13 +23,13 @@ enum Trouble {
     ResumeLost,
     /// The request arrives long after the terminal gave up on it.
     ResumeHeldBack,
-    /// A directive demands a fresh root, and the terminal takes it.
+    /// A directive demands a re-key, and the terminal performs it.
     RekeyDemanded,
     /// The same, and the answer is lost.
     RekeyLost,
-    /// Something that was on the wire before arrives once more.
+    /// An earlier message arrives again.
     Duplicate(prop::sample::Index),
-    /// What was written since the last boot is gone, though the disk said it was safe.
+    /// Writes since the last boot are lost, although the disk acknowledged them.
     FlashLies,
     Wait(u64),
 }
@@ -55,7 +55,7 @@ struct Life {
     /// The state on disk before the last write.
     before: Terminal,
     unanswered: Option<(u32, u32)>,
-    /// Everything that was ever on the wire.
+    /// Every message that was ever sent.
     wire: Vec<Event>,
 }
 
@@ -99,7 +99,7 @@ impl Life {
         }
     }
 
-    /// An agent retries what is unanswered before it goes on, and resumes or re-keys when it is told to.
+    /// An agent retries an unanswered message before it continues, and resumes or re-keys when told to.
     fn beat(&mut self, world: &mut World, verdict_arrives: bool) {
         let before = (self.terminal.acked, self.terminal.seen);
         let (sequence, digest) = self.unanswered.take().unwrap_or_else(|| {
@@ -142,7 +142,7 @@ impl Life {
         self.terminal.rekey(world);
     }
 
-    /// A node judges a duplicate as anything else; what the log gets of it is what a node would propose.
+    /// A node evaluates a duplicate like any other message, and the log gets only what a node would propose.
     fn duplicate(&mut self, world: &mut World, index: &prop::sample::Index) {
         if self.wire.is_empty() {
             return;
@@ -157,7 +157,7 @@ impl Life {
     }
 }
 
-/// One at a time, as a person would who waits for the outcome.
+/// One command at a time, like an operator who waits for the outcome.
 fn demand_rekey(world: &mut World, device: DeviceId) {
     let _ = world.by_hand(OperationKind::Rekey, device, "rotation");
 }
@@ -223,7 +223,7 @@ proptest! {
     }
 }
 
-/// Left alone, the terminal gets back to committed heartbeats by itself.
+/// Whether the terminal recovers to committed heartbeats without intervention.
 fn is_alive(world: &mut World, mut terminal: Terminal) -> bool {
     if terminal.resume(world) && terminal.beat(world) == COMMITTED {
         return true;

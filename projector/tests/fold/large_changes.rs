@@ -1,4 +1,4 @@
-//! Writes that hit many terminals: what they say first, who must confirm them, and what an undo gives back.
+//! Bulk changes: their impact preview, who must confirm them, and what an undo restores.
 
 use crate::breaker::{NEW_CUSTOMERS, RESTRICTS};
 use crate::terminal::Terminal;
@@ -15,7 +15,7 @@ use projector::{Decline, Outcome};
 
 pub(crate) const WAITS: Outcome = Outcome::Declined(Decline::NeedsSecondPerson);
 
-/// Of a person who may hit ten alone.
+/// The guard of an operator who may affect ten terminals without a second approver.
 pub(crate) fn guard(author: &str, reason: &str, events: &[Event]) -> WriteGuarded {
     WriteGuarded {
         guarded: events.len().try_into().unwrap(),
@@ -38,7 +38,7 @@ pub(crate) fn ask(world: &mut World, author: &str, reason: &str, events: &[Event
     write(world, guard(author, reason, events), events)
 }
 
-/// By a program without a limit.
+/// Applies the change as a program without a limit.
 pub(crate) fn make(world: &mut World, events: &[Event]) -> LargeChangeView {
     let head = WriteGuarded { alone_max: None, is_person: false, ..guard("shop", "a test", events) };
     assert_eq!(write(world, head, events), Outcome::Accepted);

@@ -1,4 +1,4 @@
-//! Whoever reads what changed since some time misses nothing. Each entry of each story is checked for that.
+//! A client that polls by `changed_at` misses no change. This is checked after every entry of every test.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{CLUSTER, HOUR, INTERVAL, World};
@@ -7,10 +7,10 @@ use events::vocabulary::{ClusterCreated, LevelRaised};
 use projector::Projector;
 use projector::view::LicenseView;
 
-/// So many devices and licenses of a story are watched.
+/// The number of devices and licenses that are watched in each test.
 const WATCHED: usize = 6;
 
-/// What `changed_at` is about, and its value, of the first devices and then of the first licenses.
+/// The data that `changed_at` covers, and its value, for the first devices and then for the first licenses.
 pub(crate) struct Reading([Vec<(String, Option<Timestamp>)>; 2]);
 
 impl Reading {

@@ -1,5 +1,5 @@
-//! What people do to licenses: transfer, renewal, suspension and its end, reissue. Each counts once, however often it
-//! comes, and legitimate terminals stay honest.
+//! License operations: transfer, renewal, suspension, resumption and reissue. Each is idempotent, and causes no false
+//! positives on legitimate terminals.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};
@@ -42,7 +42,7 @@ fn said(world: &World, device: DeviceId, what: &str) -> bool {
     world.fold.story(&device).iter().any(|line| line.what.contains(what))
 }
 
-/// A box with a license, a box without one, and the license's name.
+/// A terminal with a license, a terminal without one, and the license id.
 fn two_boxes(world: &mut World) -> (Terminal, Terminal, LicenseId) {
     let old = Terminal::alive(world, 1);
     let new = Terminal::burned(world, 2);
@@ -74,7 +74,7 @@ fn the_old_box_after_a_transfer_is_neither_a_guesser_nor_flagged_however_often_i
         let event = old.activation(&world, Some(code(1)));
         let Outcome::Refused(reason) = world.tell(event) else { panic!("not refused") };
         assert_eq!(world.fold.judge_code(old.slot, Some(&code(1))), Err(reason), "a node judges the same");
-        // What the admitting node counts, as it counts it.
+        // Count the refusal as the admitting node would.
         world.refuse("home-1", reason, Some(old.id), 1);
     }
     assert_eq!(world.flags(), []);

@@ -24,7 +24,7 @@ fn send_part(world: &mut World, head: WriteGuarded, list: &str, events: &[Event]
     world.commit(&[&[head.into()], events, &[listed]].concat()).remove(0)
 }
 
-/// By a program without a limit.
+/// Applies the part as a program without a limit.
 fn make_part(world: &mut World, list: &str, events: &[Event]) {
     let head = WriteGuarded { alone_max: None, is_person: false, ..guard("shop", "a test", events) };
     assert_eq!(send_part(world, head, list, events), Outcome::Accepted);
@@ -159,7 +159,7 @@ fn state(world: &World, terminals: &[Terminal]) -> Vec<String> {
     (1..).zip(terminals).map(of).collect()
 }
 
-/// One of the things that can be undone, or nothing.
+/// One of the operations that can be undone, or nothing.
 fn step(world: &World, (unit, terminal): (u32, &Terminal), kind: u8) -> Vec<Event> {
     let order = |kind| orders(kind, std::slice::from_ref(terminal));
     match kind {

@@ -1,5 +1,5 @@
-//! The projector, told as stories about a small fleet. After every committed entry the invariants are checked, and at the
-//! end of every story its log is folded again, through a snapshot, to the same digest.
+//! Tests of the projector on a small fleet. The invariants are checked after every committed entry. At the end of each
+//! test, its log is replayed through a snapshot, and must produce the same digest.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
 

@@ -19,7 +19,7 @@ fn report(world: &World, month: u64) -> MonthReport {
     world.fold.trial_copy().month_report(start(month), start(month + 1), start(month + 2))
 }
 
-/// A cluster that finds each terminal which restarts twice, and takes these steps.
+/// A cluster that flags each terminal that restarts twice, and takes these steps.
 fn strict(level: u16, status: &str, ladder: &str) -> World {
     let mut world = World::of_level(level);
     world.adopt(
@@ -79,7 +79,7 @@ fn a_month_counts_verdicts_and_for_how_long_honest_terminals_were_hit() {
     world.wait(4 * HOUR);
     world.accept(FlagConfirmed { flag: right, by: "kim".into(), reason: "seen".into() });
     be_found(&mut world, &mut terminals[2]);
-    // Closing a finding gives nothing back before its time.
+    // Clearing a flag does not end its restriction early.
     let closed = be_found(&mut world, &mut terminals[3]);
     clear(&mut world, closed);
     world.wait(3 * HOUR);

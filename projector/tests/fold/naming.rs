@@ -1,4 +1,4 @@
-//! Labels of units and references of codes: found by them, changed, erased without a trace.
+//! Device labels and code references: lookup, change and complete erasure.
 
 use crate::terminal::Terminal;
 use crate::world::{World, code, device_id};

@@ -1,5 +1,5 @@
-//! Any sequence of events, however senseless, is folded without a panic and keeps the invariants. `World` checks them
-//! after every entry, and folds every log again, through a snapshot, to the same digest.
+//! Property test: any sequence of events, however nonsensical, is applied without a panic and preserves the invariants.
+//! `World` checks them after every entry, and replays every log through a snapshot to the same digest.
 
 use crate::world::{
     LOT, STATION, World, code, codes, device_id, lot, record_digest, source, station, wrapped,
@@ -20,7 +20,7 @@ use events::vocabulary::{
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Raw numbers that an event is made of; small domains, so that events meet.
+/// The raw numbers from which an event is built. Their ranges are small, so that events interact.
 type Raw = [u8; 10];
 
 fn event(world: &World, kind: u8, raw: Raw) -> Event {
@@ -181,7 +181,7 @@ fn row(world: &World, raw: Raw) -> HeartbeatRow {
         epoch_low: if b % 4 > 0 { epoch as u16 } else { c as u16 },
         sequence: if d == 255 { u32::MAX } else { d % 80 },
         digest: e % 3,
-        // Mostly an entry that is there, sometimes anything.
+        // Usually an existing entry, sometimes an arbitrary one.
         seen_low: if h % 4 > 0 {
             world.applied() as u32
         } else {

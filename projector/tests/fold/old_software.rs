@@ -1,4 +1,4 @@
-//! A terminal is copied, and the software of one of the two answers no challenges.
+//! A terminal is cloned, and the software of one of the two does not support challenges.
 
 use crate::challenges::{MINUTE, about, asking_in, asks, be_cloned, both_speak, standing};
 use crate::terminal::{COMMITTED, Terminal};
@@ -12,7 +12,7 @@ use projector::{CaseStanding, CaseView, Change, Effect, Outcome};
 
 const STEPS: &str = "{ restrict = \"24h\", again = \"double\" }";
 
-/// Starts with software that answers no challenges.
+/// Restarts with software that does not support challenges.
 fn fall_back(world: &mut World, terminal: &mut Terminal) {
     (terminal.abilities, terminal.boot) = (0, terminal.random());
     let resume = terminal.resumption(world);
@@ -36,7 +36,7 @@ enum Old {
 }
 
 impl Scene {
-    /// Whoever can answers the challenge.
+    /// Each terminal that supports challenges answers.
     fn new(level: u16, old: Old) -> Scene {
         let abilities = if old == Old::Both { 0 } else { ANSWERS_CHALLENGES };
         let (mut world, mut honest) = asking_in(World::of_level(level), STEPS, abilities);
@@ -55,7 +55,7 @@ impl Scene {
         scene
     }
 
-    /// Time passes, both speak, and the leader orders what is wanted.
+    /// Time passes, both terminals send heartbeats, and the leader issues the requested commands.
     fn pass(&mut self, millis: u64) -> (Legitimacy, Legitimacy) {
         let Scene { world, honest, copy } = self;
         world.wait(millis);

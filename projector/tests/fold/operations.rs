@@ -1,4 +1,4 @@
-//! Policy, orders, directives and their ends (protocol.md rule 12).
+//! Policies, commands, directives and their completion (protocol.md rule 12).
 
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};
 use crate::world::{DAY, HOUR, World, code, order_of, source};

@@ -1,4 +1,4 @@
-//! A step comes up long after its finding ended.
+//! A step becomes due long after the last evidence for its flag.
 
 use crate::bans::obey;
 use crate::breaker::NEW_CUSTOMERS;

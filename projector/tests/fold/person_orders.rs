@@ -1,4 +1,4 @@
-//! A person's order takes the place of what automation did for a while.
+//! An operator's command replaces a temporary automated action.
 
 use crate::challenges::{about, asking_before, lose_a_challenge, standing};
 use crate::terminal::{COMMITTED, Terminal};
@@ -45,7 +45,7 @@ fn a_restriction_lasts_until_a_person_ends_it_once_a_person_ordered_that() {
     let terminal = restricted(&mut world);
     let ordered = world.by_hand(OperationKind::Restrict, terminal.id, "sold on a market");
     assert!(matches!(ordered, Outcome::Ordered { directive: Some(_) }));
-    // Neither its time nor another name of the policy ends it.
+    // Neither the original expiry nor renaming the policy ends it.
     adopt(&mut world, "copies", "{ restrict = \"24h\" }");
     world.wait(40 * DAY);
     assert_eq!((world.legitimacy(terminal.id), world.obey_wants()), (Legitimacy::Restricted, vec![]));

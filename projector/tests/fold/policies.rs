@@ -1,4 +1,4 @@
-//! Policies that the log adopted: their ladders, guards, approvals and simulations.
+//! Adopted policies: escalation steps, guards, approvals and simulation.
 
 use crate::terminal::Terminal;
 use crate::world::{DAY, HOUR, World};
@@ -21,7 +21,7 @@ fn adopt(world: &mut World, ladder: &str) {
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
 }
 
-/// Makes the projector raise `clone` for this terminal; lets the leader order what follows.
+/// Makes the projector raise `clone` for this terminal, and lets the leader issue the resulting commands.
 fn convict(world: &mut World, terminal: &mut Terminal) -> Vec<Outcome> {
     let mut copy = terminal.clone();
     let _ = terminal.beat(world);
@@ -35,7 +35,7 @@ fn about(terminal: &Terminal) -> FlagSubject {
     FlagSubject::Device(terminal.id)
 }
 
-/// Whether people found each finding right.
+/// Whether operators judged each flag to be correct.
 fn judged(world: &World) -> Vec<Option<bool>> {
     world.fold.flags().map(|flag| world.fold.is_right(flag)).collect()
 }
@@ -362,7 +362,7 @@ fn people_see_which_steps_the_breaker_holds_and_let_some_go_and_drop_others() {
     assert_ne!(world.legitimacy(fleet[11].id), Legitimacy::Restricted, "that one was dropped");
 }
 
-/// Trips the breaker, and returns a terminal whose restriction it holds, with the finding.
+/// Trips the circuit breaker, and returns a terminal whose restriction it holds back, with the flag.
 fn held(world: &mut World) -> (Terminal, FlagId) {
     adopt(world, "{ restrict = \"24h\" }");
     world.accept(BreakerTripped { by: "ada".into(), reason: "what is this?".into() });

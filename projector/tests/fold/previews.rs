@@ -1,4 +1,4 @@
-//! What an adoption would lead to at once, compared with what it leads to.
+//! Compares the preview of a rule adoption with its actual effects.
 
 use crate::terminal::Terminal;
 use crate::world::World;
@@ -27,7 +27,7 @@ fn adopt(world: &mut World, text: String) {
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
 }
 
-/// A terminal with a copy, and so with an open finding.
+/// A cloned terminal, which therefore has an open flag.
 fn cloned(world: &mut World, unit: u32) -> DeviceId {
     let mut terminal = Terminal::alive(world, unit);
     let mut copy = terminal.clone();

@@ -1,4 +1,4 @@
-//! After a terminal proved that it is the owner's, each step against its identity hits the other one alone.
+//! Once a terminal has proven that it is the owner's, steps against its identity affect only the other terminal.
 
 use crate::challenges::{MINUTE, about, asking_before, be_cloned, both_speak, lose_a_challenge, standing};
 use crate::terminal::{COMMITTED, Terminal};

@@ -11,7 +11,7 @@ const BANS: &str = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ b
 #[test]
 fn a_node_that_goes_on_from_a_snapshot_of_level_10_has_the_state_of_one_that_folded_the_log() {
     let mut world = World::of_level(10);
-    // More licenses than are hashed as one part.
+    // More licenses than fit into one hashed chunk.
     (0..70).for_each(|unit| drop(Terminal::alive(&mut world, unit)));
     let (snapshot, entries, digest) = (world.fold.to_snapshot(), world.log.len(), world.fold.digest());
     assert_eq!(snapshot_level(&snapshot), Some(10), "the release can still read it");

@@ -206,7 +206,7 @@ fn rule_4_a_fork_alone_makes_suspect_and_a_day_of_silence_heals_it() {
 
 #[test]
 fn rule_4_suspicion_ends_a_day_after_the_last_fork_however_many_there_were() {
-    // The state counts hours for charts and keeps times of entries. That takes room in an idle cluster, too.
+    // The state keeps hourly chart counts and entry times, which use space even in an idle cluster.
     let (mut world, mut idle) = (World::new(), World::new());
     (0..48).for_each(|_| [&mut world, &mut idle].into_iter().for_each(|world| world.wait(HOUR)));
     let mut terminal = Terminal::alive(&mut world, 1);

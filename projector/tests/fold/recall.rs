@@ -1,5 +1,5 @@
-//! A license that goes takes its token with it: the device before deletes it with its next verdict, and the log says until when
-//! one that hears none can go on.
+//! When a device loses its license, its token is recalled. The device deletes the token on its next verdict, and the
+//! log records how long an offline device can keep using it.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, plan};

@@ -1,4 +1,4 @@
-//! People rename, change and remove policies while their steps are running.
+//! Operators rename, change and remove policies while their steps are running.
 
 use crate::terminal::Terminal;
 use crate::world::{DAY, HOUR, World};
@@ -12,7 +12,7 @@ fn adopt(world: &mut World, name: &str, ladder: &str) {
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
 }
 
-/// A terminal with a copy, whose finding led to the ladder's first step.
+/// A cloned terminal whose flag has triggered the policy's first step.
 fn convicted(world: &mut World) -> Terminal {
     let mut terminal = Terminal::alive(world, 1);
     let mut copy = terminal.clone();

@@ -1,4 +1,5 @@
-//! A customer whose terminal is copied more than once is asked again each time, and loses nothing to the next copy.
+//! A terminal that is cloned repeatedly is challenged each time, and its customer loses nothing because of the next
+//! copy.
 
 use crate::challenges::{
     MINUTE, about, after_a_challenge, asking_before, asks, be_cloned, both_speak, lose_a_challenge, standing,

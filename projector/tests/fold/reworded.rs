@@ -1,4 +1,4 @@
-//! People change rules in ways that change nothing of what was counted.
+//! Rule changes that must preserve existing counts.
 
 use crate::bans::obey;
 use crate::world::{HOUR, World};

@@ -1,5 +1,5 @@
-//! Whatever several terminals with one identity, people and time do in whichever order: the invariants hold, and the
-//! license's code brings its buyer back, unless people revoked the device.
+//! Property test: for any interleaving of cloned terminals, operator actions and time, the invariants are preserved,
+//! and the license's code restores the buyer's service unless an operator revoked the device.
 
 use crate::challenges::{MINUTE, about, after_a_challenge, standing};
 use crate::terminal::Terminal;
@@ -36,7 +36,7 @@ fn act(world: &mut World, holders: &mut [Terminal; 3], what: u8, who: usize, how
         4..=5 => drop(holders[who].resume(world)),
         6 => drop(begin_root(world, &mut holders[who], None)),
         7 => {
-            // Whoever is copied, the copy knows all that lies on flash.
+            // Whichever terminal is cloned, the copy gets its entire flash contents.
             let (from, entropy) = (holders[0].clone(), holders[who].entropy + 10_000_000);
             holders[who] = Terminal { source: source("garage-9"), entropy, ..from };
         }

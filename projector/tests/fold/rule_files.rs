@@ -1,4 +1,4 @@
-//! Mistakes in files of scenarios and cases: each is refused with its line, what was written, and what is allowed.
+//! Errors in scenario and test case files: each is reported with its line, the value found, and the allowed values.
 
 use events::ids::DeviceId;
 use projector::RuleError;
@@ -18,7 +18,7 @@ fn refused(text: &str, line: usize, says: &[&str]) {
     is_said(&ScenarioSet::read(text).unwrap_err(), line, says);
 }
 
-/// The good scenario with another line in place of one.
+/// The valid scenario with one line replaced.
 fn with(from: &str, to: &str) -> String {
     assert!(GOOD.contains(from), "{from}");
     GOOD.replace(from, to)

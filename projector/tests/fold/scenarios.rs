@@ -1,4 +1,5 @@
-//! Scenarios over a log: what they find, whom they accuse, and that nothing judges before the first adoption.
+//! Scenarios applied to a log: what they detect, which subjects they flag, and that none runs before the first
+//! adoption.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, code, device_id, source};
@@ -22,7 +23,7 @@ fn of_source(name: &str) -> FlagSubject {
     FlagSubject::Source(source(name))
 }
 
-/// A world that judges by what is shipped.
+/// A world that uses the shipped rules.
 pub(crate) fn guarded() -> World {
     let mut world = World::new();
     assert_eq!(adopt(&mut world, &shipped().text()), Outcome::Accepted);
@@ -221,7 +222,7 @@ fn a_terminal_that_alternates_between_two_regions_is_flagged_and_one_that_leaves
     let mut world = guarded();
     let mut fleet: Vec<_> = (1..6).map(|unit| Terminal::alive(&mut world, unit)).collect();
     fleet.iter_mut().for_each(|terminal| speaks_from(terminal, &mut world, "eu.gate"));
-    // The region dies and comes back, again and again: all of its terminals move together.
+    // The region fails and recovers repeatedly, so all of its terminals move together.
     for _ in 0..4 {
         for region in ["us.gate", "eu.gate"] {
             world.wait(HOUR / 2);

@@ -1,4 +1,5 @@
-//! The scenarios that come with muster: each finds what its cases say, and leaves the honest alone.
+//! The shipped scenarios: each detects what its test cases specify, and raises no false positives on the legitimate
+//! cases.
 
 use projector::scenario::{SHIPPED, ScenarioSet, cases, shipped};
 use projector::view::FlagView;
@@ -18,7 +19,7 @@ fn every_file_in_the_folder_is_shipped() {
     assert_eq!(files.count(), 2 * SHIPPED.len());
 }
 
-/// Judged by all scenarios together: what one file calls honest no other may accuse.
+/// Runs all scenarios together: a case that one file lists as legitimate must not be flagged by another.
 #[test]
 fn each_shipped_scenario_finds_what_its_cases_say_and_leaves_the_honest_alone() {
     let set = shipped();

@@ -6,7 +6,8 @@ use crate::world::{World, code};
 use events::vocabulary::ScenariosAdopted;
 use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
 
-/// After how many minutes without a heartbeat a terminal is found, in a fleet whose spread may be 20 minutes.
+/// The minutes without a heartbeat after which a terminal is flagged, in a fleet that may spread logins over 20
+/// minutes.
 fn found_after(level: u16, abilities: u8) -> u64 {
     let mut world = World::of_level(level);
     let rule = "[scenario.never-used]\non = \"silent\"\nwhere = { minutes = \"<1440\" }\ngroup_by = \"device\"\n\

@@ -1,4 +1,4 @@
-//! Machines that play other terminals are found by their address, also if they play only a few.
+//! Machines that impersonate terminals are detected by their address, even if they impersonate only a few.
 
 use crate::scenarios::guarded;
 use crate::terminal::{COMMITTED, Terminal};
@@ -37,7 +37,7 @@ fn two_old_copies_name_their_machine_and_a_shop_that_moves_is_left_alone() {
     let mut shop: Vec<_> = (1..9).map(|unit| copied(&mut world, unit, [1; 8])).collect();
     let copies: Vec<_> = (20..22).map(|unit| copied(&mut world, unit, [unit as u8; 8]).1).collect();
     world.wait(WEEK);
-    // The first one forgot its last boot.
+    // The first terminal has lost the writes of its last boot.
     shop[0].0 = shop[0].1.clone();
     for (terminal, _) in &mut shop {
         connects(&mut world, terminal, [2; 8]);

@@ -1,5 +1,5 @@
-//! Heartbeats of an outage, which come late, in parts, and perhaps again (protocol.md rule 8): each counts once, and
-//! nothing else follows from them.
+//! Spooled heartbeats from an outage arrive late, in parts, and possibly twice (protocol.md rule 8). Each counts once,
+//! and has no other effect.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, source};
@@ -27,7 +27,7 @@ fn bodies(boot_count: u32, numbers: std::ops::RangeInclusive<u32>) -> Vec<Spoole
     numbers.rev().map(|number| made(boot_count, number)).collect()
 }
 
-/// The terminal's next heartbeat, which brings `spooled`.
+/// The terminal's next heartbeat, which carries `spooled`.
 fn bringing(terminal: &mut Terminal, spooled: Vec<SpooledBody>) -> SpoolDrained {
     terminal.sequence += 1;
     terminal.number += 1;
@@ -120,7 +120,7 @@ fn a_row_whose_answer_was_lost_does_not_count_again_when_the_spool_brings_it() {
     for _ in 0..4 {
         assert_eq!(terminal.beat(&mut world), COMMITTED);
     }
-    // Number 5 came as a row; its terminal never heard so.
+    // Number 5 was committed as a row, but its terminal never received the verdict.
     resume_in_boot(&mut terminal, &mut world);
     let event = bringing(&mut terminal, bodies(1, 5..=5));
     assert_eq!(tell(&mut world, event), HeartbeatStatus::Committed);
@@ -160,15 +160,15 @@ fn what_a_dead_epoch_brings_does_not_count_and_comes_again() {
 #[derive(Clone, Debug)]
 enum Day {
     Beat,
-    /// Committed, and the verdict is lost: its epoch is given up.
+    /// Committed, but the verdict is lost, and the terminal abandons the epoch.
     VerdictLost,
     HeartbeatLost,
-    /// So many are made, and nobody is reached.
+    /// The terminal creates this many heartbeats while offline.
     Offline(u32),
     Reboot,
-    /// A boot that reaches nobody.
+    /// A boot while offline.
     OfflineBoot(u32),
-    /// Another node proposes what was on the wire before.
+    /// Another node proposes an earlier message again.
     Duplicate(prop::sample::Index),
 }
 
@@ -283,7 +283,7 @@ proptest! {
             let (heartbeats, _) = counted(&world, &life.terminal);
             prop_assert!(heartbeats <= life.made.len() as u64);
         }
-        // The way is free again: everything that is left comes.
+        // The connection is restored, and the rest of the spool arrives.
         while !life.spool.is_empty() {
             life.beat(&mut world, true, true);
         }

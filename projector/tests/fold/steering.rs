@@ -1,5 +1,5 @@
-//! Rollouts that an operator steers: whom they begin with, when, what a lot of its own does to them, and what people can do
-//! about those that failed.
+//! Operator control of rollouts: the first devices, scheduling, a separate rollout for one lot, and the handling of
+//! failed devices.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::updates::{beat, boots, fleet, rollout, view};
@@ -32,7 +32,7 @@ fn rules(phases: &[(u16, u32)]) -> RolloutRules {
     }
 }
 
-/// For the lot that most terminals are of.
+/// A rollout for the lot that most terminals belong to.
 fn planned(world: &World, n: u8, firmware: u32, phases: &[(u16, u32)], plan: RolloutPlan) -> UpdatePlanned {
     planned_for(world, n, firmware, phases, plan, UpdateScope::Lots(vec![LOT]))
 }
@@ -61,7 +61,7 @@ fn planned_for(
     UpdatePlanned { offer, rules: rules(phases), plan, by: "ada".into(), reason: "fix".into() }
 }
 
-/// Which rollout a heartbeat is told of.
+/// The rollout that the verdict of a heartbeat offers.
 fn told(world: &mut World, terminal: &mut Terminal, condition: u8) -> Option<RolloutId> {
     let directive = beat(world, terminal, condition).directive?;
     assert_eq!(directive.kind, OperationKind::OfferUpdate);
@@ -94,7 +94,7 @@ fn first(devices: &[DeviceId], seconds: u32) -> RolloutPlan {
     RolloutPlan { first: Some(FirstPhase { devices, group: None, seconds }), ..RolloutPlan::default() }
 }
 
-/// Two chosen terminals get the offer. One installs it, and the other one is never heard again.
+/// Two chosen terminals get the offer. One installs it, and the other never connects again.
 fn one_of_two_is_silent(level: u16) -> (World, Terminal) {
     let mut world = World::of_level(level);
     let (mut well, mut broken) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
@@ -185,7 +185,7 @@ fn a_rollout_for_one_lot_takes_that_lot_out_of_the_one_for_the_sku_which_goes_on
     }
 }
 
-/// An agent of 0.1.0 finishes what it took first, and refuses the other meanwhile.
+/// An agent of 0.1.0 finishes the update that it accepted first, and refuses the other meanwhile.
 #[test]
 fn the_failure_of_a_rollout_that_was_aborted_does_not_count_against_the_one_after_it() {
     let mut world = World::new();
@@ -242,7 +242,7 @@ fn chosen_devices_come_first_and_the_fleet_follows_once_they_run_the_new_version
     assert_eq!(declined, Outcome::Declined(Decline::UnknownDevice));
 }
 
-/// Ten terminals, three of them bad: too many to go on, too few results to abort.
+/// Ten terminals, three of which fail: too many to continue, but too few results to abort.
 #[test]
 fn a_stalled_rollout_is_reported_once_and_can_be_retried_and_pushed() {
     let mut world = World::new();
@@ -278,17 +278,17 @@ fn a_stalled_rollout_is_reported_once_and_can_be_retried_and_pushed() {
     assert!(broken.sentence.ends_with("its update to firmware 2 failed"), "{broken:?}");
     assert_eq!((broken.update.unwrap().words, well.update), (failed[0].words.clone(), None));
 
-    // Who paused it knows that it does not go on.
+    // The operator who paused it already knows that it is not progressing.
     world.accept(UpdatePaused { rollout: rollout(1), by: "ada".into(), reason: "look".into() });
     assert_eq!((view(&world, 1).stalled, world.fold.stalled_rollouts()), (None, 0));
 
-    // Somebody made room: those three are told again, and nobody else.
+    // After disk space is freed, only those three get the offer again.
     let retry = UpdateRetried { rollout: rollout(1), attempt: 2, by: "ada".into(), reason: "room".into() };
     world.accept(retry.clone());
     assert_eq!(world.tell(retry), Outcome::Duplicate);
     let retried = view(&world, 1);
     assert_eq!((retried.attempt, retried.offered, retried.stalled), (2, 6, None));
-    // Whoever repeats what was said before changes nothing.
+    // A repeated report from before the retry changes nothing.
     let old = reported(&fleet[0], 1, 1, HOOK_FAILED, "no space on slot B");
     assert!(!world.fold.is_news(&old));
     assert_eq!(world.tell(old), Outcome::Duplicate);

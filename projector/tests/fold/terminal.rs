@@ -1,5 +1,6 @@
-//! A terminal and the node that serves it, as far as the projector can tell them from real ones: what the node admits is
-//! judged from applied state, what the terminal keeps is what an agent keeps. Cloning a terminal copies it whole.
+//! A test double for a terminal and the node that serves it, indistinguishable from real ones for the projector. The
+//! node admits messages based on applied state, and the terminal stores what an agent stores. Cloning the value makes a
+//! full copy of the terminal.
 
 use crate::world::{World, device_id, source, wrapped};
 use events::batch::HeartbeatRow;
@@ -18,7 +19,7 @@ pub(crate) struct Terminal {
     pub id: DeviceId,
     pub slot: Slot,
     pub source: SourceId,
-    /// The epoch that it speaks under; 0 before it activated.
+    /// Its current epoch; 0 before activation.
     pub epoch: Epoch,
     pub sequence: Sequence,
     pub acked: Sequence,
@@ -31,13 +32,13 @@ pub(crate) struct Terminal {
     pub number: u32,
     /// The version that it runs.
     pub firmware: u32,
-    /// What its agent says that it can do; an agent of the first release says nothing.
+    /// The capabilities that its agent reports; an agent of the first release reports none.
     pub abilities: u8,
     /// Salt of everything that a real terminal takes from its random generator.
     pub entropy: u32,
 }
 
-/// What the terminal learns of a heartbeat.
+/// The result of a heartbeat, as the terminal sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Heartbeat {
     Judged(HeartbeatStatus),
@@ -67,7 +68,7 @@ impl Terminal {
         }
     }
 
-    /// Burned, activated with the unit's own code, and heard once.
+    /// Provisioned and activated with the unit's own code, after one heartbeat.
     pub(crate) fn alive(world: &mut World, unit: u32) -> Self {
         let mut terminal = Terminal::burned(world, unit);
         terminal.activate(world, crate::world::code(unit));
@@ -75,8 +76,7 @@ impl Terminal {
         terminal
     }
 
-    /// A licensed terminal against which automation took this step of a policy, for a finding that accuses nobody of being a
-    /// copy.
+    /// A licensed terminal against which automation took this policy step, for a flag that does not indicate cloning.
     #[track_caller]
     pub(crate) fn under(step: &str) -> (World, Self) {
         let mut world = World::new();
@@ -141,7 +141,7 @@ impl Terminal {
         }
     }
 
-    /// A resume with a ticket of now.
+    /// A resume with a fresh ticket.
     pub(crate) fn resumption(&mut self, world: &World) -> SessionResumed {
         let random = self.random();
         let mut client_nonce = [0; 16];
@@ -163,7 +163,7 @@ impl Terminal {
         }
     }
 
-    /// Starts anew and resumes; false if it was refused.
+    /// Restarts and resumes; false if the resume was refused.
     pub(crate) fn resume(&mut self, world: &mut World) -> bool {
         (self.boot, self.boot_count, self.number) = (self.random(), self.boot_count + 1, 0);
         let event = self.resumption(world);
@@ -177,7 +177,7 @@ impl Terminal {
         }
     }
 
-    /// As a node proposes it that says what the agent can do.
+    /// Proposes the event as a node that reports the agent's capabilities does.
     pub(crate) fn introduced(&self, world: &mut World, event: impl Into<Event>) -> Outcome {
         if self.abilities == 0 {
             return world.tell(event);
@@ -193,7 +193,7 @@ impl Terminal {
         self.seen = self.seen.max(grant.granted);
     }
 
-    /// Seals the next heartbeat, delivers it and takes the verdict in.
+    /// Seals and delivers the next heartbeat, and processes the verdict.
     pub(crate) fn beat(&mut self, world: &mut World) -> Heartbeat {
         self.sequence += 1;
         self.number += 1;
@@ -201,7 +201,7 @@ impl Terminal {
         self.deliver(world, self.sequence, digest)
     }
 
-    /// Delivers a heartbeat as a node would: judge, then row, event or refusal.
+    /// Delivers a heartbeat as a node would: classifies it, then logs a row, an event or a refusal.
     pub(crate) fn deliver(&mut self, world: &mut World, sequence: Sequence, digest: u32) -> Heartbeat {
         let heard = HeardHeader { epoch: self.epoch, sequence, digest, acked: self.acked, seen: self.seen };
         let judgement = world.fold.judge(self.slot, &heard);
@@ -262,7 +262,7 @@ impl Terminal {
         }
     }
 
-    /// Obeys what the last verdict named; the next heartbeat says so.
+    /// Carries out the directive of the last verdict; the next heartbeat reports that.
     pub(crate) fn obey(&mut self) {
         if let Some(directive) = self.directive {
             self.obeyed = self.obeyed.max(directive.id);

@@ -1,4 +1,4 @@
-//! A throttle makes a terminal speak more seldom, and has no other effect.
+//! A throttle lengthens a terminal's heartbeat interval, and has no other effect.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, LOT, STATION, World, codes, lot, station};
@@ -8,7 +8,7 @@ use projector::view::FlagSubject;
 
 const MINUTE: u64 = 60_000;
 
-/// A cluster with this heartbeat interval, whose policy answers a clone with this step.
+/// A cluster with this heartbeat interval, whose policy responds to a clone with this step.
 fn cluster(heartbeat_millis: u64, step: &str) -> World {
     let mut world = World::empty();
     let heartbeat_millis = u32::try_from(heartbeat_millis).unwrap();

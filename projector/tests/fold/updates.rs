@@ -1,4 +1,5 @@
-//! Software update: who is told, in which phase, what stops a rollout, and that a replay offers nothing again.
+//! Software updates: which devices get an offer in which phase, what stops a rollout, and that a replay repeats no
+//! offer.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, device_id};
@@ -77,7 +78,7 @@ fn is_offered(outcome: &HeartbeatOutcome) -> bool {
     outcome.directive.is_some_and(|directive| directive.kind == OperationKind::OfferUpdate)
 }
 
-/// Starts anew with the new version.
+/// Restarts with the new version.
 pub(crate) fn boots(world: &mut World, terminal: &mut Terminal, firmware: u32) {
     terminal.boot_count += 1;
     let mut resumed = terminal.resumption(world);
@@ -244,7 +245,7 @@ fn a_failure_counts_for_the_current_rollout_although_the_terminal_got_an_earlier
         beat(&mut world, &mut terminal, condition);
     }
     world.accept(created(&world, 3, 3, rules(&[(1000, 0)])));
-    // It asks on its own account, and fails before a verdict names the offer to it.
+    // It requests the update on its own, and fails before any verdict has offered it.
     assert!(!is_offered(&beat(&mut world, &mut terminal, failed)), "it gave up");
     let (earlier, under_way) = (view(&world, 1), view(&world, 3));
     assert_eq!((earlier.offered, earlier.failed), (1, [("DIGEST".to_owned(), 1)].into()));
@@ -257,7 +258,7 @@ fn the_number_of_offers_per_minute_is_limited() {
     let mut fleet = fleet(&mut world, 6);
     let slow = RolloutRules { per_minute_max: 2, ..rules(&[(1000, 0)]) };
     world.accept(created(&world, 1, 2, slow));
-    // Minutes are those of the log's time: begin with a whole one.
+    // Minutes are measured in log time, so start at a whole minute.
     let into_minute = world.now().as_millis() % 60_000;
     world.wait(60_000 - into_minute);
     let told = |world: &mut World, fleet: &mut Vec<Terminal>| {

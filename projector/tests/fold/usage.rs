@@ -56,7 +56,7 @@ fn report(world: &mut World, terminal: &Terminal, kind: UsageKind, amount: u32, 
     world.accept(UsageReported { window_seconds: 30, entries: vec![entry], overflow: 0 });
 }
 
-/// One report in each of so many windows.
+/// Sends one report in each of `windows` windows.
 fn abuse(world: &mut World, terminal: &Terminal, kind: UsageKind, amount: u32, windows: u32) {
     for _ in 0..windows {
         world.wait(30_000);

@@ -1,4 +1,4 @@
-//! A log, the projector over it, and what a factory and a node do around it.
+//! The test harness: a log, its projector, and the actions of a factory and a node.
 
 use events::batch::{Batch, BatchId, HeartbeatRow, stamped};
 use events::ids::{
@@ -71,7 +71,7 @@ impl World {
         Timestamp::from_millis(self.now)
     }
 
-    /// Lets log time pass, told to the projector by a tick.
+    /// Advances log time with a tick.
     pub(crate) fn wait(&mut self, millis: u64) {
         self.now += millis;
         self.accept(Tick {});
@@ -162,7 +162,7 @@ impl World {
         self.accept(RejectionSummary { node: 1, from: now, until: now, entries, overflow: 0 });
     }
 
-    /// What a leader does with what the projector wants now.
+    /// Issues the actions that the projector currently requests, as a leader does.
     pub(crate) fn obey_wants(&mut self) -> Vec<Outcome> {
         let wants = self.fold.wanted_operations();
         wants.into_iter().map(|want| self.tell(order_of(want))).collect()
@@ -186,7 +186,7 @@ impl World {
 }
 
 impl Drop for World {
-    /// The same log, folded anew and through a snapshot in its middle, gives the same state.
+    /// Checks that replaying the log, from the start and through a snapshot at its midpoint, gives the same state.
     fn drop(&mut self) {
         if std::thread::panicking() {
             return;
