@@ -62,7 +62,8 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(
     Ok(())
 }
 
-/// Its folder has `ca.pem`, and `tls.pem` and `tls.key` for 127.0.0.1, which a provider may use too.
+/// A team console. Its folder has `ca.pem`, and `tls.pem` and `tls.key` for 127.0.0.1, which an identity provider may
+/// also use.
 pub struct TeamConsole {
     pub url: String,
     /// Its socket. Behind a proxy it differs from `url`.

@@ -39,8 +39,8 @@ pub async fn resume(stage: &mut Stage, passes: usize) -> Result<Vec<Measurement>
     let mut measured = Vec::new();
     for _ in 0..passes {
         measured.push(measure(stage, RESUMING, (0, usize::MAX), ScriptedTerminal::seal_resume).await?);
-        // A node that is behind delays messages that it cannot check yet, so the next pass begins when all nodes are
-        // equal.
+        // A lagging node delays messages that it cannot check yet, so the next pass waits until all nodes have caught
+        // up.
         stage.cluster.settle().await?;
     }
     Ok(measured)
@@ -61,7 +61,7 @@ pub struct SessionRequests {
 }
 
 impl SessionRequests {
-    /// Seals a request for `count` terminals of each worker, from number `first` on, in one thread per worker.
+    /// Encrypts a request for `count` terminals of each worker, starting at number `first`, in one thread per worker.
     pub fn seal(
         terminals: &mut [Vec<Terminal>],
         (first, count): (usize, usize),

@@ -101,7 +101,7 @@ async fn sell(api: &Api) -> Answer {
     Answer { payload, after: sent.elapsed(), at: Instant::now() }
 }
 
-/// Starts each node again on another port. A link with a delay listens at the address that its peers know.
+/// Restarts each node on another port. A delaying proxy listens on the address that its peers know.
 async fn move_apart(cluster: &mut DevCluster) -> Result<JoinSet<()>> {
     let mut links = JoinSet::new();
     for ((node, file), moved) in (1..).zip(cluster.files.node_configs.clone()).zip(ports::free(3)?) {

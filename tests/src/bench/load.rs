@@ -27,7 +27,7 @@ const TICK: Duration = Duration::from_millis(1);
 /// One request, ready to be sent.
 #[derive(Clone)]
 pub struct Request {
-    /// Which of its worker's connections it takes.
+    /// The index of the worker's connection that sends it.
     pub over: usize,
     pub subject: Subject,
     /// Ends with `.<number>`. The requests of a list have consecutive numbers.
@@ -44,9 +44,9 @@ pub struct Worker {
 /// How the workers send.
 #[derive(Clone, Copy, Debug)]
 pub enum Pace {
-    /// This many in flight at any time, for this time.
+    /// Closed loop: keeps this many requests in flight for this duration.
     Window(usize, Duration),
-    /// This many per second, whatever the answers are, for this time.
+    /// Open loop: sends this many requests per second for this duration, regardless of the replies.
     PerSecond(f64, Duration),
 }
 

@@ -10,8 +10,8 @@ const SYSTEMS: usize = 5;
 /// File descriptors that the load generator needs for other purposes.
 const OTHER_FILES: usize = 256;
 
-/// Refuses a plan with more connections than terminals or than this process may open, and lets no more terminals connect
-/// through the auth callout than that. It first raises its own limit as far as it may; the servers inherit that.
+/// Rejects a plan with more connections than terminals or available file descriptors, and caps the auth callout
+/// connections at the descriptor limit. It first raises this process's limit as far as allowed; the servers inherit it.
 pub fn check(plan: &mut Plan) -> Result<()> {
     let (connections, terminals) = (plan.connections, plan.terminals as usize);
     ensure!(connections >= WORKERS, "--connections must be at least {WORKERS}");

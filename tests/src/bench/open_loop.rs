@@ -10,7 +10,8 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// What 10,000 connections offer in the goals: the load of 480,000 terminals that send once a minute.
+/// The rate per connection in the goals: 10,000 connections carry the load of 480,000 terminals that send once a
+/// minute.
 const PER_SECOND_AND_CONNECTION: f64 = 0.8;
 /// A rate is sustained if every request is answered, and 99 % of them within this time.
 const SUSTAINED_P99_MS: f64 = 1_000.0;
@@ -21,7 +22,7 @@ const SEARCH_STEPS: usize = 5;
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct OpenLoopFigures {
     pub systems: BTreeMap<System, OpenLoopResults>,
-    /// Activations while muster takes half of its highest rate.
+    /// Activations measured while muster runs at half of its highest rate.
     pub activations: Option<Measurement>,
 }
 

@@ -20,8 +20,8 @@ pub fn plain_server(binary: &Path, dir: &Path, settings: &str) -> Result<(String
     ))
 }
 
-/// With `plan.gate`, terminals reach every system over TLS. Returns the settings for its servers, and the file of their authority.
-/// Other clients may connect without TLS, which nodes do not.
+/// With `plan.gate`, terminals reach every system over TLS. Returns the server settings and the CA certificate file.
+/// Other clients may connect without TLS, unlike muster's nodes.
 pub fn tls(plan: &Plan, dir: &Path) -> Result<(String, Option<PathBuf>)> {
     if !plan.gate {
         return Ok((String::new(), None));

@@ -13,7 +13,7 @@ pub struct Terminal {
     pub scripted: ScriptedTerminal,
     /// Which of its worker's connections it uses.
     over: usize,
-    /// Without the kind of message.
+    /// The subject without the message kind.
     subject: String,
     /// All its heartbeats share these bytes.
     heartbeat_subject: Subject,
@@ -42,7 +42,7 @@ impl Terminal {
         }
     }
 
-    /// The heartbeat that is `ahead` after the last one sent. None without a session.
+    /// The heartbeat `ahead` positions after the last one sent, or `None` without a session.
     pub fn heartbeat(&self, ahead: u32, number: usize) -> Option<Request> {
         Some(self.request(UpKind::Heartbeat, number, self.scripted.seal_heartbeat(ahead, UNDER_WAY_MAX)?))
     }

@@ -95,7 +95,7 @@ fn add_region(world: &mut World, _: Pace) -> Result<Fault> {
     Ok(Fault { began, ended: Instant::now() })
 }
 
-/// The leader comes last, as in the guide.
+/// Changes the nodes one at a time. The leader comes last, as in the guide.
 fn in_turn(world: &mut World, change: fn(&mut World, &'static str)) -> Result<Fault> {
     let began = Instant::now();
     let leader = leading(world)?;

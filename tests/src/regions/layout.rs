@@ -42,7 +42,7 @@ impl Layout<'_> {
         Ok(dir.join(format!("{name}.password")))
     }
 
-    /// Those that the cluster begins with.
+    /// The cluster's initial regions.
     fn regions(&self) -> impl Iterator<Item = &Region> {
         self.wan.regions.iter().take(REGIONS.len())
     }

@@ -216,7 +216,7 @@ impl World {
         runtime()?.block_on(evidence::read(statuses, data, &self.cluster().join("keyring.json")))
     }
 
-    /// Asks the operators' API from the first region.
+    /// Queries the operator API from the first region.
     fn ask<T, F>(&self, question: impl FnOnce(Api) -> F + Send + 'static) -> Result<T>
     where
         T: Send + 'static,

@@ -89,7 +89,7 @@ fn dependencies(manifest: &toml::Table) -> Vec<(String, String, toml::Value)> {
     found
 }
 
-/// Every file of the repository that people write, without what is built, fetched or run.
+/// All source files of the repository, excluding build output, downloads and runtime data.
 fn files() -> Vec<PathBuf> {
     fn walk(dir: &Path, found: &mut Vec<PathBuf>) {
         for entry in std::fs::read_dir(dir).unwrap() {
@@ -125,7 +125,8 @@ fn is_for_tests(path: &Path) -> bool {
         .any(|part| ["tests", "tests.rs", "fixtures.rs"].iter().any(|name| part.as_os_str() == *name))
 }
 
-/// The lines that are compiled into a program, with their indices: no comments, and nothing from the tests on.
+/// The lines that are compiled into a program, with their indices. Excludes comments and everything from the tests
+/// onward.
 fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let begins_tests =
         |line: &str| ["mod tests {", "mod fixtures {", "mod strategies {"].iter().any(|m| line.ends_with(m));

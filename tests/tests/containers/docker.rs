@@ -3,10 +3,10 @@
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-/// Runs `docker`; its standard output.
+/// Runs `docker` and returns its standard output.
 ///
 /// # Panics
-/// If it fails; shows what it said.
+/// If the command fails. The message includes its output.
 pub fn docker(arguments: &[&str]) -> String {
     try_docker(arguments).unwrap_or_else(|said| panic!("docker {}: {said}", arguments.join(" ")))
 }
@@ -104,7 +104,7 @@ impl Network {
         docker(&["network", "connect", "--ip", &address, &self.name, container]);
     }
 
-    /// The container hears and reaches nobody here any more.
+    /// Disconnects the container from this network.
     pub fn disconnect(&self, container: &str) {
         docker(&["network", "disconnect", "--force", &self.name, container]);
     }
@@ -112,7 +112,7 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Containers are gone by now; what is left of them shows in `docker network ls`.
+        // The containers are already removed. A network that could not be removed shows in `docker network ls`.
         let _ = try_docker(&["network", "rm", &self.name]);
     }
 }
@@ -122,7 +122,7 @@ pub fn kill(container: &str) {
     docker(&["kill", "--signal", "KILL", container]);
 }
 
-/// SIGTERM, and waits for the program's own end; its exit code.
+/// Sends SIGTERM, waits for the program to exit, and returns its exit code.
 pub fn stop(container: &str) -> i32 {
     docker(&["stop", "--time", "20", container]);
     let code = docker(&["inspect", "--format", "{{.State.ExitCode}}", container]);

@@ -5,8 +5,8 @@ use super::docker::{self, Container, Network, try_docker};
 use super::pod::{Kubelet, Pod, until};
 use std::process::{Child, Command};
 
-/// What the guide asks of `kubectl`: secrets become folders, manifests are collected, and `exec` goes to Docker. `muster` is
-/// that of the image, in the pods' network.
+/// Stand-ins for the guide's `kubectl` calls: secrets become folders, manifests are collected, and `exec` goes to
+/// Docker. `muster` runs from the image, in the pods' network.
 const STAND_INS: &str = r#"
 registry=registry tag=tag terminals=balancer.example
 muster() { docker run --rm --user 0 --network "$NETWORK" --volume "$PWD:$PWD" --workdir "$PWD" \

@@ -62,7 +62,8 @@ pub struct Agent {
 }
 
 impl World {
-    /// Stands with every terminal legitimate: [`AGENTS`] agents in containers, and the others in a crowd.
+    /// Starts the deployment and waits until every terminal is legitimate: [`AGENTS`] agents in containers, and the
+    /// others in a simulated fleet.
     pub async fn set_up(devices: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let run = format!("muster-{}-{}", std::process::id(), run_number());
@@ -181,7 +182,7 @@ impl World {
         }
     }
 
-    /// Waits until terminals of the crowd have so many more acknowledgements than now.
+    /// Waits until the simulated terminals have received `more` further acknowledgements.
     pub async fn beats(&self, more: u64) {
         let heard = || self.crowd.counters().heartbeats_acknowledged;
         let wanted = heard() + more;
@@ -220,7 +221,7 @@ impl World {
         wait_until_ready(&self.api).await;
     }
 
-    /// Silences the terminals, and looks for every acknowledgement in every node's log.
+    /// Stops the terminals, and checks that every node's log contains every acknowledged write.
     pub async fn nothing_is_lost(mut self) {
         let crowd = self.crowd.stop().await.unwrap();
         let mut names: BTreeSet<HeartbeatName> = crowd.iter().map(|acknowledged| acknowledged.name).collect();

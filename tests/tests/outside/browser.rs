@@ -51,7 +51,7 @@ impl Browser {
         self.size(1_200, 900);
     }
 
-    /// Calls a method and waits for its answer; what is told meanwhile is passed over.
+    /// Calls a method and waits for its response, skipping any events that arrive first.
     #[track_caller]
     pub(crate) fn call(&mut self, method: &str, parameters: Value) -> Value {
         let id = self.send(method, parameters);
@@ -84,7 +84,7 @@ impl Browser {
         serde_json::from_slice(&bytes).unwrap()
     }
 
-    /// Does what leads to another page, and waits until that is loaded.
+    /// Calls a method that navigates, and waits until the new page has loaded.
     pub(crate) fn until_loaded(&mut self, method: &str, parameters: Value) {
         self.send(method, parameters);
         while self.next()["method"] != "Page.loadEventFired" {}
@@ -94,7 +94,7 @@ impl Browser {
         self.until_loaded("Page.navigate", json!({ "url": address }));
     }
 
-    /// Follows what a click on the first element that `selector` finds leads to.
+    /// Clicks the first element that matches `selector`, and waits for the resulting page.
     #[track_caller]
     pub(crate) fn click(&mut self, selector: &str) {
         assert_eq!(
@@ -151,7 +151,7 @@ impl Browser {
         self.enter();
     }
 
-    /// Goes to a field with the keyboard, and types over what it holds. A day is given as `2027-01-31`.
+    /// Focuses a field with the keyboard and replaces its contents. Dates have the form `2027-01-31`.
     #[track_caller]
     pub(crate) fn fill(&mut self, selector: &str, text: &str) {
         self.tab_to(selector);
@@ -202,7 +202,7 @@ impl Browser {
         self.call("DOM.setFileInputFiles", chosen);
     }
 
-    /// Types into a field as a person does.
+    /// Types into a field as a user would.
     #[track_caller]
     pub(crate) fn type_into(&mut self, selector: &str, text: &str) {
         assert_eq!(self.ask(&format!("document.querySelector({selector:?})?.focus() === undefined")), true);

@@ -14,14 +14,14 @@ use testbed::dev::attacks;
 use testbed::dev::stage::Stage;
 use tokio::net::TcpListener;
 
-/// A screen opens within this, in milliseconds; on a busy machine within so many times of what a page without data takes.
+/// The page load limit in milliseconds. On a busy machine, the limit is a multiple of an empty page's load time.
 const OPENS_WITHIN_MILLIS: f64 = 300.0;
 const TIMES_OF_A_PAGE_WITHOUT_DATA: f64 = 20.0;
 const ATTEMPTS: u32 = 10;
 /// The time after which a request to one node fails.
 const A_NODE_HAS_TO_ANSWER: Duration = Duration::from_secs(10);
 const SCREENS: [&str; 7] = ["/", "/cases", "/orders", "/device", "/scenarios", "/rollouts", "/report"];
-/// Text that would do harm if it were anything but text.
+/// Text that would be harmful if it were not escaped.
 const HOSTILE: &str = "<img src=x onerror=alert(1)>\"'&";
 
 /// Texts whose contrast with their ground is below what WCAG asks for (AA).
@@ -180,14 +180,14 @@ async fn many_pages_are_open_at_once_and_say_when_the_cluster_does_not_answer() 
     until_old(&mut browser, false);
 }
 
-/// Waits until the page says that it is old, or no longer does.
+/// Waits until the page's stale-data notice is shown or hidden, according to `is_old`.
 pub(crate) fn until_old(browser: &mut Browser, is_old: bool) {
     let wait = "new Promise((done) => { const began = Date.now(), look = () => document.querySelector('#old').hidden !== IS_OLD \
                 ? done(true) : Date.now() - began > 90000 ? done(false) : setTimeout(look, 50); look(); })";
     assert_eq!(browser.ask(&wait.replace("IS_OLD", &is_old.to_string())), true, "{}", browser.text());
 }
 
-/// Stops automation, and copies a terminal. Returns it once the breaker holds its restriction.
+/// Stops automation and clones a terminal. Returns the device once the circuit breaker has deferred its restriction.
 async fn held(stage: &Stage) -> DeviceId {
     let api = &stage.cluster.api;
     let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"24h\" }]\n";
@@ -276,8 +276,8 @@ fn opens_in(browser: &mut Browser, address: &str) -> f64 {
     took[took.len() / 2]
 }
 
-/// Where the page is not readable in both schemes, or does not fit a telephone, also with text of twice the size. It leaves a
-/// picture of each.
+/// Lists where the page is unreadable in either color scheme or does not fit a phone, also at double text size. Saves a
+/// screenshot of each variant.
 #[must_use]
 pub(crate) fn faults_of_the_page(browser: &mut Browser, name: &str) -> Vec<String> {
     let mut faults = Vec::new();
@@ -301,7 +301,7 @@ pub(crate) fn faults_of_the_page(browser: &mut Browser, name: &str) -> Vec<Strin
     faults
 }
 
-/// Quick, readable in both schemes, on a telephone, and with the keyboard.
+/// Checks that every page is fast, readable in both color schemes, and usable on a phone and with the keyboard.
 fn every_screen_is_for_everybody(browser: &mut Browser, origin: &str) {
     let mut faults = Vec::new();
     for screen in SCREENS {

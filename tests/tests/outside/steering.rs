@@ -179,7 +179,7 @@ pub(crate) fn serve(bytes: Vec<u8>) -> String {
             let _ = head.take_while(|line| !line.is_empty()).count();
             let head =
                 format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", bytes.len());
-            // Whoever went away will ask again.
+            // A client that disconnected will retry.
             let _gone = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(&bytes));
         }
     });

@@ -43,7 +43,7 @@ fn here() -> &'static Path {
     Path::new("/")
 }
 
-/// A cluster of three nodes on paper; nothing runs.
+/// Creates the files of a three-node cluster without starting it.
 fn laid_out(dir: &Path) -> serde_json::Value {
     muster_json(dir, &["cluster", "init", "--dir", "c", "--nats", "nats://127.0.0.1:4222"])
 }
@@ -54,7 +54,7 @@ fn every_noun_and_verb_has_a_help_text_besides_its_name() {
         let help = muster(here(), &[noun, "--help"]);
         assert_eq!(help.code, 0, "{noun}: {}", help.stderr);
         let listed = help.stdout.lines().skip_while(|line| *line != "Commands:").skip(1);
-        // A verb stands two columns in; what stands further in goes on with its explanation.
+        // A subcommand is indented by two columns. Lines with more indentation continue its description.
         let is_verb =
             |line: &&str| line.starts_with("  ") && !line.starts_with("   ") && !line.starts_with("  help ");
         for verb in listed.take_while(|line| !line.is_empty()).filter(is_verb) {

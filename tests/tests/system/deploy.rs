@@ -32,7 +32,7 @@ fn both_ways_to_an_image_give_it_the_same_health_check() {
     assert_eq!((conventional.len(), &conventional), (2, &own));
 }
 
-/// A status that only reads flash says nothing of an agent that hangs.
+/// A status check that only reads flash cannot detect a hung agent.
 #[test]
 fn an_agents_image_is_asked_for_an_answer_and_waits_for_it_longer_than_the_question_takes() {
     let check = health_checks("ops/deploy/images/muster-agent.Dockerfile").remove(0);
@@ -83,7 +83,7 @@ fn the_commented_values_of_the_example_authorizer_settings_are_the_defaults() {
     assert_eq!(load(&uncommented.join("\n")), load(&example));
 }
 
-/// The operator's token opens everything; a node knows its digest.
+/// The operator's token grants full access, so a node has only its digest.
 #[test]
 fn no_guide_gives_the_operators_token_to_a_node() {
     let compose = text("ops/deploy/compose/compose.yaml");
@@ -181,7 +181,7 @@ fn what_prepares_the_compose_cluster_can_be_run_again_after_it_failed_and_never_
     assert_eq!(std::fs::read(at("state/cluster/operator.token")).unwrap(), token);
 }
 
-/// Each region is a network of its own: whoever is in it reaches others by the names that links have there.
+/// Each region is a separate network, in which the other regions are reached by the names of their links.
 #[test]
 fn in_three_regions_of_containers_every_mount_is_there_and_every_host_has_a_name_where_it_is_needed() {
     let compose = Compose::new("regions");

@@ -36,7 +36,7 @@ fn wait_until_up(mut command: Command) -> (Child, Vec<String>) {
     let up = lines.by_ref().map_while(Result::ok).any(|line| line.starts_with("The cluster is up"));
     assert!(up, "muster dev ended before its cluster was up");
     let hints = lines.by_ref().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    // Whoever goes on writing needs a reader.
+    // Drain the pipe, because the child keeps writing to it.
     std::thread::spawn(move || lines.for_each(drop));
     (child, hints)
 }

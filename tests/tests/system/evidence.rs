@@ -9,7 +9,7 @@ fn folders(staged: &tests::TemporaryStage) -> Vec<String> {
     (1..=3).map(data).collect()
 }
 
-/// The first checkpoint waits until the members were heard; then any node signs.
+/// The first checkpoint waits until the members have responded. After that, any node can sign.
 fn checkpoint(dir: &Path, context: &[&str], out: &str) -> u64 {
     for _ in 0..50 {
         let ran = muster(dir, &[&["log", "checkpoint", "--json", "--out", out], context].concat());
@@ -44,7 +44,7 @@ async fn an_auditor_holds_a_running_cluster_to_what_it_signed() {
     let shown = muster_json(dir, &["log", "check", "entry.proof", "--key", &public]);
     assert_eq!((&shown["shows"], shown["index"].to_string()), (&"entry".into(), index.clone()));
 
-    // Of that entry this device's part, from a node's folder beside the running node.
+    // Reads this device's part of that entry from the data directory of a running node.
     let data = folders(&staged);
     let prove = ["log", "prove", &index, "--device", &device, "--data", &data[1], "--out", "item.proof"];
     muster_json(dir, &[&prove[..], &context].concat());
@@ -59,7 +59,8 @@ async fn an_auditor_holds_a_running_cluster_to_what_it_signed() {
     let shown = muster_json(dir, &[&check[..], &since].concat());
     assert_eq!((&shown["since"], shown["size"].as_u64()), (&first.into(), Some(second)));
 
-    // Three folders of nodes that run, against each other, what was kept, and what the nodes say of their state.
+    // Verifies three running nodes' directories against each other, the saved checkpoint and the state that the nodes
+    // report.
     let mut verify = vec!["log", "verify", "--cluster", "--checkpoint", "first.checkpoint", "--data"];
     verify.extend(data.iter().map(String::as_str));
     let said = muster_json(dir, &[&verify[..], &context].concat());

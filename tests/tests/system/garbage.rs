@@ -48,13 +48,13 @@ impl Attacker {
     }
 }
 
-/// A heartbeat of the right form, whose seal is rubbish.
+/// A well-formed heartbeat with invalid ciphertext.
 fn sealed_rubbish(device: DeviceId, sequence: u32) -> Vec<u8> {
     let header = Header { suite: 1, epoch: 1, sequence, ..Header::new(MessageKind::Heartbeat, device) };
     [&header.encode()[..], &[0x5a; 48]].concat()
 }
 
-/// Rubbish of many shapes; each of them is wrong in one way.
+/// Malformed messages, each with exactly one defect.
 fn rubbish(device: DeviceId, number: u32) -> Vec<u8> {
     let sealed = sealed_rubbish(device, number);
     match number % 8 {
@@ -111,7 +111,7 @@ async fn invalid_messages_on_every_subject_do_no_harm_and_do_not_grow_the_log() 
     stage.cluster.still_running().unwrap();
     stage.wait_until_all_legitimate(Duration::from_secs(1)).await.unwrap();
 
-    // Two windows of summaries later, everything of the attack that reaches the log is in it.
+    // After two summary windows, the log has every entry that the attack causes.
     tokio::time::sleep(Duration::from_millis(2 * events::limits::REJECTION_WINDOW_MILLIS)).await;
     let statuses = stage.cluster.settle().await.unwrap();
     assert!(statuses.iter().all(|status| status.counts.flags.keys().all(|kind| kind.as_str() != "clone")));

@@ -66,7 +66,7 @@ async fn licenses(
     }))
 }
 
-/// What was asked may be done.
+/// Simulates a lost response: the request may have been applied.
 async fn lost() -> (StatusCode, Json<Value>) {
     let refusal = json!({ "code": "UNKNOWN", "message": "no answer", "what_to_do": "post the same again" });
     (StatusCode::GATEWAY_TIMEOUT, Json(refusal))
@@ -209,7 +209,7 @@ async fn issues_of_codes_are_shown_to_the_last_page() {
     assert!(shown["next"].is_null(), "{shown}");
 }
 
-/// Days count from the end that a license has: repeated, they would count twice.
+/// Days are added to the license's current expiry, so a retry would add them twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_by_days_whose_answer_is_lost_names_the_end_to_repeat_it_with() {
     let node = Node::start().await;

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 use std::ptr::{null, null_mut};
 
-/// A terminal at which somebody types `answer`: the person's side, and that of the program.
+/// Opens a pseudo-terminal and types `answer` into it. Returns the user's end and the program's end.
 #[allow(unsafe_code, reason = "openpty has no safe form")]
 fn terminal(answer: &str) -> (File, File) {
     let (mut keyboard, mut input) = (0, 0);

@@ -8,7 +8,7 @@ use testbed::dev::stage::Stage;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The members by id and standing, as `muster member list` tells them.
+/// The members' ids and states, as `muster member list` reports them.
 fn members(dir: &Path, context: &str) -> Vec<(u64, String)> {
     let listed = muster_json(dir, &["member", "list", "--context", context]);
     let member = |member: &serde_json::Value| {

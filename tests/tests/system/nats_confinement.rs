@@ -102,7 +102,7 @@ async fn a_node_speaks_where_inboxes_are_and_cannot_be_made_to_speak_as_a_source
     nodes.publish(reply, "ticket".into()).await.unwrap();
     assert_eq!(&asking.await.unwrap().unwrap().payload[..], b"ticket");
 
-    // A message names where its answer goes, and a careless node would believe it.
+    // A message chooses its reply subject, which a node must not trust.
     for elsewhere in ["muster.v1.home.up.shop.dev_shop.heartbeat", "$JS.API.STREAM.DELETE.events"] {
         shop.publish_with_reply(subject, elsewhere, "hello".into()).await.unwrap();
         let request = tokio::time::timeout(PATIENCE, heard.next()).await.unwrap().unwrap();
@@ -128,11 +128,11 @@ async fn a_source_that_wants_more_than_a_terminal_needs_is_cut_off() {
     }
     assert!(violation(&mut said).await.contains("maximum subscriptions"));
 
-    // The client library would not send it: so it is written as an attacker does.
+    // The client library would refuse to send this, so the test writes it to the socket directly.
     let mut stream =
         tokio::net::TcpStream::connect(server.url().trim_start_matches("nats://")).await.unwrap();
     let connect = "CONNECT {\"verbose\":false,\"user\":\"thief\",\"pass\":\"thief-password\"}\r\n";
-    // What is announced is enough.
+    // The declared payload size alone causes the rejection.
     let message = format!("{connect}PUB {subject} 8193\r\n");
     stream.write_all(message.as_bytes()).await.unwrap();
     let mut answer = String::new();

@@ -62,7 +62,7 @@ async fn server(dir: &Path, address: SocketAddr) -> Server {
     server
 }
 
-/// How a node's bus stands once it tried.
+/// The health of a node's NATS connection after a connection attempt.
 async fn health_under(config: &Path) -> BusHealth {
     let config = NodeConfig::load(config).unwrap().nats;
     let bus = NatsBus::connect(&NatsOptions { config, name: "muster-test".into() }).await.unwrap();
@@ -241,7 +241,7 @@ fn a_certificate_that_cannot_serve_is_refused_when_the_list_begins() {
         assert!(ran.stderr.contains(says), "{certificate}: {}", ran.stderr);
         assert!(!dir.path().join("nats").exists());
     }
-    // What lies on the server only is taken at its word.
+    // Paths that exist only on the server are accepted without a check.
     let tls = ["--tls-cert", "/etc/nats/tls.pem", "--tls-key", "/etc/nats/tls.key"];
     muster_json(dir.path(), &[&["source", "init", "--dir", "nats"][..], &tls].concat());
     let config = std::fs::read_to_string(dir.path().join("nats/nats.conf")).unwrap();

@@ -9,7 +9,7 @@ use testbed::ports;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Whoever waits for a signal that nobody listens for is killed by it; the first process of a container is not even that.
+/// Without a handler, the signal would kill the process, or be ignored if it is PID 1 in a container.
 #[tokio::test]
 async fn a_node_that_waits_during_its_start_can_be_stopped() {
     let dir = tempfile::tempdir().unwrap();
@@ -133,7 +133,7 @@ async fn a_node_and_a_console_go_on_after_sighup_and_the_api_shows_a_renewed_cer
     node.signal(libc::SIGHUP);
     console.signal(libc::SIGHUP);
 
-    // The operator believes another authority, which then signs the node's certificate.
+    // The operator trusts another CA, which then signs the node's certificate.
     muster_json(
         dir.path(),
         &["cluster", "init", "--dir", "new", "--nodes", "1", "--nats", "nats://127.0.0.1:1"],

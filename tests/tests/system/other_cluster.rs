@@ -3,7 +3,7 @@
 use crate::support::{muster, muster_json};
 use std::path::Path;
 
-/// Two clusters on paper, `one` and `two`; returns their ids.
+/// Creates the files of two clusters, `one` and `two`, and returns their ids.
 fn two_clusters(dir: &Path) -> (String, String) {
     let lay_out = |name: &str, port: &str| {
         let at = ["--peers-port", port, "--api-port", &format!("{}1", &port[..4])];

@@ -58,7 +58,7 @@ fn rounds() -> u64 {
     std::env::var("MUSTER_KILL_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(4)
 }
 
-/// Each round kills a node, two, or all three with SIGKILL while the fleet beats, at whatever they are doing then.
+/// Each round sends SIGKILL to one, two or all three nodes at an arbitrary point while the fleet sends heartbeats.
 #[tokio::test]
 async fn nodes_that_are_killed_repeatedly_under_load_lose_no_acknowledged_heartbeat() {
     let mut staged = tests::staged(12).await;

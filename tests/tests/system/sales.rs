@@ -34,7 +34,7 @@ impl CommandLine<'_> {
         self.done(&[&["license"], arguments, &["--reason", "a call", "--by", "kim"]].concat())
     }
 
-    /// The cluster understood and refused, with this in what it said.
+    /// Asserts that the cluster rejects the command with a message that contains `says`.
     fn refused(&self, arguments: &[&str], says: &str) {
         let ran = self.ran(&[&["license"], arguments, &["--reason", "a call"]].concat());
         assert_eq!(ran.code, 4, "{arguments:?}: {}{}", ran.stdout, ran.stderr);
@@ -116,7 +116,7 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     assert_eq!(none.as_array().unwrap().len(), 0, "{none}");
 }
 
-/// Waits until the agent at this socket tells its player what `holds` wants.
+/// Waits until the agent's response on this socket satisfies `holds`.
 async fn until_player_hears(socket: &Path, what: &str, holds: impl Fn(&Value) -> bool) {
     let state = || -> anyhow::Result<Value> {
         let (mut stream, mut line) = (UnixStream::connect(socket)?, String::new());

@@ -30,7 +30,7 @@ async fn a_node_keeps_a_starting_point_from_which_replays_and_back_tests_begin()
     let from_first = replay(&["--until", &now["applied"].to_string(), "--from-first-entry"]).unwrap();
     assert_eq!(now["digest"], from_first["digest"]);
 
-    // Without the first segment, only a back-test that begins at the point can succeed.
+    // Without the first segment, only a back-test that starts at the replay snapshot can succeed.
     std::fs::remove_file(cluster.log.data.join("log/segment-0000000000000001.log")).unwrap();
     let asked = json!({ "policies": projector::policy::SHIPPED, "since": now["stamp"] });
     let report: Value = cluster.api.post_once("/v1/scenarios/back-test", &asked).await.unwrap();

@@ -58,7 +58,7 @@ fn one_heartbeat_is_one_trace_from_the_agent_to_its_verdict() {
     assert!(verdict.start_time_unix_nano <= agent.end_time_unix_nano, "the answer ends the agent's span");
 }
 
-/// A span and who told it.
+/// A span and the service that emitted it.
 #[derive(Clone)]
 struct ServiceSpan {
     service: String,
@@ -76,8 +76,8 @@ impl Traces {
         }
     }
 
-    /// The first way that is whole, from an agent's own span on: a heartbeat that was sent or proposed twice has spans of
-    /// both times in one trace.
+    /// The first complete path that starts at an agent's span. A heartbeat that was sent or proposed twice has the
+    /// spans of both attempts in one trace.
     fn whole(&self, agents: &[ServiceSpan]) -> Option<BTreeMap<String, ServiceSpan>> {
         agents.iter().filter(|told| told.span.name == "heartbeat").find_map(|told| {
             let trace = self.0.get(&told.span.trace_id)?;
@@ -92,7 +92,7 @@ impl Traces {
     }
 }
 
-/// The way of one message, if each step of it is there below the one that it belongs to.
+/// The path of one message, if every step has a span under the expected parent.
 fn whole_way(
     trace: &[ServiceSpan],
     heartbeat: &ServiceSpan,
@@ -103,7 +103,7 @@ fn whole_way(
     for (name, parent) in &WHOLE_WAY[2..] {
         let above = way.get(*parent)?.span.span_id.clone();
         let mut below = trace.iter().filter(|of| of.span.name == *name && of.span.parent_span_id == above);
-        // What was proposed again ends with its last time.
+        // If the message was proposed again, use the last attempt.
         way.insert((*name).to_owned(), below.next_back()?.clone());
     }
     Some(way)
@@ -127,7 +127,7 @@ fn text(value: Option<&opentelemetry_proto::tonic::common::v1::AnyValue>) -> Str
     }
 }
 
-/// What the agents told in their files, read as the standard's own types; the last line may be half written.
+/// Parses the agents' span files as OTLP types. The last line may be incomplete.
 fn spans_of_agents(dir: &Path) -> Vec<ServiceSpan> {
     let terminals = std::fs::read_dir(dir.join("run/terminals")).unwrap();
     let files = terminals.map(|terminal| terminal.unwrap().path().join("spans.jsonl"));
@@ -138,7 +138,7 @@ fn spans_of_agents(dir: &Path) -> Vec<ServiceSpan> {
     whole.flat_map(|line| told(serde_json::from_str::<TracesData>(line).unwrap().resource_spans)).collect()
 }
 
-/// As people draw a trace.
+/// Renders a trace as text.
 fn picture(trace: &BTreeMap<String, ServiceSpan>) -> String {
     let began = trace["heartbeat"].span.start_time_unix_nano;
     let millis = |nanos: u64| nanos.saturating_sub(began) as f64 / 1e6;

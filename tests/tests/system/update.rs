@@ -59,7 +59,7 @@ pub(crate) fn serve_unless(is_missing: Arc<AtomicBool>, bytes: Vec<u8>) -> Serve
                 "HTTP/1.1 {status}\r\nContent-Length: {}\r\nContent-Range: bytes {from}-{last}/{whole}\r\n\r\n",
                 rest.len()
             );
-            // Whoever went away will ask again.
+            // A client that disconnected will retry.
             let _gone = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(&rest[..sent]));
         }
     });
@@ -78,8 +78,8 @@ pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) ->
     }
 }
 
-/// The terminal's part: which key it believes, and a hook that checks what it was given and installs it by raising the
-/// version in the configuration.
+/// Configures the terminal's trusted key, and a hook that checks the artifact and installs it by raising the version in
+/// the configuration.
 pub(crate) fn prepare_terminal(config: &Path, public_key: &str) {
     let folder = config.parent().unwrap();
     let hook = folder.join("install.sh");
@@ -171,7 +171,7 @@ async fn a_signed_update_reaches_a_terminal_through_a_cut_connection_and_a_bad_o
     assert_eq!((&installed["standing"], &installed["failed"]), (&"running".into(), &serde_json::json!({})));
     until("the floor", || step("running")).await;
 
-    // What lies behind the URL is not what was signed.
+    // The file at the URL differs from the signed artifact.
     let bad = serve(artifact.clone());
     let mut next = artifact;
     next[CUT_AFTER] ^= 1;
@@ -191,7 +191,7 @@ async fn a_signed_update_reaches_a_terminal_through_a_cut_connection_and_a_bad_o
         human.stdout
     );
 
-    // The way back: the file of firmware 2, signed as a newer version.
+    // Rollback: the file of firmware 2, signed as a newer version.
     next[CUT_AFTER] ^= 1;
     desk.offer(4, &next, &server.url);
     let again = "update create offer --public-key updates/update.pub --phase 1000:0h --sample 1 --reason test \
@@ -201,8 +201,8 @@ async fn a_signed_update_reaches_a_terminal_through_a_cut_connection_and_a_bad_o
     assert!(!warning(&format!("{again} --same-artifact")).contains("the same file"));
 }
 
-/// The record of this terminal does not open on the board that it lies on: no key, no session, no verdict. Software
-/// update is all that is left to it.
+/// This terminal's record cannot be decrypted on its board, so it has no key, session or verdict. It can only receive
+/// software updates.
 #[tokio::test]
 async fn a_restricted_terminal_without_a_key_gets_the_update_of_its_lot() {
     let staged = tests::staged(4).await;

@@ -9,16 +9,16 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 
-/// What each connection gets before the gate.
+/// The bytes that each connection receives before the server pauses.
 const BEFORE_GATE: usize = 64 * 1024;
 
-/// Serves `bytes` under any path, and stops in the middle of each answer until its gate opens.
+/// Serves `bytes` under any path, and pauses in the middle of each response until the test releases it.
 struct GatedServer {
     url: String,
     state: Arc<State>,
 }
 
-/// What the first connection gets: the end of it once so many others wait, so that all of them know the rollout.
+/// The first connection's download. It completes once enough others are waiting, so that all of them know the rollout.
 struct CorruptDownload {
     bytes: Vec<u8>,
     once_others_wait: usize,
@@ -97,7 +97,7 @@ fn answer(mut stream: TcpStream, bytes: &[u8], gate: impl FnOnce()) {
         rest.len()
     );
     let (first, second) = rest.split_at(BEFORE_GATE.min(rest.len()));
-    // Whoever went away will ask again.
+    // A client that disconnected will retry.
     let sent = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(first));
     gate();
     let _gone = sent.and_then(|()| stream.write_all(second));
@@ -126,7 +126,7 @@ impl Terminal {
         self.text("events.jsonl").matches("\"event\":\"acknowledged\"").count()
     }
 
-    /// Runs version 1, no hook ran, and it goes on beating.
+    /// Asserts that the terminal runs version 1, ran no hook, and still sends heartbeats.
     async fn is_as_it_was(&self) {
         assert!(self.text("agent.toml").contains("firmware = 1\n"), "{}", self.text("agent.toml"));
         assert_eq!(self.text("hook.log"), "", "the hook ran");
@@ -165,7 +165,7 @@ async fn a_rollout_that_ends_in_the_middle_of_its_downloads_is_installed_nowhere
         terminals.iter().all(|terminal| terminal.said(step, rollout) > 0).then_some(())
     };
 
-    // A person ends it while all of them are in the middle of it.
+    // An operator aborts the rollout while all terminals are downloading.
     let server = GatedServer::serve(artifact.clone(), None);
     let rollout = desk.offer(2, &artifact, &server.url);
     until("all to be in the middle", || (server.waiting() >= count).then_some(())).await;
@@ -181,7 +181,7 @@ async fn a_rollout_that_ends_in_the_middle_of_its_downloads_is_installed_nowhere
     let status = desk.status(&rollout);
     assert_eq!((&status["installed"], &status["failed"]), (&0.into(), &serde_json::json!({})), "{status}");
 
-    // One terminal gets what was not signed: that ends it for the others, in the middle.
+    // One terminal receives a file that was not signed, which aborts the rollout for the others mid-download.
     let mut altered = artifact.clone();
     altered[BEFORE_GATE] ^= 1;
     let server = GatedServer::serve(
@@ -205,7 +205,7 @@ async fn a_rollout_that_ends_in_the_middle_of_its_downloads_is_installed_nowhere
     }
     assert_eq!(desk.status(&rollout)["failed"], serde_json::json!({ "DIGEST": 1 }));
 
-    // Nothing of it stands in the way of the next one.
+    // The aborted rollout does not block the next one.
     let server = GatedServer::serve(artifact.clone(), None);
     server.open();
     let rollout = desk.offer(4, &artifact, &server.url);

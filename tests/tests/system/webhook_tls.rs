@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 type Delivery = (HeaderMap, Bytes);
 
-/// A receiver with a certificate of its own authority, and the folder of a cluster on paper that tells it.
+/// A receiver with a certificate from its own CA, and the files of a stopped cluster that is configured to notify it.
 struct Pager {
     dir: TempDir,
     deliveries: mpsc::UnboundedReceiver<Delivery>,
@@ -88,7 +88,7 @@ impl Pager {
     }
 }
 
-/// As Standard Webhooks has it, and as a receiver computes it.
+/// Computes the signature as a receiver would, following the Standard Webhooks specification.
 fn signature(secret: &str, signed: &[u8]) -> String {
     let key = BASE64.decode(secret.trim().strip_prefix("whsec_").unwrap().as_bytes()).unwrap();
     let mut mac = Hmac::<Sha256>::new_from_slice(&key).unwrap();

@@ -32,7 +32,7 @@ const SPAN_ONE_IN: u64 = 10;
 const PATIENCE: Duration = Duration::from_secs(6 * 3_600);
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(600);
 const STOP_WITHIN: Duration = Duration::from_secs(60);
-/// A node that reads less than this within that time has no work in the background.
+/// A node that reads fewer bytes than this in the sampling period has no background work.
 const IDLE_BYTES: u64 = 64 * 1024;
 const IDLE_FOR: Duration = Duration::from_secs(3);
 
@@ -131,7 +131,8 @@ fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedClus
     let flags = format!(
         "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --segment-bytes {segment_bytes} --begin {begin}s"
     );
-    // By default a node makes no snapshot of a log with as few entries as the shortest one, and keeps all of them for peers.
+    // By default, a node takes no snapshot of a log as short as the shortest one, and retains all entries for its
+    // peers.
     let raft = "\n[raft]\nsnapshot_entries = 20\nkeep_entries = 1000\n";
     GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + raft)
 }
@@ -156,7 +157,7 @@ async fn wait_until_idle(node: &mut Child) -> Result<()> {
     idle.await?.map(drop).context("the node does not stop reading")
 }
 
-/// Runs the jobs of one history. One that fails is noted, so that a long run still measures the others.
+/// Runs the jobs on one history. A failure is recorded, so that a long run still measures the other jobs.
 struct Jobs<'a> {
     muster: &'a Path,
     dir: &'a Path,

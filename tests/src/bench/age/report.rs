@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 /// The most that a job may cost on the longest history, as a multiple of its cost on the shortest.
 const RATIO_MAX: f64 = 2.0;
-/// The most that derived data may take of the longest log, in percent.
+/// The maximum size of derived data, as a percentage of the longest log.
 const DERIVED_PERCENT_MAX: f64 = 3.0;
 
 #[derive(Serialize)]

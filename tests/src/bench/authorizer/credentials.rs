@@ -64,7 +64,7 @@ pub fn sold_plan() -> AuthorizedPlan {
 pub struct Issuer {
     pub keys: AuthorizerKeys,
     license_key: SigningKey,
-    /// All devices share it. An authorizer keeps nothing about a device key, so that saves it no work.
+    /// Shared by all devices. An authorizer caches nothing about device keys, so sharing saves it no work.
     device_key: SigningKey,
     thumbprint: KeyThumbprint,
     public_key: String,

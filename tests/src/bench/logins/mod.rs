@@ -59,7 +59,7 @@ pub struct LoginsPlan {
     pub simulated: u64,
 }
 
-/// How terminals choose the moments of their attempts.
+/// How terminals schedule their login attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Pacing {
@@ -87,7 +87,7 @@ pub async fn run_in(dir: &Path, plan: &LoginsPlan, say: &dyn Fn(&str)) -> Result
     let (mut staying, _thread) = start_staying(&stage, dir, plan.staying).await?;
     let terminals = (0..IDENTITIES).map(|number| stage.terminal(number)).collect::<Result<_>>()?;
     let region = Region::new(&stage.nats, terminals, plan)?;
-    // Activations must not fall into the measurement.
+    // Activations must finish before the measurement starts.
     let are_active = || Ok(staying.counters().activations >= u64::from(plan.staying));
     testbed::wait::until("all terminals are activated", ACTIVE_WITHIN, are_active).await?;
 
@@ -100,7 +100,7 @@ pub async fn run_in(dir: &Path, plan: &LoginsPlan, say: &dyn Fn(&str)) -> Result
         let (admitted, mut connections) = region.come_back(pacing).await?;
         runs.push((pacing, admitted, [calm, began, Instant::now()], cpu.cores_since()));
         connections.shutdown().await;
-        // The server closes them too, which must not fall into the next measurement.
+        // The server must finish closing these connections before the next measurement starts.
         sleep(plan.calm / 2).await;
     }
     let verdicts = staying.end().await?.acknowledged;

@@ -12,7 +12,7 @@ use serde::Serialize;
 const TICK_MILLIS: u64 = 10;
 /// The server's time limit for a login.
 const GIVES_UP_MILLIS: f64 = 2_000.0;
-/// The simulation ends then.
+/// The virtual time at which the simulation ends.
 const END_MILLIS: u64 = 3_600_000;
 const SERVERS: u32 = 8;
 const CORES: f64 = 2.0;
@@ -39,7 +39,7 @@ impl Costs {
 pub struct Case {
     pub terminals: u64,
     pub servers: u32,
-    /// Of each server.
+    /// The login rate limit of each server.
     pub logins_per_second: u32,
     /// How long the servers are down while the terminals retry. 0 models a power cut at the terminals.
     pub outage_seconds: u64,
@@ -52,7 +52,7 @@ pub struct Simulated {
     pub case: Case,
     /// From the end of the outage until all are admitted; none if the simulation ends before.
     pub seconds: Option<f64>,
-    /// From the end of the outage on.
+    /// Attempts per terminal after the end of the outage.
     pub attempts_each: f64,
 }
 

@@ -12,23 +12,23 @@ use testbed::dev::stage::Stage;
 /// A user whose only role is support.
 pub(crate) const KIM: (&str, &str) = ("kim", "jobs = [\"support\"]");
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Text that would be markup, or a button's name, if it were anything but text.
+/// Text that would be read as markup or as a button name if it were not escaped.
 const HOSTILE: &str = "<b>\"rent\"</b> & `muster case list`";
 
-/// What a person does in the console. Each step returns the text of the page that follows.
+/// A user's actions in the console. Each step returns the text of the resulting page.
 pub(crate) trait Desk {
     fn find(&mut self, words: &str) -> String;
     /// Types into the form with this button, and presses it.
     fn press(&mut self, button: &str, fields: &[(&str, &str)]) -> String;
     /// The buttons of the next step that are in sight.
     fn next_buttons(&mut self) -> Vec<String>;
-    /// What a field of the form with this button holds.
+    /// The value of a field in the form with this button.
     fn typed(&mut self, button: &str, field: &str) -> String;
     /// Follows the first link whose text contains these words.
     fn open(&mut self, link: &str) -> String;
     /// The file behind such a link.
     fn download(&mut self, link: &str) -> String;
-    /// Goes on as the person with this name.
+    /// Continues as the user with this name.
     fn log_in(&mut self, name: &str);
 }
 

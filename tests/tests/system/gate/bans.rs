@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use testbed::cluster::sources::crowd_by_gate;
 use tokio::time::timeout;
 
-/// A connection is cut so soon after the order.
+/// The time limit for closing a connection after the ban.
 const CUT_WITHIN: Duration = Duration::from_secs(1);
 /// More malformed messages than the shipped detection rule tolerates.
 const GARBAGE: usize = 300;

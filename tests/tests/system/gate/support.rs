@@ -97,7 +97,7 @@ impl World {
     }
 }
 
-/// The login of docs/protocol.md: who, under which key, and the signature of this connection's nonce.
+/// Builds the login described in docs/protocol.md: the user, its public key, and a signature of the connection's nonce.
 pub fn by_key(user: &str, key: &NatsKey) -> ConnectOptions {
     let (user, key) = (user.to_owned(), key.clone());
     by_auth(move |nonce| signed(&user, &key, nonce))
@@ -114,7 +114,7 @@ impl Connection {
         std::iter::from_fn(|| self.said.try_recv().ok()).any(|event| matches!(event, Event::Disconnected))
     }
 
-    /// Waits until the server complains, and returns its words.
+    /// Waits for an error from the server, and returns its text.
     pub async fn complaint(&mut self) -> String {
         self.until(|event| match event {
             Event::ServerError(error) => Some(error.to_string().to_lowercase()),

@@ -96,7 +96,7 @@ fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
     assert!(in_force.contains("[scenario.hers]") && !in_force.contains("[scenario.old]"), "{in_force}");
 }
 
-/// Runs a command at a terminal. `meanwhile` happens before the first question gets its yes. Returns all that the person read.
+/// Runs a command in a pseudo-terminal. `meanwhile` runs before the first prompt is confirmed. Returns all output.
 fn answer_twice(who: &Operator, line: &str, second: &str, meanwhile: impl FnOnce()) -> String {
     let ((mut keyboard, terminal), screen) = (terminal(), who.dir.join("screen"));
     let (mut command, file) = (Command::new(tests::muster()), File::create(&screen).unwrap());

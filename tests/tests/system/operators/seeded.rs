@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use testbed::Chance;
 
 const OPERATORS_AT_WORK: usize = 4;
-/// So few licenses and devices that operators meet at them.
+/// The number of licenses and devices, kept small so that operators conflict.
 const SHARED: usize = 2;
 
 /// One command, and what the operator was told.

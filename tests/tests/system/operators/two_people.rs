@@ -60,7 +60,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
     let bans = || program.run("source bans").stdout.matches(SOURCE).count();
     let ban = format!("source ban {SOURCE} --reason flood");
 
-    // A terminal has a source from its first heartbeat on.
+    // A device is associated with a NATS user from its first heartbeat.
     let dry_run = || kim.json(&format!("{ban} --dry-run"));
     wait_until("all terminals to be heard", || dry_run()["count"] == 13);
     let tried = dry_run();
@@ -108,7 +108,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
         (0, "undone")
     );
 
-    // A person at a terminal types the number of a list once. A program is not asked, and waits for nobody.
+    // An interactive user confirms a list once by typing its size. A program is not prompted, and needs no approver.
     let list: String = staged.stage.devices().skip(4).map(|device| format!("{device}\n")).collect();
     std::fs::write(program.dir.join("list.txt"), list).unwrap();
     let restrict =

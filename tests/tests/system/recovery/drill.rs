@@ -95,7 +95,7 @@ impl Drill {
         self.orders.push((reason, done["index"].as_u64().unwrap_or_else(|| panic!("{done}"))));
     }
 
-    /// Burns terminals of a new lot in the folder `name`, imports them, issues their codes, and switches them on.
+    /// Provisions terminals of a new lot in the folder `name`, imports them, issues their codes, and switches them on.
     async fn deliver(&self, name: &str, count: u32) -> Vec<Newcomer> {
         let (stage, dir) = (&self.cluster.staged.stage, self.cluster.dir().join(name));
         let lot = factory::burn(&dir, &stage.public, count, &|_| {}).await.unwrap();

@@ -209,7 +209,8 @@ impl Cluster {
         }
     }
 
-    /// All nodes run this version: the level rises, their states are equal, and all that was confirmed is in each log.
+    /// With all nodes on this version, checks that the feature level rises, the states are equal, and each log has
+    /// every confirmed write.
     async fn ends_whole(mut self) {
         self.until("the level rises", |all| all.len() == 3 && all.iter().all(has_newest_level)).await;
         for node in 1..=3 {

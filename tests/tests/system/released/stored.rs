@@ -53,7 +53,7 @@ fn close(path: &Path) {
 }
 
 impl RestartedNode {
-    /// Returns once the node has raised the level of the state. It goes on from the release's snapshot.
+    /// Starts a node from the release's snapshot, and returns once it has raised the feature level.
     pub(super) async fn start(release: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
