@@ -1,4 +1,4 @@
-//! Tests that a node rejects files of another cluster before it does anything else, and names them in the error.
+//! Tests that a node rejects files of another cluster before it does anything else, and names both clusters in the error.
 
 use crate::support::{muster, muster_json};
 use std::path::Path;
