@@ -127,7 +127,7 @@ impl Reader<'_> {
             wrong.keep(self.share(item, key, by, distinct.is_some()))
         };
         let share = [share("share"), share("per_device")].into_iter().flatten().next();
-        // If legitimate terminals do not cause the `after` signal, none of their signals can follow it.
+        // A rule with `after`, or with `without` on an everyday signal, does not match every legitimate terminal.
         let selects_by_order = fields.get("after").is_some()
             || without.iter().flatten().any(|without| EVERYDAY.contains(&without.signal));
         if let (Some(on), Some(0), Some([]), Some(item)) = (on, holds, wanted.as_deref(), capacity)
