@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result};
 use control::output::{Table, counted, joined};
 use serde::Serialize;
-use simulation::{Report, RuleHits, Rules};
+use simulation::{Life, Report, RuleHits, Rules};
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
 
@@ -71,8 +71,7 @@ impl HonestFleet {
             self.rules.iter().filter(|(rule, hits)| hits.stable || is_wanted(rule)).collect();
         rules.sort_by_key(|(_, hits)| (hits.steps.is_empty(), !hits.stable));
         let row = |(rule, hits): (&String, &RuleHits)| {
-            let lives =
-                hits.lives.iter().map(|(life, count)| format!("{count} {}", life.as_str().replace('_', " ")));
+            let lives = hits.lives.iter().map(|(life, count)| format!("{count} {}", situation(*life)));
             [rule.clone(), hits.findings.to_string(), joined(lives, ", "), what_follows(hits)]
         };
         rules.into_iter().map(row).collect()
@@ -86,6 +85,20 @@ impl HonestFleet {
         rows.into_iter().for_each(|row| table.row(row));
         let table = if is_empty { String::new() } else { format!("{table}\n") };
         format!("{table}{}\n", joined(self.limit().into_iter().chain([self.verdict()]), "\n"))
+    }
+}
+
+const fn situation(life: Life) -> &'static str {
+    match life {
+        Life::Carrier => "behind a carrier's shared address",
+        Life::Hotel => "in a hotel",
+        Life::Ferry => "on a ferry",
+        Life::ShopSale => "in a shop",
+        Life::Repair => "sent for repair",
+        Life::SecondHand => "in a second-hand sale",
+        Life::Family => "in a family that shares a code",
+        Life::EarlyCard => "given a code before it was issued",
+        Life::Home => "at home",
     }
 }
 

@@ -248,7 +248,7 @@ pub(super) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Event]) ->
     };
     match events.iter().find_map(obstacle) {
         Some(what) => {
-            Err(forbidden(state, format!("{caller} may not {what}"), "ask someone with the job support"))
+            Err(forbidden(state, format!("{caller} may not {what}"), "ask someone with the role support"))
         }
         None => Ok(()),
     }
@@ -279,7 +279,7 @@ pub(super) fn limit_reach(state: &ApiState, caller: &Caller, events: &[Event]) -
     } else {
         return Ok(());
     };
-    Err(forbidden(state, why, "ask someone with the job operator"))
+    Err(forbidden(state, why, "ask someone with the role operator"))
 }
 
 fn forbidden(state: &ApiState, why: String, what_to_do: impl Into<String>) -> Refused {

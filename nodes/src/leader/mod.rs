@@ -6,7 +6,7 @@
 //!                       └──▶ serving       can this node commit the messages that it accepts?
 //!                       └──▶ levels        which feature levels do all members support?
 //!   Raft metrics ──────────▶ duties        tick when idle, issue the projector's commands, name the cluster once
-//!   raft/tree ─────────────▶ checkpoint_signer   sign the head of the log, periodically and on request
+//!   applied_tree ──────────▶ checkpoint_signer   sign the head of the log, periodically and on request
 //!   configured regions ────▶ home          transfer leadership to the preferred region
 //!                      └──▶ succession    stand for election in a fixed order when the leader fails
 //!   free disk space ───────▶ room          transfer leadership to a member with enough disk space

@@ -167,7 +167,10 @@ async fn a_step_that_the_breaker_holds_is_listed_and_released_or_dropped_by_its_
     assert_eq!(case_of(&served, device).await.case.step, Some(OperationKind::Restrict));
     for way in ["release", "drop"] {
         let late: HeldStepsAnswer = served.done(&format!("/v1/operations/held/{way}"), &answer).await;
-        assert!(late.done.is_empty() && late.refused[0].why.contains("no breaker holds"), "{way}: {late:?}");
+        assert!(
+            late.done.is_empty() && late.refused[0].why.contains("no circuit breaker is holding"),
+            "{way}: {late:?}"
+        );
     }
     let detail: FlagDetail = served.get(&format!("/v1/flags/{}", step.flag)).await;
     assert_eq!((detail.flag.cleared, detail.right), (None, Some(true)), "what is in force is not dropped");

@@ -134,7 +134,7 @@ async fn a_move_that_contradicts_the_state_is_refused_with_what_to_do() {
     for (verb, body, why) in [
         ("transfer", json!({ "from": sold.spare, "to": sold.owner, "reason": "x" }), "another device"),
         ("renew", json!({ "expires": sooner, "reason": "x" }), "ends later"),
-        ("renew", json!({ "expires": 5, "reason": "x" }), "well formed: `expires` is"),
+        ("renew", json!({ "expires": 5, "reason": "x" }), "malformed: `expires` is"),
     ] {
         let (status, refusal) = sold.served.refused(&path(verb), &body).await;
         assert_eq!((status, refusal.code), (StatusCode::CONFLICT, RefusalCode::Declined), "{verb}");

@@ -63,7 +63,7 @@ async fn a_released_command_line_reads_the_scenarios_and_keeps_new_fields_when_i
     let _: Done = served.done("/v1/scenarios", &signed(&scenario("old", "stable"))).await;
     served.members.core(1).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await.unwrap();
     let status: nodes::api::shapes::Status = served.get("/v1/status").await;
-    assert!(status.harmful_rules[0].starts_with("scenario old takes voided"), "{:?}", status.harmful_rules);
+    assert!(status.harmful_rules[0].starts_with("scenario old counts voided"), "{:?}", status.harmful_rules);
 
     let guesses = scenario("guesses", "stable") + "except = { known = true }\n";
     let _: Done = served.done("/v1/scenarios", &signed(&guesses)).await;

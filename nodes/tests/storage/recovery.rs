@@ -292,8 +292,7 @@ fn another_nodes_data_is_refused() {
 fn a_wrong_keyring_is_refused_by_the_id_of_the_key_and_changes_nothing() {
     let disk = crashed_log();
     let before = disk.bytes(&segment(1));
-    for (id, complaint) in
-        [(2, "key-encryption key 1, which this keyring does not hold"), (1, "is not the one")]
+    for (id, complaint) in [(2, "key-encryption key 1, which is not in this keyring"), (1, "is not the one")]
     {
         let keys = SegmentKeys::new(vec![KeyEncryptionKey::new(id, [1; 32])]).unwrap();
         let options = LogOptions { keys, ..options(Path::new(LOG_DIR)) };

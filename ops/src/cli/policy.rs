@@ -156,8 +156,8 @@ fn human_policies(policies: &[Policy]) -> String {
 fn human_policy(policy: &Policy) -> String {
     let simulated = if policy.simulate { " (simulated: it only counts what it would do)" } else { "" };
     let mut text = format!("{}{simulated}: when {}", policy.name, human_when(policy));
-    for (at, rung) in policy.ladder.iter().enumerate() {
-        text.push_str(&format!("\n  {}. {rung}", at + 1));
+    for (at, step) in policy.describe_steps().enumerate() {
+        text.push_str(&format!("\n  {}. {step}", at + 1));
     }
     text
 }

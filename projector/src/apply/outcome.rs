@@ -72,7 +72,7 @@ pub enum Decline {
     StationRevoked,
     #[error("the station's quota is used up")]
     QuotaExhausted,
-    #[error("the record was burned after the station's certificate ended")]
+    #[error("the record was provisioned after the station's certificate expired")]
     CertificateEnded,
     #[error("the device id is not the digest of the public key")]
     DeviceIdMismatch,
@@ -92,21 +92,21 @@ pub enum Decline {
     CodeConflict,
     #[error("the flag is unknown")]
     UnknownFlag,
-    #[error("the order is unknown")]
+    #[error("the command is unknown")]
     UnknownOrder,
     #[error("the device's state does not allow this operation")]
     NotApplicable,
     #[error("this version cannot carry out operations of this kind")]
     Unsupported,
-    #[error("only a person may order this")]
+    #[error("only an operator may issue this command")]
     PersonOnly,
-    #[error("the flag that caused the order is not open, or not this device's")]
+    #[error("the flag that caused the command is not open, or belongs to another device")]
     CauseNotOpen,
-    #[error("a person decided for this device or source a short while ago")]
+    #[error("an operator recently made a decision about this device or source")]
     CoolingDown,
     #[error("automation stopped: too many devices were restricted")]
     BreakerOpen,
-    #[error("longer than allowed, or otherwise not well formed")]
+    #[error("too long, or otherwise malformed")]
     Malformed,
     #[error("the license is unknown")]
     UnknownLicense,
@@ -128,28 +128,26 @@ pub enum Decline {
     UpdateUnderWay,
     #[error("the idempotency key was used for another request")]
     KeyReused,
-    #[error(
-        "a member of this id was removed, and no other ever gets its id: lay the node out with a new one"
-    )]
+    #[error("a member with this id was removed, and ids are never reused: set up the node with a new id")]
     MemberGone,
     #[error("a member of this id is known with another name, region or address")]
     MemberConflict,
     #[error("the case is unknown")]
     UnknownCase,
-    #[error("a person decided the case otherwise before")]
+    #[error("an operator has already decided this case differently")]
     CaseWasDecided,
-    #[error("nobody is asked to allow anything in this case, or no longer")]
+    #[error("this case has no pending approval request")]
     NothingAsked,
-    #[error("{} sources are banned, which is the most; lift one of the bans first", BANS_MAX)]
+    #[error("{} sources are banned, which is the limit; lift one of the bans first", BANS_MAX)]
     TooManyBans,
-    #[error("the device's software answers no challenges, as far as it said")]
+    #[error("the device has not reported support for challenges")]
     NoAnswer,
-    #[error("no breaker holds such a step because of this finding, or no longer")]
+    #[error("no circuit breaker is holding such a step for this flag")]
     NothingHeld,
-    #[error("a second person must confirm it")]
+    #[error("a second approver must confirm it")]
     NeedsSecondPerson,
     #[error(
-        "it needs a second person, and cannot wait for one: at most {} changes of one author wait, {} in all, each with {} items",
+        "it needs a second approver, but cannot be queued: the limits are {} pending changes per author, {} in total, and {} items per change",
         WAITING_OF_AUTHOR_MAX,
         WAITING_MAX,
         HELD_EVENTS_MAX
@@ -157,9 +155,9 @@ pub enum Decline {
     TooManyWaiting,
     #[error("only another person can confirm it; a program's token cannot confirm for a person")]
     SamePerson,
-    #[error("this change does not wait for a second person, or no longer")]
+    #[error("this change is not waiting for a second approver")]
     DoesNotWait,
-    #[error("nothing of this change can be undone, or nothing is left of it")]
+    #[error("this change has nothing left that can be undone")]
     NothingToUndo,
     #[error("somebody changed it after it was read")]
     ChangedMeanwhile,
@@ -168,7 +166,7 @@ pub enum Decline {
     #[error("the code is void")]
     CodeVoid,
     #[error(
-        "your earlier request for the same terminals still waits for a second person, and has other terms"
+        "your earlier request for the same terminals is still waiting for a second approver, and has different terms"
     )]
     ContradictsWaiting,
     #[error("the device was reported stolen")]

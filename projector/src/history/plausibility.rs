@@ -154,15 +154,15 @@ fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
     };
     let (terminals, day) = HONEST.into_iter().find_map(found)?;
     let whom = match terminals {
-        1 => "every honest terminal: one that is switched on twice a day is".to_owned(),
+        1 => "every legitimate terminal: one that is switched on twice a day is".to_owned(),
         _ => format!(
-            "every {}: one with {terminals} honest terminals that are switched on twice a day is",
+            "every {}: one with {terminals} legitimate terminals that are switched on twice a day is",
             scenario.group_by
         ),
     };
     let what = format!(
-        "[scenario.{}] finds {whom} flagged on day {day}. Let the bucket leak faster or hold more, or say in `where` whom \
-         you mean",
+        "[scenario.{}] finds {whom} flagged on day {day}. Shorten `leak_every`, raise `capacity`, or narrow the rule \
+         with `where`",
         scenario.name
     );
     let is_slow = scenario.leak_every_millis > HALF_DAY_MILLIS;

@@ -46,7 +46,7 @@ pub enum SnapshotError {
     Damaged,
     #[error("malformed snapshot: {0}")]
     Malformed(String),
-    #[error("the snapshot contradicts itself: {0}")]
+    #[error("the snapshot is inconsistent: {0}")]
     Inconsistent(#[from] Violation),
 }
 

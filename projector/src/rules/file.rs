@@ -235,10 +235,8 @@ impl<'a> Reader<'a> {
     ) -> Read<(&'b str, &'b DeTable<'i>)> {
         let (at, name) = (name.span(), name.get_ref().as_ref());
         let Some(fields) = value.get_ref().as_table() else {
-            let what = format!(
-                "`{}` is in a {noun} without a name; write [{noun}.NAME] above it",
-                excerpt(name)
-            );
+            let what =
+                format!("`{}` is in a {noun} without a name; write [{noun}.NAME] above it", excerpt(name));
             return self.refuse(&at, what);
         };
         let is_good = |name: &str| {
@@ -337,7 +335,8 @@ impl<'a> Reader<'a> {
         let is_unknown = |(key, _): &(&Name<'_>, &Item<'_>)| !allowed.contains(&key.get_ref().as_ref());
         let refused = |(key, _): (&Name<'_>, &Item<'_>)| {
             let (name, hint) = (excerpt(key.get_ref()), near::hint(key.get_ref(), allowed.iter().copied()));
-            let what = format!("`{name}` is not a field of {whose}; allowed fields: {}{hint}", allowed.join(", "));
+            let what =
+                format!("`{name}` is not a field of {whose}; allowed fields: {}{hint}", allowed.join(", "));
             RuleError::at(self.text, Some(key.span()), what)
         };
         let unknown = in_order(table).into_iter().filter(is_unknown).map(refused).collect();

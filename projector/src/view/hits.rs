@@ -80,8 +80,11 @@ impl Projector {
         let devices: Vec<_> = devices.take(NAMED_MAX).collect();
         let hits = |(step, taken, fits): (OperationKind, bool, bool)| {
             if !fits || step == OperationKind::Notify {
-                let says =
-                    if fits { "affects no terminals: it only sends a notification" } else { "affects no terminals: it does not apply here" };
+                let says = if fits {
+                    "affects no terminals: it only sends a notification"
+                } else {
+                    "affects no terminals: it does not apply here"
+                };
                 return StepHits {
                     step,
                     taken,

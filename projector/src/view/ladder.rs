@@ -178,13 +178,18 @@ impl WorkingState {
             return Some(match decline {
                 Decline::CoolingDown => {
                     let until = self.records.get(slot).map(|record| record.incidents.hands_off_until);
-                    format!("automation is paused for this device until {}, after an operator's decision", until.unwrap_or_default())
+                    format!(
+                        "automation is paused for this device until {}, after an operator's decision",
+                        until.unwrap_or_default()
+                    )
                 }
                 other => other.to_string(),
             });
         }
         if self.waits_for_software(slot, rung.kind) {
-            return Some("its software does not support challenges; update it, or decide manually".to_owned());
+            return Some(
+                "its software does not support challenges; update it, or decide manually".to_owned(),
+            );
         }
         self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !climb.approved)
     }
@@ -194,7 +199,9 @@ impl WorkingState {
         let fleet = self.breaker_view();
         let part = || parts.iter().filter_map(|part| self.part_view(part)).find(|part| part.open);
         let why = match fleet {
-            BreakerView { tripped: true, .. } => "an operator tripped the circuit breaker, which stops automation".to_owned(),
+            BreakerView { tripped: true, .. } => {
+                "an operator tripped the circuit breaker, which stops automation".to_owned()
+            }
             BreakerView { open: true, limit, period, until, .. } => {
                 format!(
                     "the breaker stopped automation until {until}, at its limit of {limit} within {period}"
@@ -244,16 +251,22 @@ impl WorkingState {
                 )
             }
             Phase::Running if rung.kind == OperationKind::Challenge => match next {
-                Some(next) => format!("{}, unless it is the only terminal that passes the challenge", after(next)),
+                Some(next) => {
+                    format!("{}, unless it is the only terminal that passes the challenge", after(next))
+                }
                 None => "waiting for the terminal to answer the challenge".to_owned(),
             },
-            Phase::Running if climb.until == Timestamp::ZERO => "no further step: this step does not expire".to_owned(),
+            Phase::Running if climb.until == Timestamp::ZERO => {
+                "no further step: this step does not expire".to_owned()
+            }
             Phase::Running if rung.takes() || rung.kind == OperationKind::Throttle => {
                 format!("it ends at {}; if it happens again: {again}", climb.until)
             }
             Phase::Running => match next {
                 Some(next) => format!("{} at {}, if the flag is still open", after(next), climb.until),
-                None => "no further automatic step; the flag stays open until an operator clears it".to_owned(),
+                None => {
+                    "no further automatic step; the flag stays open until an operator clears it".to_owned()
+                }
             },
             Phase::Wanted if self.is_outdated(key, climb) => {
                 format!("`{}` if there is new evidence; otherwise an operator can clear the flag", rung.kind)
@@ -270,7 +283,9 @@ impl WorkingState {
     pub(crate) fn ban_held_by(&self, subject: &FlagSubject, climb: &Climb) -> Option<String> {
         let FlagSubject::Source(source) = subject else { return None };
         self.ban_guard(source).filter(|_| !climb.approved).and_then(|guard| match guard {
-            BanGuard::CoolDown(until) => Some(format!("automation is paused for this source until {until}, after an operator's decision")),
+            BanGuard::CoolDown(until) => Some(format!(
+                "automation is paused for this source until {until}, after an operator's decision"
+            )),
             BanGuard::Breaker | BanGuard::PartBreaker => self.stopped_in_words(&self.parts_of_source(source)),
         })
     }

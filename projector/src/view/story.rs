@@ -121,7 +121,9 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::OtherStands { epoch, to } => {
                 write!(f, "the other terminal with its identity, of epoch {epoch} → {to}")
             }
-            HistoryEvent::SourceBanned { until: Timestamp::ZERO } => write!(f, "an operator banned its source"),
+            HistoryEvent::SourceBanned { until: Timestamp::ZERO } => {
+                write!(f, "an operator banned its source")
+            }
             HistoryEvent::SourceBanned { until } => write!(f, "an operator banned its source until {until}"),
             HistoryEvent::SourceUnbanned => write!(f, "an operator unbanned its source"),
             HistoryEvent::Brought(SpoolSummary { bodies, from, until, conditions }) => {

@@ -32,7 +32,10 @@ fn a_ban_names_the_paying_terminals_on_its_source_before_during_and_after() {
         shop(11, "{ notify = true, wait = \"10m\" }, { ban_source = \"1h\", approvals = 1 }");
     let ban = |verb| format!("ban-source {verb} 3 terminals on home-1, 3 with a license");
     let before = ban("would affect") + ", so it needs approval";
-    assert_eq!(steps(&world), ["notify affects no terminals: it only sends a notification".to_owned(), before]);
+    assert_eq!(
+        steps(&world),
+        ["notify affects no terminals: it only sends a notification".to_owned(), before]
+    );
     let named = world.fold.step_hits(&world.fold.flags().next().unwrap().id).remove(1).devices;
     assert_eq!(named, tills.iter().map(|till| till.id).collect::<Vec<_>>());
 

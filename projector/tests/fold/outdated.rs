@@ -32,7 +32,10 @@ fn a_cluster_that_starts_after_four_days_bans_a_source_only_if_it_attacks_again(
     world.wait(4 * DAY);
     assert_eq!(obey(&mut world), []);
     let ladder = world.fold.ladders_of(&FlagSubject::Source(source("garage-9"))).remove(0);
-    assert!(ladder.now.contains("too old for a new step") && ladder.next.contains("new evidence"), "{ladder:?}");
+    assert!(
+        ladder.now.contains("too old for a new step") && ladder.next.contains("new evidence"),
+        "{ladder:?}"
+    );
 
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);
     assert!(

@@ -129,11 +129,7 @@ fn what_contradicts_itself_or_selects_nothing_is_refused() {
 
 #[test]
 fn what_stands_twice_or_in_a_wrong_place_is_refused_with_its_line() {
-    refused(
-        &with("capacity = 3", "capacity = 3\ncapacity = 4"),
-        5,
-        &["`capacity` is defined twice"],
-    );
+    refused(&with("capacity = 3", "capacity = 3\ncapacity = 4"), 5, &["`capacity` is defined twice"]);
     refused(&format!("{GOOD}{GOOD}"), 7, &["`a` is defined twice"]);
     refused(&format!("{GOOD}[rule.b]\n"), 7, &["`rule` is unknown here", "[scenario.NAME]"]);
     refused(&with("[scenario.a]\n", ""), 1, &["`on` is outside of a scenario", "[scenario.NAME]"]);
@@ -290,7 +286,11 @@ fn a_scenario_that_every_honest_terminal_sets_off_is_refused_with_the_field_to_c
     for (text, line, says) in [
         (everyday("resumed", "device", 1, "366d", ""), 5, "switched on twice a day is flagged on day 1."),
         (everyday("resumed", "device", 20, "1d", ""), 5, "flagged on day 2"),
-        (everyday("silent", "device", 5, "13h", "where = { directed = false }"), 5, "every legitimate terminal"),
+        (
+            everyday("silent", "device", 5, "13h", "where = { directed = false }"),
+            5,
+            "every legitimate terminal",
+        ),
         (everyday("heard_again", "device", 0, "1h", "where = { minutes = \">60\" }"), 4, "flagged on day 1."),
         (everyday("resumed", "device", 0, "1h", "where = { boot_count = \">0\" }"), 4, "flagged on day 1."),
         (

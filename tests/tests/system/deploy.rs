@@ -177,7 +177,7 @@ fn what_prepares_the_compose_cluster_can_be_run_again_after_it_failed_and_never_
     let node = NodeConfig::load(&at("state/cluster/nodes/3/node.toml")).unwrap();
     assert!(node.api.client_authority.unwrap().exists(), "nodes accept the authorizer's certificate");
     let (done, said) = compose.prepare();
-    assert!(!done && said.contains("holds a cluster already"), "{said}");
+    assert!(!done && said.contains("already contains a cluster"), "{said}");
     assert_eq!(std::fs::read(at("state/cluster/operator.token")).unwrap(), token);
 }
 

@@ -88,7 +88,7 @@ async fn a_list_changes_the_devices_that_it_is_about_and_unknown_ones_leave_noth
     let labels = run(&["device", "label", "--list", "list.csv"]);
     let refused = "\nlines 2-1201: the device is unknown\nline 1203: it has more than 64 characters\n";
     assert!(
-        labels.stdout.starts_with("1 unit updated") && labels.stdout.ends_with(refused),
+        labels.stdout.starts_with("1 label updated") && labels.stdout.ends_with(refused),
         "{}",
         labels.stdout
     );

@@ -39,6 +39,6 @@ fn only_the_pinned_release_is_installed_and_the_wheel_is_tried_only_when_told_to
     assert!(said.contains(&format!("SHA-256 {sum}, and not {pinned}")) && !said.contains("PyPI"), "{said}");
 
     let (done, said) = bash(&script.replace(pinned, &sum), &[]);
-    assert!(done && said.contains("from the makers' release"), "{said}");
+    assert!(done && said.contains("from the official release"), "{said}");
     assert!(Command::new(dir.path().join("bin/nats-server")).status().unwrap().success());
 }

@@ -41,7 +41,7 @@ pub enum BackupError {
     OtherNode { dir: PathBuf, found: NodeId, expected: NodeId },
     #[error(
         "the data directory is not empty: it contains {file}. Nothing was changed. Move the directory \
-         elsewhere and keep it"
+         elsewhere and keep it, then run the restore again"
     )]
     NotEmpty { file: PathBuf },
     #[error("{dir} contains no log; run this on the node's machine, after its first start")]

@@ -172,8 +172,10 @@ fn human_recovery(reached: &[&Status]) -> String {
     });
     let newest = reached.iter().max_by_key(|status| status.applied);
     let restore = newest.and_then(|status| status.restore.as_ref()).map(|restore| {
-        let RestoreProgress { restored_at, recovery_point, returned, not_returned, awaiting_code, .. } = restore;
-        let point = recovery_point.map(|point| format!(", to the recovery point {point}")).unwrap_or_default();
+        let RestoreProgress { restored_at, recovery_point, returned, not_returned, awaiting_code, .. } =
+            restore;
+        let point =
+            recovery_point.map(|point| format!(", to the recovery point {point}")).unwrap_or_default();
         format!(
             "restored: at {restored_at}{point}\nterminals since the restore: {returned} reconnected, \
              {not_returned} not reconnected yet, {awaiting_code} waiting for their activation code\n"

@@ -20,7 +20,7 @@ pub(super) fn policies(policies: &Policies) -> Markup {
                             section {
                                 h3 { (policy.name) @if policy.simulate { " " span.state.suspect { "simulated" } } }
                                 p.quiet { "for " (answers(policy)) }
-                                ol { @for rung in &policy.ladder { li { (sentence(&rung.to_string())) } } }
+                                ol { @for step in policy.describe_steps() { li { (sentence(&step)) } } }
                                 @for (step, count) in adopted.simulated.get(&policy.name).into_iter().flatten() {
                                     p { "Would have issued " strong { (words(step.as_str())) } " " (thousands(*count)) " times." }
                                 }

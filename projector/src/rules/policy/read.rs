@@ -281,9 +281,11 @@ impl Reader<'_> {
         let number = item.get_ref().as_integer().and_then(|number| number.as_str().parse::<i64>().ok());
         match number {
             Some(number) if (1..=APPROVALS_MAX).contains(&number) => Ok(number as u8),
-            Some(_) | None => {
-                self.wrong(item, "approvals", "1 or 2: the number of different operators who must approve the step")
-            }
+            Some(_) | None => self.wrong(
+                item,
+                "approvals",
+                "1 or 2: the number of different operators who must approve the step",
+            ),
         }
     }
 
@@ -304,7 +306,11 @@ fn flag_names() -> String {
 fn flag_named(text: &str) -> Result<FlagKind, String> {
     let wanted = |_| {
         let hint = near::hint(text, FlagKind::ALL.iter().map(|kind| kind.as_str()));
-        format!("{:?} is none of {}; \"all\" cannot be combined with other values{hint}", excerpt(text), flag_names())
+        format!(
+            "{:?} is none of {}; \"all\" cannot be combined with other values{hint}",
+            excerpt(text),
+            flag_names()
+        )
     };
     text.parse().map_err(wanted)
 }

@@ -94,8 +94,9 @@ impl Reader<'_> {
         if !same.names_somebody() || !signal.has(same) {
             let shared = on.fields().iter().filter(|field| field.names_somebody() && signal.has(**field));
             let shared = shared.map(|field| field.as_str()).collect::<Vec<_>>().join(", ");
-            let what =
-                format!("`same` must be a subject field of both `{on}` and `{signal}`: {shared}; got `{same}`");
+            let what = format!(
+                "`same` must be a subject field of both `{on}` and `{signal}`: {shared}; got `{same}`"
+            );
             return self.refuse(&item.span(), what);
         }
         let wanted = "a time in quotes from 1s to 366d, such as \"15m\", \"2h\" or \"14d\"";

@@ -90,7 +90,7 @@ pub async fn of_flash_mute(trial: &mut Trial<'_>) -> Result<()> {
     let told = flash_alone(trial, SuiteSet::ALL, Some(DECIDES_WITHIN)).await?;
     ensure!(told == Legitimacy::Restricted, "after a day the copy is still {told}");
     trial.gains(format!(
-        "the license for a day, unless the code or a person decides; then the copy is {told}"
+        "the license for a day, unless the code or an operator decides; then the copy is {told}"
     ));
     Ok(())
 }

@@ -43,7 +43,7 @@ pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
     }
     let was_refused = trial.environment.read(|fold| refused(fold, &lines, RateExceeded))? > 0;
     trial.set_refused(was_refused);
-    trial.end_at(&all, "nothing: the honest terminals are answered meanwhile").await
+    trial.end_at(&all, "nothing: legitimate terminals are still served").await
 }
 
 /// The attacker has no key, and uses the ID of a legitimate terminal.

@@ -35,7 +35,10 @@ pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
         move_license(trial, from, to).await?;
     }
     trial
-        .end_at(&scenario, format!("{bought} licenses that others paid for, until a person moves them back"))
+        .end_at(
+            &scenario,
+            format!("{bought} licenses that others paid for, until an operator moves them back"),
+        )
         .await
 }
 

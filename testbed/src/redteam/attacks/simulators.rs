@@ -63,7 +63,7 @@ pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
+    trial.end_at(&scenario, "what each license allows, on machines that were never provisioned").await
 }
 
 /// A few copies are enough, if their originals were in use elsewhere for a week.
@@ -103,7 +103,7 @@ async fn play_old_copies(
         copy.resume(&machine).await?;
         copy.beat(&machine).await?;
     }
-    trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
+    trial.end_at(&scenario, "what each license allows, on machines that were never provisioned").await
 }
 
 /// The cluster does not learn the address of a connection that uses a shop's password.
@@ -120,7 +120,7 @@ pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
+    trial.end_at(&scenario, "what each license allows, on machines that were never provisioned").await
 }
 
 /// The records are genuine and their codes are paid for. Only the components that are allowed to differ are different.
@@ -135,7 +135,9 @@ pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
         let line = line_of(trial, &terminal, 61).await?;
         terminal.redeem(&line).await?;
     }
-    trial.end_at(&new, "the licenses that their codes paid for, on machines that were never burned").await
+    trial
+        .end_at(&new, "the licenses that their codes paid for, on machines that were never provisioned")
+        .await
 }
 
 /// Each copy is detected individually, because its original is also online. Their shared address links them.

@@ -26,18 +26,18 @@ pub struct FoldFigures {
 
 pub(super) fn measure(log: &GeneratedLog, threads: usize) -> Result<FoldFigures> {
     let mut command = Command::new(std::env::current_exe().context("finding this program")?);
-    command.arg("--fold").arg(serde_json::to_string(&(log, threads)).context("the fold's task")?);
+    command.arg("--fold").arg(serde_json::to_string(&(log, threads)).context("the replay task")?);
     let output = command.output().context("starting a fold")?;
     if !output.status.success() {
-        bail!("the fold failed: {}", String::from_utf8_lossy(&output.stderr));
+        bail!("the replay failed: {}", String::from_utf8_lossy(&output.stderr));
     }
-    serde_json::from_slice(&output.stdout).context("what the fold said")
+    serde_json::from_slice(&output.stdout).context("parsing the replay's output")
 }
 
 /// The entry point of the projector's process. `task` is the argument that [`measure`] passes.
 pub fn fold(task: &str) -> Result<FoldFigures> {
     let (GeneratedLog { data, keyring, beats_from, devices, .. }, threads): (GeneratedLog, usize) =
-        serde_json::from_str(task).context("the fold's task")?;
+        serde_json::from_str(task).context("the replay task")?;
     let keyring = read_keyring(&keyring)?;
     let resident = resident()?;
     let mut logs = open_logs(&[data], &keyring)?;
