@@ -12,7 +12,8 @@ pub(crate) const SOLD_IN_SHOP_MAX: usize = 20;
 pub(crate) const EVENINGS: usize = 3;
 
 /// A terminal's usage profile. Each one somewhat resembles an attack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Life {
     /// Half of the fleet shares one address, which the carrier changes at night.
     Carrier,
@@ -50,17 +51,7 @@ impl Life {
 
     #[must_use]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Life::Carrier => "carrier",
-            Life::Hotel => "hotel",
-            Life::Ferry => "ferry",
-            Life::ShopSale => "shop_sale",
-            Life::Repair => "repair",
-            Life::SecondHand => "second_hand",
-            Life::Family => "family",
-            Life::EarlyCard => "early_card",
-            Life::Home => "home",
-        }
+        self.into_str()
     }
 
     /// The usage profile of each terminal. New terminals come last.

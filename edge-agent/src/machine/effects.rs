@@ -15,7 +15,8 @@ use zeroize::Zeroizing;
 pub type RequestId = u64;
 
 /// Last token of the subject that a request is published on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum TransmitKind {
     Hello,
     Activation,
@@ -27,13 +28,7 @@ pub enum TransmitKind {
 impl TransmitKind {
     #[must_use]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            TransmitKind::Hello => "hello",
-            TransmitKind::Activation => "activation",
-            TransmitKind::Resume => "resume",
-            TransmitKind::Heartbeat => "heartbeat",
-            TransmitKind::Tamper => "tamper",
-        }
+        self.into_str()
     }
 }
 

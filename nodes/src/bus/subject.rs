@@ -18,7 +18,8 @@ const PREFIX: &str = "muster.v1.";
 const UP: &str = ".up.";
 
 /// The kinds of messages that terminals send.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum UpKind {
     Hello,
     Activation,
@@ -40,14 +41,7 @@ impl UpKind {
 
     #[must_use]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            UpKind::Hello => "hello",
-            UpKind::Activation => "activation",
-            UpKind::Resume => "resume",
-            UpKind::Heartbeat => "heartbeat",
-            UpKind::Tamper => "tamper",
-            UpKind::Update => "update",
-        }
+        self.into_str()
     }
 
     /// The subjects of this kind, of every region and source: regions fail over to each other's nodes.

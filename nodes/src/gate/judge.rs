@@ -19,7 +19,8 @@ pub struct Visitor {
 }
 
 /// Why a login is refused. The client does not learn it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum LoginRefusal {
     /// The login is of no known kind.
     Nobody,
@@ -36,12 +37,7 @@ impl LoginRefusal {
 
     #[must_use]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            LoginRefusal::Nobody => "nobody",
-            LoginRefusal::Unproven => "unproven",
-            LoginRefusal::Unknown => "unknown",
-            LoginRefusal::Banned => "banned",
-        }
+        self.into_str()
     }
 }
 

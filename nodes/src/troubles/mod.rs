@@ -78,9 +78,22 @@ pub struct Finding {
 }
 
 /// The severity of a health issue, from lowest to highest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    ToSchema,
+    strum::IntoStaticStr
+)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = TroubleSeverity)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Severity {
     /// Terminals are still being served.
     Warning,
@@ -93,11 +106,7 @@ pub enum Severity {
 impl Severity {
     #[must_use]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Severity::Warning => "warning",
-            Severity::Failure => "failure",
-            Severity::Outage => "outage",
-        }
+        self.into_str()
     }
 }
 

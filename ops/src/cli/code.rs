@@ -7,7 +7,6 @@ mod unsent;
 use super::answer::fields;
 use super::code_input::{code_or_id, read_code};
 use super::interrupt::Interrupt;
-use super::license::state_text;
 use super::lists::Consent;
 use super::{Global, Signature};
 use anyhow::{Context as _, Result, bail};
@@ -353,7 +352,7 @@ async fn find(global: &Global) -> Result<()> {
             (CodeFate::Void, _) => format!("void: it can no longer be redeemed; {sold}"),
             (CodeFate::Used, Some(license)) => {
                 let (id, device) = (license.license, license.device);
-                format!("redeemed: {id} of {device}, {}; {sold}", state_text(license.state))
+                format!("redeemed: {id} of {device}, {}; {sold}", license.state.into_str())
             }
             (CodeFate::Used, None) => format!("redeemed; {sold}"),
         }

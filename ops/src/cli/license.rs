@@ -208,7 +208,7 @@ async fn license_of(api: &Api, device: DeviceId) -> Result<LicenseId> {
 
 async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<()> {
     let conditions = [
-        arguments.state.map(|state| ("state", state_text(state).to_owned())),
+        arguments.state.map(|state| ("state", state.into_str().to_owned())),
         arguments.reseller.clone().map(|name| ("reseller", name)),
         arguments.batch.map(|batch| ("batch", batch.to_string())),
         arguments.reference.clone().map(|reference| ("reference", reference)),
@@ -287,7 +287,7 @@ async fn switch(global: &Global, api: &Api, verb: &str, arguments: SwitchArgumen
     report(
         global,
         &done,
-        &format!("{license} is {}, and ends {}", state_text(done.license.state), when(done.license.expires)),
+        &format!("{license} is {}, and ends {}", done.license.state.into_str(), when(done.license.expires)),
     )
 }
 
@@ -352,16 +352,8 @@ pub(super) fn code_in(file: &Path, sold: SaleTerms) -> Result<ActivationCode> {
 
 fn parse_state(text: &str) -> Result<LicenseState, String> {
     let all = [LicenseState::Active, LicenseState::Suspended, LicenseState::Expired];
-    let known = all.into_iter().find(|state| state_text(*state).eq_ignore_ascii_case(text));
+    let known = all.into_iter().find(|state| state.into_str().eq_ignore_ascii_case(text));
     known.ok_or_else(|| "expected active, suspended or expired".to_owned())
-}
-
-pub(super) fn state_text(state: LicenseState) -> &'static str {
-    match state {
-        LicenseState::Active => "active",
-        LicenseState::Suspended => "suspended",
-        LicenseState::Expired => "expired",
-    }
 }
 
 fn report(global: &Global, done: &LicenseDone, what: &str) -> Result<()> {

@@ -226,7 +226,8 @@ pub struct LicenseGrant {
 }
 
 /// How the projector classified a heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum HeartbeatStatus {
     /// New, and now in the log.
     Committed,

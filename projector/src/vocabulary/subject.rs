@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
 /// What a flag is about.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::IntoStaticStr)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum FlagSubject {
     Device(DeviceId),
     Source(SourceId),
@@ -35,18 +36,7 @@ impl FlagSubject {
     /// Its kind, such as `device` or `source`.
     #[must_use]
     pub const fn what(&self) -> &'static str {
-        match self {
-            FlagSubject::Device(_) => "device",
-            FlagSubject::Source(_) => "source",
-            FlagSubject::Record(_) => "record",
-            FlagSubject::Lot(_) => "lot",
-            FlagSubject::Station(_) => "station",
-            FlagSubject::Region(_) => "region",
-            FlagSubject::Address(_) => "address",
-            FlagSubject::Reseller(_) => "reseller",
-            FlagSubject::Batch(_) => "batch",
-            FlagSubject::Code(_) => "code",
-        }
+        self.into_str()
     }
 
     /// Its name alone.

@@ -8,8 +8,8 @@ use crate::offline::moment::Moment;
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, Epoch, LogIndex};
+use projector::Outcome;
 use projector::view::{FlagSubject, LicenseMoveView};
-use projector::{HeartbeatStatus, Outcome};
 use serde_json::Value;
 
 /// The exported table: events, or the state at the end.
@@ -215,7 +215,7 @@ fn outcome_in_words(outcome: &Outcome, duplicate: bool) -> String {
         Outcome::Accepted => "accepted".to_owned(),
         Outcome::Activated(grant) => format!("activated: epoch {}", grant.epoch),
         Outcome::Resumed(grant) => format!("resumed: epoch {}", grant.epoch),
-        Outcome::Observed(outcome) => status(outcome.status).to_owned(),
+        Outcome::Observed(outcome) => outcome.status.into_str().to_owned(),
         Outcome::Imported { slot } => format!("imported: slot {slot}"),
         Outcome::Ordered { .. } => "ordered".to_owned(),
         Outcome::Duplicate => "duplicate".to_owned(),
@@ -225,17 +225,6 @@ fn outcome_in_words(outcome: &Outcome, duplicate: bool) -> String {
         Outcome::Repeated { first } => format!("repeated: done by entry {first}"),
     };
     if duplicate { format!("batch came before; {said}") } else { said }
-}
-
-fn status(status: HeartbeatStatus) -> &'static str {
-    match status {
-        HeartbeatStatus::Committed => "committed",
-        HeartbeatStatus::Retried => "retried",
-        HeartbeatStatus::Replayed => "replayed",
-        HeartbeatStatus::Again => "again",
-        HeartbeatStatus::EpochStale => "epoch_stale",
-        HeartbeatStatus::CloneEvidence => "clone_evidence",
-    }
 }
 
 fn heartbeats(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) -> Result<()> {
@@ -257,7 +246,7 @@ fn heartbeats(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) 
             epoch.map_or(Cell::Null, |epoch| Cell::Number(epoch.into())),
             Cell::Number(row.sequence.into()),
             Cell::Number(row.condition.into()),
-            Cell::text(status(outcome.status)),
+            Cell::text(outcome.status.into_str()),
         ])?;
     }
     Ok(())

@@ -53,9 +53,10 @@ pub mod limits {
 }
 
 /// Whether policies may act on a scenario's flags.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize, strum::IntoStaticStr)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ScenarioStatus))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Status {
     /// It only reports.
     Experimental,
@@ -65,10 +66,7 @@ pub enum Status {
 impl Status {
     #[must_use]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Status::Experimental => "experimental",
-            Status::Stable => "stable",
-        }
+        self.into_str()
     }
 }
 
