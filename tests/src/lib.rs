@@ -7,6 +7,7 @@ pub mod gate;
 pub mod generated;
 pub mod regions;
 pub mod team;
+pub mod wait;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

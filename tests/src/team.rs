@@ -1,5 +1,6 @@
 //! Runs `muster console --serve` as a process, with HTTP clients that simulate its users' browsers.
 
+use crate::wait::until_true;
 use anyhow::{Context as _, Result, ensure};
 use control::context::Context;
 use control::files::{read_text, write_secret};
@@ -9,7 +10,7 @@ use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use testbed::children::{Child, spawn};
 use testbed::cluster::members::DevCluster;
 use testbed::cluster::{LocalCluster, LocalPlan, nats};
@@ -38,10 +39,11 @@ pub async fn add_tokens(cluster: &mut DevCluster, callers: &[(&str, &str)]) -> R
     cluster.launch().await?;
     // Revoking logins and listing the audit log work only after the leader has raised the feature level.
     let probe = serde_json::json!({ "name": "nobody", "reason": "a probe" });
-    until("the level", async || {
+    until_true("the level", async || {
         cluster.api.post::<_, serde_json::Value>("/v1/logins/restore", &probe).await.is_ok()
     })
-    .await
+    .await;
+    Ok(())
 }
 
 /// One node with these tokens.
@@ -51,15 +53,6 @@ pub async fn small_cluster(dir: &Path, callers: &[(&str, &str)]) -> Result<Local
         LocalCluster::start(LocalPlan::new(&programs.muster, &programs.nats_server, dir, 1)).await?;
     add_tokens(&mut cluster.nodes, callers).await?;
     Ok(cluster)
-}
-
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds().await {
-        ensure!(Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
 }
 
 /// A team console. Its folder has `ca.pem`, and `tls.pem` and `tls.key` for 127.0.0.1, which an identity provider may
@@ -96,10 +89,10 @@ impl TeamConsole {
         command.env("NO_PROXY", "127.0.0.1");
         let mut process = spawn("console", command, &self.dir.join("console.log"))?;
         let mut visitor = self.visitor()?;
-        until("the console", async || {
+        until_true("the console", async || {
             process.still_running().is_err() || visitor.get("/login").await.is_ok()
         })
-        .await?;
+        .await;
         process.still_running()?;
         self.process = Some(process);
         Ok(())

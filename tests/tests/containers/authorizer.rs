@@ -1,9 +1,10 @@
 //! The authorizer's part of the Kubernetes guide: the image runs it read-only, unprivileged and with a persistent cache.
 
 use super::docker::{self, Container, try_docker};
-use super::pod::{Kubelet, Pod, until};
+use super::pod::{Kubelet, Pod};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use tests::wait::block_until;
 
 /// The response with its head, or an empty string if the authorizer does not answer.
 fn get(authorizer: &Pod, path: &str, token: &str) -> String {
@@ -16,7 +17,7 @@ fn get(authorizer: &Pod, path: &str, token: &str) -> String {
 }
 
 fn wait_until_ready(authorizer: &Pod) {
-    until("the authorizer is ready", || {
+    block_until("the authorizer is ready", || {
         assert_eq!(authorizer.running.exit_code(), None);
         get(authorizer, "/health/ready", "").contains("\"ready\":true")
     });
@@ -46,5 +47,7 @@ pub fn restart_and_check(kubelet: &Kubelet, authorizer: Pod, token: &str) {
     let authorizer = kubelet.create("muster-authorizer");
     wait_until_ready(&authorizer);
     assert_accepts_only(&authorizer, token);
-    until("it reports the outage", || get(&authorizer, "/health/ready", "").contains("\"connected\":false"));
+    block_until("it reports the outage", || {
+        get(&authorizer, "/health/ready", "").contains("\"connected\":false")
+    });
 }

@@ -2,8 +2,9 @@
 
 use super::authorizer::{access_token, restart_and_check};
 use super::docker::{self, Container, Network, try_docker};
-use super::pod::{Kubelet, Pod, until};
+use super::pod::{Kubelet, Pod};
 use std::process::{Child, Command};
+use tests::wait::block_until;
 
 /// Stand-ins for the guide's `kubectl` calls: secrets become folders, manifests are collected, and `exec` goes to
 /// Docker. `muster` runs from the image, in the pods' network.
@@ -77,11 +78,13 @@ impl Operator<'_> {
 fn wait_until_ready(pod: &Pod, node: u8) {
     let config = format!("/etc/muster/nodes/{node}/node.toml");
     let health = ["exec", &pod.running.name, "muster", "node", "health", "--config", &config];
-    until("a node is ready", || try_docker(&health).is_ok());
+    block_until("a node is ready", || try_docker(&health).is_ok());
 }
 
 fn wait_until_it_waits(pod: &Pod) {
-    until("an empty volume is named", || pod.running.messages().contains("no log and no bootstrap file"));
+    block_until("an empty volume is named", || {
+        pod.running.messages().contains("no log and no bootstrap file")
+    });
     assert_eq!(pod.running.exit_code(), None);
 }
 
@@ -134,7 +137,7 @@ fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never
 
     let mut replacing = operator.begin(replacement);
     let is_applied = || std::fs::read_to_string(dir.path().join("applied.yaml")).unwrap().ends_with("-4 }\n");
-    until("the fourth node is applied", is_applied);
+    block_until("the fourth node is applied", is_applied);
     let fourth = kubelet.go_on(kubelet.create("muster-4"));
     assert!(replacing.wait().unwrap().success());
     assert!(
@@ -163,6 +166,6 @@ fn activated_terminal(kubelet: &Kubelet, nats: &Pod) -> Container {
     let name = format!("{}-terminal", kubelet.network.name);
     let terminal = Container::run(&name, &options, "muster-agent", &["run"]);
     let activate = ["exec", &name, "muster-agent", "activate", "--code-file", "/terminal/code"];
-    until("the terminal is activated", || try_docker(&activate).is_ok());
+    block_until("the terminal is activated", || try_docker(&activate).is_ok());
     terminal
 }

@@ -5,9 +5,7 @@ use super::docker::{Container, Network};
 use serde_json::{Value, json};
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
-
-const PATIENCE: Duration = Duration::from_secs(90);
+use tests::wait::block_until;
 
 /// The part of Kubernetes that runs pods. Secrets and volumes are folders in `dir`.
 pub struct Kubelet {
@@ -34,7 +32,7 @@ impl Kubelet {
 
     /// Waits for the success of the init container, and starts the container.
     pub fn go_on(&self, Pod { set, running }: Pod) -> Pod {
-        until("the init container ends", || running.exit_code().is_some());
+        block_until("the init container ends", || running.exit_code().is_some());
         assert_eq!(running.exit_code(), Some(0));
         Pod { running: self.run(&set, "containers"), set }
     }
@@ -101,15 +99,6 @@ impl Kubelet {
         give(&dir.join("lost+found"), 0o2770);
         give(&dir, 0o2775);
         dir
-    }
-}
-
-/// Waits for what shows in the world only.
-pub fn until(what: &str, mut held: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !held() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        std::thread::sleep(Duration::from_millis(300));
     }
 }
 

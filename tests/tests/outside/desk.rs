@@ -6,12 +6,13 @@ mod subscriptions;
 use crate::browser::Browser;
 use crate::console::{faults_of_the_page, picture, until_old};
 use crate::steering::{NO_SPACE, muster, prepare, serve};
-use calls::{Calls, Desk, finds, label, says, until};
+use calls::{Calls, Desk, finds, label, says};
 use events::ids::GATE;
 use events::vocabulary::shared::Legitimacy;
 use serde_json::json;
 use tests::TemporaryStage;
 use tests::team::{TeamConsole, add_tokens, token_of};
+use tests::wait::until_true;
 
 /// Each page that it sees is checked for contrast and width, and leaves a picture.
 struct InBrowser {
@@ -225,7 +226,7 @@ async fn a_caller_lies(desk: &mut InBrowser, calls: &Calls, staged: &TemporarySt
             .collect::<Vec<_>>()
     };
     let settled = [Some(Legitimacy::Legitimate), Some(Legitimacy::Restricted)];
-    until("the owner's service", async || holders().await == settled).await;
+    until_true("the owner's service", async || holders().await == settled).await;
     let page = finds(desk, &label(0), "another terminal with its identity is restricted").await;
     says(&page, "Please type your activation code at the terminal.");
     assert_eq!(desk.next_buttons(), [""; 0]);

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
 use testbed::children::{Child, spawn};
-use tests::team::{Answer, TeamConsole, Visitor, small_cluster, until};
+use tests::team::{Answer, TeamConsole, Visitor, small_cluster};
+use tests::wait::until_true;
 
 const SCHEMA: &str = "/usr/share/dbconfig-common/data/glewlwyd/install/sqlite3";
 /// glewlwyd does not decode the secret of a client, so it has no sign that would be encoded.
@@ -44,7 +45,7 @@ impl Glewlwyd {
         let process = spawn("glewlwyd", command, &dir.join("provider.log")).unwrap();
         let provider = Glewlwyd { api: format!("https://{address}/api"), _process: process };
         let admin = &mut console.visitor().unwrap();
-        until("glewlwyd", async || admin.get(&provider.api).await.is_ok()).await.unwrap();
+        until_true("glewlwyd", async || admin.get(&provider.api).await.is_ok()).await;
 
         // The first user of every new database, as its manual says.
         provider

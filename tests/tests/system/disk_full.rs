@@ -7,10 +7,8 @@ use nodes::storage::disk::{Disk, OsDisk};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 use testbed::cluster::evidence;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use tests::wait::block_until;
 
 /// A file system in memory; it is gone when this is dropped.
 struct SmallDisk(PathBuf);
@@ -46,14 +44,6 @@ impl Drop for SmallDisk {
     }
 }
 
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "in vain: {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 /// What `muster node health --json` says.
 fn health(config: &Path) -> (bool, String) {
     let mut asked = Command::new(tests::muster());
@@ -79,15 +69,15 @@ async fn a_full_disk_stops_one_node_with_a_word_and_loses_nothing() {
     assert!(copied.unwrap().success());
     staged.stage.cluster.start(node).unwrap();
     staged.stage.cluster.wait_until_ready().await.unwrap();
-    until("it is ready", || health(&config).0);
+    block_until("it is ready", || health(&config).0);
 
     disk.fill(100 << 20);
-    until("it says that there is no room", || health(&config).1.contains("NO_ROOM"));
+    block_until("it says that there is no room", || health(&config).1.contains("NO_ROOM"));
     disk.empty();
-    until("it is ready again", || health(&config).0);
+    block_until("it is ready again", || health(&config).0);
 
     disk.fill(0);
-    until("it ends", || staged.stage.cluster.still_running().is_err());
+    block_until("it ends", || staged.stage.cluster.still_running().is_err());
     let why = format!("{:#}", staged.stage.cluster.still_running().unwrap_err());
     assert!(why.contains("storage failed") && why.contains("segment-"), "{why}");
     assert!(why.contains("exit status: 6"), "{why}");

@@ -2,11 +2,9 @@
 
 use crate::support::{muster, muster_json};
 use std::path::Path;
-use std::time::{Duration, Instant};
 use testbed::cluster::evidence;
 use testbed::dev::stage::Stage;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use tests::wait::until_true;
 
 /// The members' ids and states, as `muster member list` reports them.
 fn members(dir: &Path, context: &str) -> Vec<(u64, String)> {
@@ -17,17 +15,10 @@ fn members(dir: &Path, context: &str) -> Vec<(u64, String)> {
     listed.as_array().unwrap().iter().map(member).collect()
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "in vain: {what}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
 async fn beats(stage: &Stage, more: u64) {
     let before = stage.crowd.counters().heartbeats_acknowledged;
-    until("more heartbeats", || stage.crowd.counters().heartbeats_acknowledged >= before + more).await;
+    until_true("more heartbeats", async || stage.crowd.counters().heartbeats_acknowledged >= before + more)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,7 +45,7 @@ async fn a_node_whose_disk_is_gone_is_replaced_the_new_one_moves_and_then_anothe
     muster_json(dir, &add);
     muster_json(dir, &["member", "remove", "3", "--reason", "its disk is gone", "--context", context]);
     let votes = |id| (id, "voter".to_owned());
-    until("three that vote", || members(dir, context) == [votes(1), votes(2), votes(4)]).await;
+    until_true("three that vote", async || members(dir, context) == [votes(1), votes(2), votes(4)]).await;
     staged.stage.cluster.wait_until_ready().await.unwrap();
     let again = muster(dir, &["cluster", "extend", "--dir", ".", "--host", "127.0.0.1", "--node", "3"]);
     assert!(again.code == 2 && again.stderr.contains("IDs are never reused"), "{}", again.stderr);

@@ -1,13 +1,13 @@
 //! Files that are valid by themselves, and do not belong to this node: `node --check` and the start name cause and next step.
 
 use crate::support::{muster, muster_json};
-use crate::update::until;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use testbed::children::{self, Child};
 use testbed::ports;
+use tests::wait::until;
 
 const CONFIG: &str = "c/nodes/1/node.toml";
 

@@ -1,7 +1,6 @@
 //! Tests that the passwords of nodes and NATS users are sent over TLS, starting with the guide's first command.
 
 use crate::support::{muster, muster_json};
-use crate::update::until;
 use control::cluster::certificates::Authority;
 use edge_agent::machine::Settings;
 use events::identity::fingerprint::ComponentPolicy;
@@ -22,6 +21,7 @@ use tempfile::TempDir;
 use testbed::children;
 use testbed::fleet::{FleetConnection, FleetOptions};
 use testbed::ports;
+use tests::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

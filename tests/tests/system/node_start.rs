@@ -1,11 +1,11 @@
 //! A node that is told to stop while it still starts.
 
 use crate::support::{muster, muster_json};
-use crate::update::until;
 use std::process::Command;
 use std::time::Duration;
 use testbed::children;
 use testbed::ports;
+use tests::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -1,9 +1,9 @@
 //! Tests that user input is either parsed as intended or rejected, and that the CLI echoes the parsed value.
 
 use crate::support::{CommandOutput, muster, muster_json};
-use crate::update::until;
 use serde_json::Value;
 use std::path::Path;
+use tests::wait::until;
 
 /// A person at the command line of one cluster.
 struct Person<'a>(&'a Path);

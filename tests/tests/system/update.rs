@@ -11,9 +11,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use tests::wait::until;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const CUT_AFTER: usize = 300_000;
 
 /// Serves `bytes` under any path; the first answer ends early.
@@ -67,17 +66,6 @@ pub(crate) fn serve_unless(is_missing: Arc<AtomicBool>, bytes: Vec<u8>) -> Serve
 }
 
 /// Waits until `look` finds something.
-pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 /// Configures the terminal's trusted key, and a hook that checks the artifact and installs it by raising the version in
 /// the configuration.
 pub(crate) fn prepare_terminal(config: &Path, public_key: &str) {

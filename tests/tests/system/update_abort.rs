@@ -2,12 +2,13 @@
 //! install the downloaded data, and must stay unchanged and ready for the next rollout.
 
 use crate::support::muster_json;
-use crate::update::{RolloutCommands, prepare_terminal, until};
+use crate::update::{RolloutCommands, prepare_terminal};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
+use tests::wait::until;
 
 /// The bytes that each connection receives before the server pauses.
 const BEFORE_GATE: usize = 64 * 1024;

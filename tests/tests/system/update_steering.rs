@@ -2,7 +2,7 @@
 //! cause is fixed, it continues without a new signature.
 
 use crate::support::{muster, muster_json};
-use crate::update::{RolloutCommands, prepare_terminal, serve_unless, until};
+use crate::update::{RolloutCommands, prepare_terminal, serve_unless};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use testbed::agents::AgentHome;
+use tests::wait::until;
 
 /// Fails while `full` lies beside the agent's configuration, and asks for another time while `sale` does.
 fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {

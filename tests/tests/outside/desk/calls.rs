@@ -8,6 +8,7 @@ use projector::view::{LicenseState, LicenseView};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use testbed::dev::stage::Stage;
+use tests::wait::until_true;
 
 /// A user whose only role is support.
 pub(crate) const KIM: (&str, &str) = ("kim", "jobs = [\"support\"]");
@@ -54,14 +55,6 @@ pub(crate) fn code_in(text: &str) -> String {
     words.find(|word| word.len() == 25 && word.matches('-').count() == 4).unwrap().to_owned()
 }
 
-pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so().await {
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
 /// Searches again until the page has these words: the node that answers may be a moment behind.
 pub(crate) async fn finds(desk: &mut impl Desk, words: &str, wanted: &str) -> String {
     let (deadline, mut page) = (Instant::now() + PATIENCE, desk.find(words));
@@ -106,7 +99,7 @@ impl Calls {
         assert!(!page.contains("Revoke"), "support may not revoke: {page}");
         assert_eq!(desk.next_buttons(), ["Reinstate"]);
         desk.press("Reinstate", &[("reason", "the rent came")]);
-        until("the service", async || self.may_play(3).await).await;
+        until_true("the service", async || self.may_play(3).await).await;
     }
 
     async fn my_code_is_refused(&self, desk: &mut impl Desk) {
@@ -132,8 +125,9 @@ impl Calls {
                 finds(desk, &words, "Send a new code").await;
             }
             let new = code_in(&desk.press("Send a new code", &[("reason", "the receipt")]));
-            until("the end of the old code", async || self.fate(&old).await == Some(CodeFate::Void)).await;
-            until("the new code", async || self.fate(&new).await == Some(fate)).await;
+            until_true("the end of the old code", async || self.fate(&old).await == Some(CodeFate::Void))
+                .await;
+            until_true("the new code", async || self.fate(&new).await == Some(fate)).await;
             assert!(!desk.find(&words).contains(&new), "a code is shown once");
         }
     }
@@ -146,7 +140,7 @@ impl Calls {
             &desk.press("Cancel the license", &[("until", &day), ("reason", "moves abroad")]),
             "is cancelled",
         );
-        until("the cancellation", async || self.license(4).await.cancellation.is_some()).await;
+        until_true("the cancellation", async || self.license(4).await.cancellation.is_some()).await;
         let last_moment = self.license(4).await.expires.as_millis() - 1;
         assert!(events::time::Timestamp::from_millis(last_moment).to_string().starts_with(&day));
         assert!(self.may_play(4).await, "it plays until that day");
@@ -158,7 +152,7 @@ impl Calls {
         finds(desk, &label(2), "This device is cut off").await;
         assert_eq!(desk.next_buttons(), ["Lift the ban"]);
         says(&desk.press("Lift the ban", &[("reason", "on holiday")]), &label(2));
-        until("the end of the ban", async || self.may_play(2).await).await;
+        until_true("the end of the ban", async || self.may_play(2).await).await;
     }
 
     async fn i_paid(&self, desk: &mut impl Desk) {
@@ -170,7 +164,7 @@ impl Calls {
         finds(desk, &label(5), "its license is suspended").await;
         assert_eq!(desk.next_buttons(), ["Resume"]);
         says(&desk.press("Resume", &[("reason", "paid today")]), "The license is active again");
-        until("the service", async || self.may_play(5).await).await;
+        until_true("the service", async || self.may_play(5).await).await;
         let by = self.license(5).await.moves.pop().unwrap().by;
         assert!(by.starts_with("kim"), "the log has the person's name: {by}");
     }
@@ -184,9 +178,10 @@ impl Calls {
         .await;
         finds(desk, "ORDER 4711", "This voids 2 unused codes, and ends 1 license now").await;
         says(&desk.press("Void the order", &[("reason", "refunded")]), "ended 2 codes and 1 license");
-        until("the end of the license", async || self.license(6).await.state == LicenseState::Expired).await;
+        until_true("the end of the license", async || self.license(6).await.state == LicenseState::Expired)
+            .await;
         for code in codes {
-            until("a void code", async || self.fate(&code).await == Some(CodeFate::Void)).await;
+            until_true("a void code", async || self.fate(&code).await == Some(CodeFate::Void)).await;
         }
     }
 
@@ -200,17 +195,17 @@ impl Calls {
         );
         assert_eq!(["to", "reason"].map(|field| desk.typed("Move the license", field)), ["SN 0070", HOSTILE]);
         says(&desk.press("Move the license", &[("to", &label(6))]), "The license was moved to");
-        until("the move", async || self.detail(6).await.summary.license == Some(license)).await;
+        until_true("the move", async || self.detail(6).await.summary.license == Some(license)).await;
         finds(desk, &label(7), "has no license").await;
         assert_eq!(desk.next_buttons(), ["Move the license"]);
         desk.press("Move the license", &[("from", &label(6)), ("reason", "the wrong way round")]);
-        until("the move back", async || self.detail(7).await.summary.license == Some(license)).await;
+        until_true("the move back", async || self.detail(7).await.summary.license == Some(license)).await;
     }
 
     pub(crate) async fn post(&self, path: &str, mut body: Value) {
         body["by"] = json!("ada");
         // The nodes may still elect a leader after their restart. Each of these writes may be repeated.
-        until(path, async || match self.api.post::<_, Value>(path, &body).await {
+        until_true(path, async || match self.api.post::<_, Value>(path, &body).await {
             Err(error) if control::exit::code_of(&error) == control::exit::UNREACHABLE => false,
             answer => answer.map(|_| true).unwrap(),
         })

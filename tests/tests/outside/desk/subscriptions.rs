@@ -1,7 +1,7 @@
 //! Eight support calls about subscriptions. Each runs with the least privileged role that should suffice, and finally
 //! checks the status on a real agent's socket.
 
-use super::calls::{Calls, Desk, code_in, finds, label, says, until};
+use super::calls::{Calls, Desk, code_in, finds, label, says};
 use control::times::{DAY_MILLIS, now};
 use events::ids::GATE;
 use events::time::Timestamp;
@@ -14,6 +14,7 @@ use testbed::agents::{AgentHome, RunningAgent};
 use testbed::cluster::sales::import;
 use testbed::dev::stage::Stage;
 use testbed::factory::burn_lot;
+use tests::wait::until_true;
 
 pub(crate) const PEOPLE: [(&str, &str); 4] = [
     super::calls::KIM,
@@ -53,14 +54,16 @@ impl Terminal {
     async fn says(&self, fields: Value) {
         let has_fields =
             |state: Value| fields.as_object().unwrap().iter().all(|(name, value)| state[name] == *value);
-        until(&format!("{fields} from terminal {}", self.at), async || self.state().is_some_and(has_fields))
-            .await;
+        until_true(&format!("{fields} from terminal {}", self.at), async || {
+            self.state().is_some_and(has_fields)
+        })
+        .await;
     }
 
     /// Waits until it can play for this many hours without a network.
     async fn plays_for(&self, hours: u64) {
         let left = |state: Value| Some(state["seconds_left"].as_u64()?.div_ceil(HOUR_SECONDS));
-        until(&format!("{hours} hours at terminal {}", self.at), async || {
+        until_true(&format!("{hours} hours at terminal {}", self.at), async || {
             self.state().and_then(left) == Some(hours)
         })
         .await;

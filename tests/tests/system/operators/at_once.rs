@@ -1,12 +1,13 @@
 //! Tests that concurrent operators, and operators on a partitioned node, lose no changes and get the information that
 //! they need.
 
-use super::{CuttableCluster, DAY_MILLIS, OPERATORS, Operator, console, interrupted, text, wait_until};
+use super::{CuttableCluster, DAY_MILLIS, OPERATORS, Operator, console, interrupted, text};
 use crate::support::{muster, muster_json};
 use std::fs::File;
 use std::io::Write as _;
 use std::os::fd::FromRawFd as _;
 use std::process::Command;
+use tests::wait::block_until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_lose_no_change_and_take_no_old_state_for_new() {
@@ -22,20 +23,20 @@ async fn operators_lose_no_change_and_take_no_old_state_for_new() {
     let is_restricted = |stdout: &str| stdout.contains(&device);
     let restricted = "device list --legitimacy restricted";
     office.cut_off(1);
-    wait_until("a leader", || lee.run(&format!("device restrict {device} --reason stolen")).code == 0);
-    wait_until("a node with a quorum", || {
+    block_until("a leader", || lee.run(&format!("device restrict {device} --reason stolen")).code == 0);
+    block_until("a node with a quorum", || {
         let ran = kim.run(restricted);
         assert!(is_restricted(&ran.stdout) || ran.stderr.contains("no node with a quorum"), "{}", ran.stdout);
         is_restricted(&ran.stdout) && ran.stderr.is_empty()
     });
     assert_eq!(kim.json("top")["legitimacy"]["restricted"], 1);
-    wait_until("a current page", || is_restricted(&browser.get("/device?legitimacy=restricted")));
+    block_until("a current page", || is_restricted(&browser.get("/device?legitimacy=restricted")));
 
     [2, 3].iter().for_each(|node| office.links[&(OPERATORS, *node)].cut(true));
     let ran = kim.run(restricted);
     assert!(ran.code == 0 && !is_restricted(&ran.stdout), "{}{}", ran.stdout, ran.stderr);
     assert!(ran.stderr.contains("no node with a quorum") && ran.stderr.contains("s old"), "{}", ran.stderr);
-    wait_until("a page that says its age", || browser.get("/device").contains("may be missing changes"));
+    block_until("a page that says its age", || browser.get("/device").contains("may be missing changes"));
     let top = office.operator("alone", &[1]).json("top");
     assert!(
         top["troubles"].as_array().unwrap().iter().any(|it| text(&it["what"]).contains("s old")),
@@ -104,7 +105,7 @@ fn answer_twice(who: &Operator, line: &str, second: &str, meanwhile: impl FnOnce
     let mut running = command.stdin(terminal).stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
     let shown = || std::fs::read_to_string(&screen).unwrap();
     let mut wait_for_question = |number: usize| {
-        wait_until("a question", || {
+        block_until("a question", || {
             assert!(running.try_wait().unwrap().is_none(), "it did not ask:\n{}", shown());
             shown().matches("[y/N]").count() == number
         });

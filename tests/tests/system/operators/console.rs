@@ -1,12 +1,13 @@
 //! The console, as a browser reaches it through `ssh -L` with another port.
 
 use super::link::Link;
-use super::{Operator, text, wait_until};
+use super::{Operator, text};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 use testbed::children::{Child, spawn_with_output};
+use tests::wait::block_until;
 
 pub(super) struct Browser {
     tunnel: Link,
@@ -26,7 +27,7 @@ impl Browser {
         command.args(["console", "--json", "--context", &who.context]);
         let console = spawn_with_output("console", command, &output, &output.with_extension("log")).unwrap();
         let said = || serde_json::from_slice::<serde_json::Value>(&std::fs::read(&output).unwrap());
-        wait_until("the console", || said().is_ok());
+        block_until("the console", || said().is_ok());
         let address = text(&said().unwrap()["address"]);
         let tunnel = Link::to(between(&address, "http://", '/').to_owned()).await;
         let mut browser = Browser { tunnel, cookie: String::new(), _console: console };

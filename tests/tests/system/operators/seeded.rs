@@ -4,11 +4,12 @@
 //! The seed decides the commands and the faults, but not how they fall together in time. `MUSTER_OPERATORS_SEED` chooses
 //! another one, and `MUSTER_OPERATORS_SECONDS` a longer run.
 
-use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text, wait_until};
+use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use testbed::Chance;
+use tests::wait::block_until;
 
 const OPERATORS_AT_WORK: usize = 4;
 /// The number of licenses and devices, kept small so that operators conflict.
@@ -74,7 +75,7 @@ async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_k
     // Requests that are still under way end with their nodes, so that the state stays as it is read.
     NODES.into_iter().for_each(|node| office.staged.stage.cluster.kill(node).unwrap());
     office.heal().await;
-    wait_until("a last write", || auditor.run("operation trip-breaker --reason audit").code == 0);
+    block_until("a last write", || auditor.run("operation trip-breaker --reason audit").code == 0);
     office.staged.stage.cluster.settle().await.unwrap();
     check_licenses_and_devices(&auditor, &licenses, &changes);
     check_rules(&auditor, &changes);

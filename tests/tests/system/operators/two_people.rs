@@ -2,10 +2,11 @@
 //! programs.
 
 use super::console::{Browser, between};
-use super::{NODES, Operator, text, wait_until};
+use super::{NODES, Operator, text};
 use crate::lists::in_a_terminal;
 use nodes::config::TokenDigest;
 use tests::TemporaryStage;
+use tests::wait::block_until;
 
 /// Three terminals log in through the auth callout, and the others share one NATS user.
 const DEVICES: u32 = 16;
@@ -62,7 +63,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
 
     // A device is associated with a NATS user from its first heartbeat.
     let dry_run = || kim.json(&format!("{ban} --dry-run"));
-    wait_until("all terminals to be heard", || dry_run()["count"] == 13);
+    block_until("all terminals to be heard", || dry_run()["count"] == 13);
     let tried = dry_run();
     assert_eq!((text(&tried["says"]).as_str(), &tried["needs_second_person"]), (SAYS, &true.into()));
     let unasked = kim.run(&ban);
@@ -93,7 +94,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
     let question = at_alis.send("POST", path, "do=confirm&reason=seen");
     answer(&at_alis, path, &question, "13");
     assert_eq!(bans(), 1);
-    wait_until("the first screen to name the ban", || {
+    block_until("the first screen to name the ban", || {
         let now = at_kims.get("/");
         now.contains("13 of 16 terminals lost their service")
             && now.contains("_BANNED")
@@ -126,7 +127,7 @@ async fn support_cannot_lift_a_ban_of_many_and_an_allowance_says_that_it_stays()
     let [sam] = people(&mut staged, [("sam", "support")]).await;
     let program = Operator { context: staged.stage.context_file.display().to_string(), ..sam.clone() };
     let ban = format!("source ban {SOURCE} --reason flood");
-    wait_until("all terminals to be heard", || program.json(&format!("{ban} --dry-run"))["count"] == 27);
+    block_until("all terminals to be heard", || program.json(&format!("{ban} --dry-run"))["count"] == 27);
     program.json(&ban);
     let allowed = crate::support::muster(
         &program.dir,

@@ -3,13 +3,13 @@
 use super::flip_bit;
 use crate::released::programs::Cluster;
 use crate::troubles::observer::Observer;
-use crate::update::until;
 use nodes::troubles::{ARCHIVE_MISSING, BACKUP_OLD};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::process::Command;
+use tests::wait::until;
 
 const BACKUP: &str = "cluster backup --config cluster/nodes/1/node.toml --to backups";
 const CHECK: &str = "cluster restore --check --config cluster/nodes/1/node.toml --from";

@@ -2,10 +2,10 @@
 
 use crate::released::programs::{Cluster, released};
 use crate::support::ran;
-use crate::update::until;
 use nodes::troubles::RESTORE_WAITS;
 use serde_json::Value;
 use std::process::Command;
+use tests::wait::until;
 
 fn restore(node: u64, options: &str) -> String {
     format!("cluster restore --config cluster/nodes/{node}/node.toml --from backups{options}")

@@ -2,7 +2,6 @@
 //! `MUSTER_RELEASED`, they start on the released programs; without it, the upgrade is a rolling restart.
 
 use super::programs::{Cluster, released};
-use crate::update::until;
 use events::ids::{LogIndex, NodeId};
 use events::log::proof_file::ProofFile;
 use nodes::api::shapes::ProofAnswer;
@@ -14,6 +13,7 @@ use std::time::Instant;
 use testbed::Chance;
 use testbed::cluster::evidence::{self, ARCHIVE};
 use testbed::programs::Programs;
+use tests::wait::until;
 
 const FIRST_SEGMENT: &str = "segment-0000000000000001.log";
 

@@ -2,7 +2,6 @@
 
 use super::{recorded, releases_with, text_of};
 use crate::support::ran;
-use crate::update::until;
 use control::api::Api;
 use control::context::Context;
 use events::ids::{GATE, NodeId};
@@ -18,6 +17,7 @@ use testbed::cluster::evidence::{self, ARCHIVE};
 use testbed::dev::attacks;
 use testbed::programs::Programs;
 use tests::TemporaryStage;
+use tests::wait::until;
 
 /// A member that missed a snapshot needs it, and what is a day old is removed.
 const SHORT_HISTORY: &str =

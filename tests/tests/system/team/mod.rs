@@ -8,7 +8,8 @@ use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use testbed::cluster::LocalCluster;
 use testbed::cluster::sales::import;
-use tests::team::{SERVICE, TeamConsole, Visitor, small_cluster, token_of, until};
+use tests::team::{SERVICE, TeamConsole, Visitor, small_cluster, token_of};
+use tests::wait::until_true;
 
 const PEOPLE: [(&str, &str); 4] = [
     ("kim", "jobs = [\"support\"]"),
@@ -154,11 +155,11 @@ async fn a_session_needs_a_login_from_the_own_site_and_ends_by_log_out_idleness_
         let refresh = kim.request(Method::GET, "/changes").header("x-refresh", "yes");
         kim.send(refresh).await.unwrap().headers.contains_key("x-session-ended")
     };
-    until("the end of an idle session", only_the_script_reads).await.unwrap();
+    until_true("the end of an idle session", only_the_script_reads).await;
 
     console.start("session_seconds = \"1s\"").await.unwrap();
     let mut kim = console.logged_in("kim").await.unwrap();
-    until("the end of a busy session", async || !kim.is_logged_in().await.unwrap()).await.unwrap();
+    until_true("the end of a busy session", async || !kim.is_logged_in().await.unwrap()).await;
 }
 
 #[test]

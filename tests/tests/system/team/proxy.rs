@@ -5,7 +5,8 @@ use reqwest::{Method, StatusCode};
 use std::process::Command;
 use std::time::Duration;
 use testbed::children::spawn;
-use tests::team::{TeamConsole, small_cluster, until};
+use tests::team::{TeamConsole, small_cluster};
+use tests::wait::until_true;
 
 const EXAMPLE: &str = include_str!("../../../../ops/deploy/proxies/nginx/console.conf");
 
@@ -54,7 +55,7 @@ async fn behind_nginx_people_log_in_and_get_live_updates_and_the_health_check_fo
             .map(|answer| answer.status)
             .ok()
     };
-    until("the proxy", async || health("", "ready").await == Some(StatusCode::OK)).await.unwrap();
+    until_true("the proxy", async || health("", "ready").await == Some(StatusCode::OK)).await;
     assert_eq!(health(&direct, "ready").await, Some(StatusCode::OK), "under another host name");
     let mut kim = console.logged_in("kim").await.unwrap();
     assert!(kim.post("/find", &[("words", "nobody")]).await.unwrap().text.contains("No match"));
@@ -65,8 +66,6 @@ async fn behind_nginx_people_log_in_and_get_live_updates_and_the_health_check_fo
     assert!(String::from_utf8_lossy(&first).contains("changed"));
 
     cluster.nodes.kill(1).unwrap();
-    until("no node", async || health("", "ready").await == Some(StatusCode::SERVICE_UNAVAILABLE))
-        .await
-        .unwrap();
+    until_true("no node", async || health("", "ready").await == Some(StatusCode::SERVICE_UNAVAILABLE)).await;
     assert_eq!(health("", "live").await, Some(StatusCode::OK));
 }

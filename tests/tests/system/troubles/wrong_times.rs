@@ -1,7 +1,6 @@
 //! A disk that went back in time, and clocks that went ahead.
 
 use super::observer::Observer;
-use crate::update::until;
 use events::ids::NodeId;
 use nodes::api::shapes::Status;
 use nodes::clock::{Clock, SystemClock};
@@ -14,6 +13,7 @@ use std::time::{Duration, Instant};
 use testbed::cluster::evidence;
 use testbed::cluster::members::DevCluster;
 use testbed::dev::stage::Stage;
+use tests::wait::until;
 
 const TWO_DAYS_SECONDS: u64 = 2 * 86_400;
 
