@@ -3,11 +3,10 @@
 
 use crate::chance::Chance;
 use edge_agent::machine::{BootCheck, boot_check};
-use events::identity::certificate::StationCertificate;
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
-use events::identity::key::{DeviceKey, DeviceSeed, FactoryKey, StationKey};
-use events::identity::lot::{LotFirmware, LotSecret};
-use events::identity::otp::{OtpProfile, OtpRecord, SealParams};
+use events::identity::in_memory_factory::InMemoryFactory;
+use events::identity::key::{DeviceKey, DeviceSeed};
+use events::identity::otp::OtpRecord;
 use events::ids::{DeviceId, LotId};
 use events::keyring::{Keyring, Purpose};
 use events::time::Timestamp;
@@ -15,18 +14,14 @@ use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{DeviceProvisioned, Event, LotCreated, StationCertified};
 
-const LOT: LotId = LotId::from_bytes([1, 2, 3, 4]);
+const LOT: LotId = InMemoryFactory::LOT;
 const SKU: &str = "box-1";
 /// Units that the station may sign.
 const QUOTA: u32 = 1_000_000;
 /// The random sequence of the factory; those of the units have the next numbers.
 const STREAM: u64 = 1 << 32;
 
-pub(crate) struct Factory {
-    firmware: LotFirmware,
-    station: StationKey,
-    certificate: Vec<u8>,
-}
+pub(crate) struct Factory(InMemoryFactory);
 
 /// A provisioned unit.
 pub(crate) struct Unit {
@@ -50,17 +45,11 @@ impl Factory {
     #[allow(clippy::expect_used, reason = "the lot is a constant")]
     pub fn new() -> Self {
         let mut chance = Chance::of_stream(0, STREAM);
-        let (factory, station) = (FactoryKey::generate(&mut chance), StationKey::generate(&mut chance));
         let optional = vec![ComponentKind::MacAddress, ComponentKind::BoardSerial, ComponentKind::EmmcCid];
         let policy =
             ComponentPolicy::new(vec![ComponentKind::SocSerial], optional, 2).expect("a good policy");
-        let secret = LotSecret::generate(&mut chance);
-        let mut firmware = LotFirmware::create(&factory, LOT, SKU, policy, secret).expect("a good lot");
         let until = Timestamp::from_millis(u64::MAX);
-        let certificate = StationCertificate::issue(&factory, station.public(), LOT, QUOTA, until);
-        let encoded = certificate.encode().to_vec();
-        firmware.add_station(certificate).expect("the factory's own certificate");
-        Factory { firmware, station, certificate: encoded }
+        Factory(InMemoryFactory::new(&mut chance, SKU, policy, QUOTA, until).expect("a valid lot"))
     }
 
     /// Provisions units 1 to `count`, using all cores.
@@ -74,18 +63,9 @@ impl Factory {
         let seed = DeviceSeed::generate(&mut chance);
         let components = components(number, "emmc");
         let salt = chance.bytes();
-        let params = SealParams {
-            profile: OtpProfile::Full,
-            lot: LOT,
-            unit: number,
-            salt,
-            policy: &self.firmware.policy,
-            lot_secret: &self.firmware.lot_secret,
-            fuse_secret: None,
-        };
         let fingerprint = Fingerprint::new(components.clone()).expect("each kind once");
-        let record = OtpRecord::seal(&params, &seed, &fingerprint, &self.station).expect("a whole unit");
-        let check = boot_check(Some(record.as_bytes()), &self.firmware, None, components);
+        let record = self.0.seal(number, salt, &seed, &fingerprint).expect("a whole unit");
+        let check = boot_check(Some(record.as_bytes()), &self.0.firmware, None, components);
         let public = check.public_key().expect("its own record opens");
         Unit {
             device: public.device_id(),
@@ -100,14 +80,14 @@ impl Factory {
 
     /// The boot check of a unit whose flash chip was exchanged.
     pub fn check_repaired(&self, unit: &Unit, emmc: &str) -> BootCheck {
-        boot_check(Some(unit.record.as_bytes()), &self.firmware, None, components(unit.number, emmc))
+        boot_check(Some(unit.record.as_bytes()), &self.0.firmware, None, components(unit.number, emmc))
     }
 
     /// The events that precede any unit.
     pub fn founded(&self, keyring: &Keyring, chance: &mut Chance) -> Vec<Event> {
-        let tamper_key = self.firmware.lot_secret.tamper_key(LOT);
-        let policy = &self.firmware.policy;
-        let station = self.station.public();
+        let tamper_key = self.0.firmware.lot_secret.tamper_key(LOT);
+        let policy = &self.0.firmware.policy;
+        let station = self.0.station.public();
         vec![
             LotCreated {
                 lot: LOT,
@@ -130,7 +110,7 @@ impl Factory {
                 public_key: station.as_bytes().to_vec(),
                 quota: QUOTA,
                 until: Timestamp::from_millis(u64::MAX),
-                certificate: self.certificate.clone(),
+                certificate: self.0.certificate.encode().to_vec(),
             }
             .into(),
         ]
@@ -142,7 +122,7 @@ impl Factory {
         DeviceProvisioned {
             device: unit.device,
             lot: LOT,
-            station: self.station.public().station_id(),
+            station: self.0.station.public().station_id(),
             unit: unit.number,
             public_key: unit.public_key.clone(),
             pre_shared_key: keyring.wrap(chance, Purpose::PreSharedKey, subject, 0, pre_shared.as_bytes()),

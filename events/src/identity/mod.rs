@@ -5,6 +5,7 @@ pub mod fingerprint;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub mod hardware_key;
+pub mod in_memory_factory;
 pub mod key;
 pub mod lot;
 pub mod manifest;

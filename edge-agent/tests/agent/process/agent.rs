@@ -36,7 +36,7 @@ impl Terminal {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         fs::write(at("cluster.json"), serde_json::to_string(&cluster.keyring.public()).unwrap()).unwrap();
-        fs::write(at("lot.firmware.json"), factory.firmware.to_json().as_bytes()).unwrap();
+        fs::write(at("lot.firmware.json"), factory.0.firmware.to_json().as_bytes()).unwrap();
         fs::write(at("otp.bin"), &unit.record).unwrap();
         let values = ["soc-1\n", "emmc-1\0", "02:00:00:00:00:01\n", "board-1"];
         for (name, value) in HARDWARE {

@@ -2,19 +2,13 @@
 
 use super::rng::SeededRng;
 use edge_agent::machine::{BootCheck, HardwareSource, boot_check};
-use events::identity::certificate::StationCertificate;
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
-use events::identity::key::{DeviceSeed, FactoryKey, StationKey};
-use events::identity::lot::{LotFirmware, LotSecret};
-use events::identity::otp::{OtpProfile, OtpRecord, SealParams};
-use events::ids::LotId;
+use events::identity::in_memory_factory::InMemoryFactory;
+use events::identity::key::DeviceSeed;
 use events::time::Timestamp;
 use events::vocabulary::shared::ComponentKind;
 
-pub struct Factory {
-    pub firmware: LotFirmware,
-    station: StationKey,
-}
+pub struct Factory(pub InMemoryFactory);
 
 /// A provisioned terminal: its OTP record and its hardware.
 #[derive(Clone)]
@@ -30,16 +24,10 @@ pub fn component(kind: ComponentKind, value: &str) -> Component {
 
 impl Factory {
     pub fn new(rng: &mut SeededRng) -> Self {
-        let (factory, station) = (FactoryKey::generate(rng), StationKey::generate(rng));
-        let lot = LotId::from_bytes([1, 2, 3, 4]);
         let optional = vec![ComponentKind::MacAddress, ComponentKind::BoardSerial, ComponentKind::EmmcCid];
         let policy = ComponentPolicy::new(vec![ComponentKind::SocSerial], optional, 2).unwrap();
-        let secret = LotSecret::generate(rng);
-        let mut firmware = LotFirmware::create(&factory, lot, "box-1", policy, secret).unwrap();
         let until = Timestamp::from_millis(u64::MAX);
-        let certificate = StationCertificate::issue(&factory, station.public(), lot, 1000, until);
-        firmware.add_station(certificate).unwrap();
-        Factory { firmware, station }
+        Factory(InMemoryFactory::new(rng, "box-1", policy, 1000, until).unwrap())
     }
 
     pub fn burn(&self, unit: u32, rng: &mut SeededRng) -> Unit {
@@ -50,17 +38,8 @@ impl Factory {
             component(ComponentKind::EmmcCid, &format!("emmc-{unit}")),
         ];
         let seed = DeviceSeed::generate(rng);
-        let params = SealParams {
-            profile: OtpProfile::Full,
-            lot: self.firmware.lot,
-            unit,
-            salt: [7; 16],
-            policy: &self.firmware.policy,
-            lot_secret: &self.firmware.lot_secret,
-            fuse_secret: None,
-        };
         let fingerprint = Fingerprint::new(components.clone()).unwrap();
-        let record = OtpRecord::seal(&params, &seed, &fingerprint, &self.station).unwrap();
+        let record = self.0.seal(unit, [7; 16], &seed, &fingerprint).unwrap();
         Unit { record: record.as_bytes().to_vec(), components, seed }
     }
 
@@ -69,11 +48,11 @@ impl Factory {
         let record = (!unread.contains(&HardwareSource::Record)).then_some(&unit.record[..]);
         let is_read = |found: &&Component| !unread.contains(&HardwareSource::Component(found.kind()));
         let components = unit.components.iter().filter(is_read).cloned().collect();
-        boot_check(record, &self.firmware, None, components)
-            .with_unread(unread.to_vec(), &self.firmware.policy)
+        boot_check(record, &self.0.firmware, None, components)
+            .with_unread(unread.to_vec(), &self.0.firmware.policy)
     }
 
     pub fn check(&self, unit: &Unit) -> BootCheck {
-        boot_check(Some(&unit.record), &self.firmware, None, unit.components.clone())
+        boot_check(Some(&unit.record), &self.0.firmware, None, unit.components.clone())
     }
 }
