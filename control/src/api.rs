@@ -26,7 +26,7 @@ use crate::files::{read_one_secret, read_pem};
 use crate::output::say;
 use crate::random::random_text;
 use crate::unknown_kinds::read_known;
-use answer::Answer;
+use answer::NodeResponse;
 use anyhow::{Context as _, Result, anyhow};
 use avoided_nodes::AvoidedNodes;
 use bytes::Bytes;
@@ -265,10 +265,9 @@ impl Api {
     async fn ask_each(&self, path: &str) -> Vec<(String, Result<Bytes>)> {
         let wanted = &ApiRequest { path, query: &[], body: None, kind: RequestKind::OfEachNode };
         let were_silent = self.silent_nodes();
-        let asks =
-            self.urls.iter().enumerate().map(|(at, url)| async move {
-                (at, self.ask(url, wanted).await.and_then(Answer::into_result))
-            });
+        let asks = self.urls.iter().enumerate().map(|(at, url)| async move {
+            (at, self.ask(url, wanted).await.and_then(NodeResponse::into_result))
+        });
         let mut asked: FuturesUnordered<_> = asks.collect();
         let (mut answers, mut first) = (BTreeMap::<usize, Result<Bytes>>::new(), None::<Instant>);
         loop {
@@ -315,7 +314,7 @@ impl Api {
         let mut left = self.best_first().into_iter().peekable();
         let (mut asked, mut failures, mut last_code) = (FuturesUnordered::new(), Vec::new(), None);
         // The most recent of the stale responses.
-        let mut old: Option<(OldState, Box<Answer>)> = None;
+        let mut old: Option<(OldState, Box<NodeResponse>)> = None;
         loop {
             let latest = left.next();
             asked.extend(latest.map(|url| async move { (url, self.ask(url, wanted).await) }));
@@ -339,27 +338,30 @@ impl Api {
                 continue;
             };
             let Some((url, mut answer)) = answer else { break };
-            if let (Ok(Answer::Old(age, _)), Some((newest, _))) = (&answer, &old)
+            if let (Ok(NodeResponse::Old(age, _)), Some((newest, _))) = (&answer, &old)
                 && *age >= newest.age
             {
                 continue;
             }
-            if let Some(Err(error)) = answer.as_ref().ok().and_then(Answer::body).map(&mut *read) {
+            if let Some(Err(error)) = answer.as_ref().ok().and_then(NodeResponse::body).map(&mut *read) {
                 answer = Err(anyhow!("{} returned an unexpected response: {error}", wanted.path));
             }
             match answer {
-                Ok(Answer::Unavailable(why, code @ Some(RefusalCode::Unknown | RefusalCode::TimedOut)))
-                    if !wanted.is_repeatable() =>
-                {
+                Ok(NodeResponse::Unavailable(
+                    why,
+                    code @ Some(RefusalCode::Unknown | RefusalCode::TimedOut),
+                )) if !wanted.is_repeatable() => {
                     let why = format!("{url}: {why}; the request may have been carried out");
                     return Err(refused(UNREACHABLE, code, why));
                 }
-                Ok(Answer::Unavailable(why, code)) => {
+                Ok(NodeResponse::Unavailable(why, code)) => {
                     last_code = code.or(last_code);
                     failures.push(format!("{url}: {why}"));
                 }
-                Ok(Answer::Unreached(why)) => failures.push(format!("{url}: {why}")),
-                Ok(Answer::Old(age, answer)) => old = Some((OldState { url: url.to_owned(), age }, answer)),
+                Ok(NodeResponse::Unreached(why)) => failures.push(format!("{url}: {why}")),
+                Ok(NodeResponse::Old(age, answer)) => {
+                    old = Some((OldState { url: url.to_owned(), age }, answer))
+                }
                 Ok(answer) => {
                     *self.freshness.old.lock() = None;
                     return answer.into_result().map(drop);
@@ -390,7 +392,7 @@ impl Api {
         &self,
         url: &str,
         ApiRequest { path, query, body, kind }: &ApiRequest<'_>,
-    ) -> Result<Answer> {
+    ) -> Result<NodeResponse> {
         let (method, within) = match body {
             None => (Method::GET, self.timeouts.read),
             Some(_) => (Method::POST, self.timeouts.write),
@@ -415,7 +417,7 @@ impl Api {
         self.silent.note(url, response.is_err());
         let response = match response {
             Ok(response) => response,
-            Err(error) if error.is_connect() => return Ok(Answer::Unreached(root_cause(&error))),
+            Err(error) if error.is_connect() => return Ok(NodeResponse::Unreached(root_cause(&error))),
             Err(error) => return Err(anyhow!(root_cause(&error))),
         };
         let status = response.status();
@@ -423,11 +425,11 @@ impl Api {
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
         let answer = confirmation::read_answer(status, bytes);
         match answer {
-            Answer::Unavailable(_, None) => self.silent.note(url, true),
-            Answer::Value(_) | Answer::Refused(..) if *kind != RequestKind::OfEachNode => {
+            NodeResponse::Unavailable(_, None) => self.silent.note(url, true),
+            NodeResponse::Value(_) | NodeResponse::Refused(..) if *kind != RequestKind::OfEachNode => {
                 self.freshness.note(url, age.is_none());
                 if let Some(seconds) = age.filter(|_| *kind == RequestKind::Read) {
-                    return Ok(Answer::Old(Duration::from_secs(seconds), Box::new(answer)));
+                    return Ok(NodeResponse::Old(Duration::from_secs(seconds), Box::new(answer)));
                 }
             }
             _ => {}

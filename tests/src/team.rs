@@ -129,13 +129,13 @@ pub struct Visitor {
 }
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub text: String,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Empty unless it redirects.
     #[must_use]
     pub fn location(&self) -> &str {
@@ -151,25 +151,25 @@ impl Visitor {
         self.http.request(method, url).header(COOKIE, cookies.join("; "))
     }
 
-    pub async fn send(&mut self, request: RequestBuilder) -> Result<Answer> {
+    pub async fn send(&mut self, request: RequestBuilder) -> Result<HttpResponse> {
         let response = request.send().await?;
         for cookie in response.headers().get_all(SET_COOKIE) {
             let pair = cookie.to_str()?.split(';').next().and_then(|pair| pair.split_once('='));
             let (name, value) = pair.context("a cookie without a name")?;
             self.cookies.insert(name.to_owned(), value.to_owned());
         }
-        Ok(Answer {
+        Ok(HttpResponse {
             status: response.status(),
             headers: response.headers().clone(),
             text: response.text().await?,
         })
     }
 
-    pub async fn get(&mut self, to: &str) -> Result<Answer> {
+    pub async fn get(&mut self, to: &str) -> Result<HttpResponse> {
         self.send(self.request(Method::GET, to)).await
     }
 
-    pub async fn post(&mut self, path: &str, fields: &[(&str, &str)]) -> Result<Answer> {
+    pub async fn post(&mut self, path: &str, fields: &[(&str, &str)]) -> Result<HttpResponse> {
         let body = Url::parse_with_params(&self.url, fields)?.query().unwrap_or_default().to_owned();
         let request = self.request(Method::POST, path).header(ORIGIN, &self.url);
         self.send(request.header("content-type", "application/x-www-form-urlencoded").body(body)).await

@@ -8,10 +8,10 @@ use nodes::api::shapes::RefusalCode;
 use reqwest::StatusCode;
 use std::time::Duration;
 
-pub(super) enum Answer {
+pub(super) enum NodeResponse {
     Value(Bytes),
     /// A value or refusal based on stale state of this age.
-    Old(Duration, Box<Answer>),
+    Old(Duration, Box<NodeResponse>),
     /// There was no connection, so the node did not get the request.
     Unreached(String),
     /// This node cannot answer now, but another may.
@@ -22,7 +22,7 @@ pub(super) enum Answer {
     UnknownRefusal(AnyRefusal),
 }
 
-impl Answer {
+impl NodeResponse {
     /// Classifies a non-2xx response from a node or a proxy in front of it.
     pub(super) fn of_failure(status: StatusCode, bytes: &[u8]) -> Self {
         let refusal = serde_json::from_slice::<AnyRefusal>(bytes);
@@ -34,21 +34,21 @@ impl Answer {
         };
         match status {
             // The proxy passed the request on, and gave up waiting.
-            StatusCode::GATEWAY_TIMEOUT => Answer::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
+            StatusCode::GATEWAY_TIMEOUT => NodeResponse::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
             // Another node may support the route. Keep the error code, for callers that have a fallback.
-            StatusCode::NOT_FOUND if why.contains("there is no such path") => Answer::Unavailable(
+            StatusCode::NOT_FOUND if why.contains("there is no such path") => NodeResponse::Unavailable(
                 "UNAVAILABLE: this node runs an older version, which does not know this request; upgrade all members".to_owned(),
                 code,
             ),
-            StatusCode::UNPROCESSABLE_ENTITY if why.contains("unknown field") => Answer::Refused(
+            StatusCode::UNPROCESSABLE_ENTITY if why.contains("unknown field") => NodeResponse::Refused(
                 format!("{why}. This node may run an older version, which does not know an option; upgrade all members"),
                 code,
             ),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Answer::Unavailable(why, code),
-            _ if status.is_server_error() => Answer::Unavailable(why, code),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => NodeResponse::Unavailable(why, code),
+            _ if status.is_server_error() => NodeResponse::Unavailable(why, code),
             _ => match refusal {
-                Ok(refusal) if code.is_none() => Answer::UnknownRefusal(refusal),
-                _ => Answer::Refused(why, code),
+                Ok(refusal) if code.is_none() => NodeResponse::UnknownRefusal(refusal),
+                _ => NodeResponse::Refused(why, code),
             },
         }
     }
@@ -56,20 +56,22 @@ impl Answer {
     /// The body of a successful answer.
     pub(super) fn body(&self) -> Option<&[u8]> {
         match self {
-            Answer::Value(body) => Some(body),
-            Answer::Old(_, answer) => answer.body(),
+            NodeResponse::Value(body) => Some(body),
+            NodeResponse::Old(_, answer) => answer.body(),
             _ => None,
         }
     }
 
     pub(super) fn into_result(self) -> Result<Bytes> {
         match self {
-            Answer::Value(value) => Ok(value),
-            Answer::Old(_, answer) => answer.into_result(),
-            Answer::Unreached(why) => Err(anyhow!(why)),
-            Answer::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
-            Answer::Refused(why, code) => Err(refused(REFUSED, code, format!("the cluster refused: {why}"))),
-            Answer::UnknownRefusal(refusal) => Err(refusal.into_error()),
+            NodeResponse::Value(value) => Ok(value),
+            NodeResponse::Old(_, answer) => answer.into_result(),
+            NodeResponse::Unreached(why) => Err(anyhow!(why)),
+            NodeResponse::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
+            NodeResponse::Refused(why, code) => {
+                Err(refused(REFUSED, code, format!("the cluster refused: {why}")))
+            }
+            NodeResponse::UnknownRefusal(refusal) => Err(refusal.into_error()),
         }
     }
 }

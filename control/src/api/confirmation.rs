@@ -1,7 +1,7 @@
 //! How a task's writes respond when a node requires confirmation of a bulk change. The mode is set once for a whole
 //! command or form, so that individual calls do not need to handle it.
 
-use super::answer::Answer;
+use super::answer::NodeResponse;
 use super::{Api, ApiRequest, ReadBody, RequestKind};
 use crate::exit::{FAILED, code_of, coded, in_words};
 use crate::output::say;
@@ -115,15 +115,15 @@ pub(super) fn add_header(request: RequestBuilder) -> RequestBuilder {
 
 /// Records the impact of a write from its response. A dry-run response does not have the route's normal type, so it is
 /// treated as a refusal.
-pub(super) fn read_answer(status: StatusCode, body: Bytes) -> Answer {
+pub(super) fn read_answer(status: StatusCode, body: Bytes) -> NodeResponse {
     if status == StatusCode::ACCEPTED
         && let Ok(impact) = serde_json::from_slice(&body)
     {
         note(Stop::DryRun(impact));
-        return Answer::Refused("it was a dry run".to_owned(), None);
+        return NodeResponse::Refused("it was a dry run".to_owned(), None);
     }
     if status.is_success() {
-        return Answer::Value(body);
+        return NodeResponse::Value(body);
     }
     if let Ok(Refusal { impact, large_change, .. }) = serde_json::from_slice(&body) {
         large_change
@@ -132,7 +132,7 @@ pub(super) fn read_answer(status: StatusCode, body: Bytes) -> Answer {
             .into_iter()
             .for_each(note);
     }
-    Answer::of_failure(status, &body)
+    NodeResponse::of_failure(status, &body)
 }
 
 /// The warnings to show the user before a change, one sentence per line.

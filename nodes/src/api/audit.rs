@@ -4,7 +4,7 @@ use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::QueryParams;
 use super::logins::unknown_login;
-use super::refusal::Answer;
+use super::refusal::ApiResult;
 use super::shapes::{AuditPage, AuditQuery};
 use super::unknown_names::{self, of_empty_page};
 use axum::Json;
@@ -15,7 +15,10 @@ use projector::view::AuditFilter;
 /// by each user or API client.
 #[utoipa::path(get, path = "/v1/audit", tag = "access", operation_id = "list_audit", params(AuditQuery),
     responses((status = 200, body = AuditPage)))]
-pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<AuditQuery>) -> Answer<AuditPage> {
+pub(super) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<AuditQuery>,
+) -> ApiResult<AuditPage> {
     let AuditQuery { name, device, since, before, after, limit } = query;
     let conditions = format!("audit {name:?} {device:?} {since:?} {before:?}");
     let ask = PageRequest::new(&state, conditions, after.as_ref(), limit)?;

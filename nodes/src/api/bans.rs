@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{BanPage, BanQuery, BanSource, Done, UnbanSource};
 use super::unknown_names::{self, of_empty_page};
 use super::write::{author_and_reason, commit};
@@ -23,7 +23,7 @@ pub(super) async fn ban(
     state: ApiState,
     Id(source): Id<SourceId>,
     Write { body: ban, caller, key, .. }: Write<BanSource>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     check(&state, &source)?;
     let (name, reason) = author_and_reason(&caller, Some(ban.by), ban.reason)?;
     let until = ban.for_seconds.map_or(Timestamp::ZERO, |seconds| {
@@ -62,7 +62,7 @@ pub(super) async fn unban(
     state: ApiState,
     Id(source): Id<SourceId>,
     Write { body: unban, caller, key, .. }: Write<UnbanSource>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     check(&state, &source)?;
     let (by, reason) = author_and_reason(&caller, Some(unban.by), unban.reason)?;
     let warning = state.read(|fold| {
@@ -79,7 +79,7 @@ pub(super) async fn unban(
 /// Lists banned sources.
 #[utoipa::path(get, path = "/v1/bans", tag = "sources", params(BanQuery),
     responses((status = 200, body = BanPage)))]
-pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQuery>) -> Answer<BanPage> {
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQuery>) -> ApiResult<BanPage> {
     let BanQuery { source, .. } = &query;
     let ask = PageRequest::new(&state, format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
     let is_wanted = |ban: &&Ban| {

@@ -5,7 +5,7 @@ use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams};
 use super::reads::{from_end, page};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::sales::sold;
 use super::search::look_through;
 use super::shapes::{BatchPage, BatchQuery, CodePage, PageQuery, ResellerPage};
@@ -23,7 +23,10 @@ const CODES_AT_ONCE: u32 = 65_536;
 /// Lists code batches, with the number of issued, used and voided codes.
 #[utoipa::path(get, path = "/v1/codes", tag = "factory", operation_id = "codes", params(BatchQuery),
     responses((status = 200, body = CodePage)))]
-pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BatchQuery>) -> Answer<CodePage> {
+pub(super) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<BatchQuery>,
+) -> ApiResult<CodePage> {
     let BatchQuery { reseller, descending, after, limit } = query;
     // Without filters, cursors stay compatible with older nodes.
     let name = match (&reseller, descending) {
@@ -56,7 +59,7 @@ pub(super) async fn show(
     state: ApiState,
     Id(id): Id<CodeBatchId>,
     QueryParams(query): QueryParams<PageQuery>,
-) -> Answer<BatchPage> {
+) -> ApiResult<BatchPage> {
     let ask = PageRequest::new(&state, format!("batch {id}"), query.after.as_ref(), query.limit)?;
     let batch = state.read(|fold| fold.code_batch(&id)).ok_or_else(|| Refused::not_found(id))?;
     let (mut found, mut from) = (Vec::new(), ask.numbers().start);
@@ -78,7 +81,7 @@ pub(super) async fn show(
 pub(super) async fn resellers(
     state: ApiState,
     QueryParams(query): QueryParams<PageQuery>,
-) -> Answer<ResellerPage> {
+) -> ApiResult<ResellerPage> {
     let ask = PageRequest::new(&state, "resellers".to_owned(), query.after.as_ref(), query.limit)?;
     let (mut all, mut places) = (Vec::<ResellerView>::new(), BTreeMap::new());
     let batches = |fold: &Projector, from: u32, count| {

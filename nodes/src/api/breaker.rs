@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::Write;
-use super::refusal::Answer;
+use super::refusal::ApiResult;
 use super::shapes::{Done, SetBreaker};
 use super::write::{author_and_reason, commit};
 use events::vocabulary::{BreakerReset, BreakerTripped};
@@ -14,7 +14,7 @@ use events::vocabulary::{BreakerReset, BreakerTripped};
 pub(super) async fn reset_breaker(
     state: ApiState,
     Write { body: reset, caller, key, .. }: Write<SetBreaker>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, Some(reset.by), reset.reason)?;
     commit(&state, key, BreakerReset { by, reason }.into()).await
 }
@@ -26,7 +26,7 @@ pub(super) async fn reset_breaker(
 pub(super) async fn trip_breaker(
     state: ApiState,
     Write { body: trip, caller, key, .. }: Write<SetBreaker>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, Some(trip.by), trip.reason)?;
     commit(&state, key, BreakerTripped { by, reason }.into()).await
 }

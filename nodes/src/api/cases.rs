@@ -5,7 +5,7 @@ use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
 use super::reads::from_end;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{
     CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
 };
@@ -24,7 +24,7 @@ const CASES_MAX: usize = 1000;
 /// Lists cases, newest first.
 #[utoipa::path(get, path = "/v1/cases", tag = "cases", params(CaseQuery),
     responses((status = 200, body = CasePage)))]
-pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<CaseQuery>) -> Answer<CasePage> {
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<CaseQuery>) -> ApiResult<CasePage> {
     let CaseQuery { open, asks, kind, device, .. } = query.clone();
     let name = format!("cases {open:?} {asks:?} {kind:?} {device:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
@@ -48,7 +48,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<CaseQu
 /// Returns a case by the number that the terminal displays.
 #[utoipa::path(get, path = "/v1/cases/{number}", tag = "cases", params(("number" = CaseNumber, Path)),
     responses((status = 200, body = CaseDetail)))]
-pub(super) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> Answer<CaseDetail> {
+pub(super) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> ApiResult<CaseDetail> {
     let found = state.read(|fold| {
         let case = fold.case(number)?;
         let slot = case.device.and_then(|device| fold.slot_of(&device));
@@ -65,7 +65,7 @@ pub(super) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> Answer<
 pub(super) async fn decide(
     state: ApiState,
     Write { body, caller, key, .. }: Write<DecideCases>,
-) -> Answer<DecidedCases> {
+) -> ApiResult<DecidedCases> {
     Refused::unless_some("cases", "cases", body.cases.len(), CASES_MAX)?;
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     let decided = |case: &CaseNumber| -> Event {
@@ -100,7 +100,7 @@ pub(super) async fn approve(
     state: ApiState,
     Id(number): Id<CaseNumber>,
     Write { body, caller, key, .. }: Write<StepDecision>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let approver = caller.name.clone();
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, StepApproved { case: number.at(), approver, by, reason }.into()).await
@@ -113,7 +113,7 @@ pub(super) async fn reject(
     state: ApiState,
     Id(number): Id<CaseNumber>,
     Write { body, caller, key, .. }: Write<StepDecision>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, StepRejected { case: number.at(), by, reason }.into()).await
 }

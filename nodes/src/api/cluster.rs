@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::census::key_uses;
 use super::extract::Write;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{KeyUse, LeaderTransfer, RefusalCode, SnapshotAnswer, TransferLeader};
 use crate::leader::transfer;
 use crate::peers::{PeerError, PeerReply, PeerRequest};
@@ -23,7 +23,7 @@ const HOLD_SECONDS_MAX: u32 = 604_800;
 pub(super) async fn transfer_leader(
     state: ApiState,
     Write { body: request, .. }: Write<TransferLeader>,
-) -> Answer<LeaderTransfer> {
+) -> ApiResult<LeaderTransfer> {
     if request.hold_seconds.is_some_and(|seconds| seconds > HOLD_SECONDS_MAX) {
         return Err(Refused::malformed(format!("`hold_seconds`: expected at most {HOLD_SECONDS_MAX}")));
     }
@@ -93,7 +93,7 @@ async fn hold(state: &ApiState, leader: NodeId, within: Duration) -> Result<(), 
 /// an extra snapshot is harmless.
 #[utoipa::path(post, path = "/v1/snapshot", tag = "cluster",
     responses((status = 200, body = SnapshotAnswer)))]
-pub(super) async fn snapshot(state: ApiState) -> Answer<SnapshotAnswer> {
+pub(super) async fn snapshot(state: ApiState) -> ApiResult<SnapshotAnswer> {
     let triggered = state.deps.raft.trigger().snapshot().await;
     triggered.map_err(|stopped| unavailable(stopped.to_string()))?;
     Ok(Json(SnapshotAnswer { node: state.deps.config.node }))
@@ -101,7 +101,7 @@ pub(super) async fn snapshot(state: ApiState) -> Answer<SnapshotAnswer> {
 
 /// Lists the keys that encrypt secrets in the current state. You can retire a key once it is no longer listed.
 #[utoipa::path(get, path = "/v1/keys", tag = "cluster", responses((status = 200, body = Vec<KeyUse>)))]
-pub(super) async fn keys(state: ApiState) -> Answer<Vec<KeyUse>> {
+pub(super) async fn keys(state: ApiState) -> ApiResult<Vec<KeyUse>> {
     // Count on a copy of the state, to avoid blocking the projector.
     let frozen = state.read(projector::Projector::freeze);
     let counted = tokio::task::spawn_blocking(move || frozen.wrapped_under()).await;

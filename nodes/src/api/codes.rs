@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::extract::Write;
 use super::naming;
-use super::refusal::{Answer, Refused, each_row};
+use super::refusal::{ApiResult, Refused, each_row};
 use super::rows::commit_rows;
 use super::shapes::{
     CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, ROWS_MAX, RefusalCode, RowsDone,
@@ -38,7 +38,7 @@ const ENTITLEMENTS_MAX: usize = 32;
 pub(super) async fn issue(
     state: ApiState,
     Write { body: issue, caller, key, seed, large, .. }: Write<IssueCodes>,
-) -> Answer<CodesDone> {
+) -> ApiResult<CodesDone> {
     let (made, codes) = match (issue.count, issue.codes) {
         (Some(count @ 1..=MADE_MAX), given) if given.is_empty() => {
             (true, make(&state, seed.as_deref(), count))
@@ -126,7 +126,7 @@ fn key_of(key: Option<&WriteKeyed>, part: usize) -> Option<WriteKeyed> {
 /// Voids a code, so that it can no longer be redeemed.
 #[utoipa::path(post, path = "/v1/codes/void", tag = "factory", request_body = VoidCode,
     responses((status = 200, body = Done)))]
-pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<VoidCode>) -> Answer<Done> {
+pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<VoidCode>) -> ApiResult<Done> {
     let code = digest(&state, &void.code, None)?;
     let reason = words("reason", void.reason)?;
     if !super::unknown_items::codes(&state, &[code]).await.is_empty() {
@@ -141,7 +141,7 @@ pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<V
 pub(super) async fn restore(
     state: ApiState,
     Write { body, caller, key, .. }: Write<UseCode>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let code = named(&state, &body).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, CodeRestored { code, by, reason }.into()).await.map_err(|refused| {
@@ -185,7 +185,7 @@ pub(super) fn of_id(id: &LicenseId) -> CodeDigest {
 pub(super) async fn void_codes(
     state: ApiState,
     Write { body, key, .. }: Write<VoidCodes>,
-) -> Answer<RowsDone> {
+) -> ApiResult<RowsDone> {
     Refused::unless_some("codes", "codes", body.codes.len(), ROWS_MAX)?;
     let rows = each_row(body.codes, |VoidCode { code, reason }| {
         let code = digest(&state, &code, None)?;
@@ -201,7 +201,7 @@ pub(super) async fn void_codes(
 pub(super) async fn find(
     state: ApiState,
     Write { body: FindCode { code }, .. }: Write<FindCode>,
-) -> Answer<CodeFound> {
+) -> ApiResult<CodeFound> {
     let digest = digest(&state, &code, None)?;
     let found = state.read(|fold| {
         let issue = fold.code_batch_of(&digest)?;

@@ -4,7 +4,7 @@ use super::ApiState;
 use super::extract::{QueryParams, Write};
 use super::history::with_history;
 use super::limits::LargePlace;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{
     AskProof, CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode, SignCheckpoint,
     TreeHead,
@@ -46,7 +46,7 @@ pub(super) async fn checkpoints(state: ApiState) -> Json<CheckpointList> {
 pub(super) async fn sign(
     state: ApiState,
     Write { body: SignCheckpoint {}, .. }: Write<SignCheckpoint>,
-) -> Answer<CheckpointAnswer> {
+) -> ApiResult<CheckpointAnswer> {
     let signed = state.deps.checkpoint_signer.checkpoint().await.map_err(refused)?;
     // So that the next request for a proof finds this checkpoint.
     state.caught_up(signed.index).await;
@@ -63,7 +63,7 @@ pub(super) async fn prove(
     state: ApiState,
     QueryParams(ask): QueryParams<AskProof>,
     Extension(place): Extension<LargePlace>,
-) -> Answer<ProofAnswer> {
+) -> ApiResult<ProofAnswer> {
     let ask = match ask {
         AskProof { index: Some(index), item: None, since: None } => ProofRequest::Entry(index),
         AskProof { index: Some(index), item: Some(item), since: None } => ProofRequest::Item(index, item),

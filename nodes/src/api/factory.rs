@@ -3,7 +3,7 @@
 
 use super::ApiState;
 use super::extract::{Id, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{Base64, CertifyStation, CreateLot, Done, Reason, StationAnswer};
 use super::write::{commit, trusted_key, words};
 use crate::entropy::EntropyRng;
@@ -21,7 +21,7 @@ use events::vocabulary::{LotCreated, StationCertified, StationRevoked};
 pub(super) async fn create_lot(
     state: ApiState,
     Write { body: create, key, .. }: Write<CreateLot>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let factory = factory_key(&state, &create.factory_key)?;
     let malformed = |field: &str, e: &dyn std::fmt::Display| Refused::malformed(format!("`{field}`: {e}"));
     let declaration =
@@ -41,7 +41,7 @@ pub(super) async fn create_lot(
 pub(super) async fn certify_station(
     state: ApiState,
     Write { body: certify, key, .. }: Write<CertifyStation>,
-) -> Answer<StationAnswer> {
+) -> ApiResult<StationAnswer> {
     let factory = factory_key(&state, &certify.factory_key)?;
     let malformed = |e: &dyn std::fmt::Display| Refused::malformed(format!("`certificate`: {e}"));
     let certificate = StationCertificate::parse(&certify.certificate.0).map_err(|e| malformed(&e))?;
@@ -57,7 +57,7 @@ pub(super) async fn revoke_station(
     state: ApiState,
     Id(station): Id<StationId>,
     Write { body: Reason { reason }, key, .. }: Write<Reason>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     commit(&state, key, StationRevoked { station, reason: words("reason", reason)? }.into()).await
 }
 

@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::{Id, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{ClearFlag, Done, FlagDetail};
 use super::write::{author_and_reason, commit};
 use axum::Json;
@@ -12,7 +12,7 @@ use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 /// Returns a flag with its devices, its case and the next steps.
 #[utoipa::path(get, path = "/v1/flags/{id}", tag = "flags", params(("id" = FlagId, Path)),
     responses((status = 200, body = FlagDetail)))]
-pub(super) async fn show(state: ApiState, Id(id): Id<FlagId>) -> Answer<FlagDetail> {
+pub(super) async fn show(state: ApiState, Id(id): Id<FlagId>) -> ApiResult<FlagDetail> {
     let detail = state.read(|fold| {
         let flag = fold.flag(&id)?;
         let view = |device| Some(fold.device(fold.slot_of(&device)?)?.summary());
@@ -39,7 +39,7 @@ pub(super) async fn confirm(
     state: ApiState,
     Id(flag): Id<FlagId>,
     Write { body, caller, key, .. }: Write<ClearFlag>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, FlagConfirmed { flag, by, reason }.into()).await
 }
@@ -52,7 +52,7 @@ pub(super) async fn withdraw(
     state: ApiState,
     Id(flag): Id<FlagId>,
     Write { body, caller, key, .. }: Write<ClearFlag>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, ConfirmationWithdrawn { flag, by, reason }.into()).await
 }
@@ -64,7 +64,7 @@ pub(super) async fn clear_flag(
     state: ApiState,
     Id(flag): Id<FlagId>,
     Write { body: clear, caller, key, .. }: Write<ClearFlag>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, Some(clear.by), clear.reason)?;
     commit(&state, key, FlagCleared { flag, by, reason }.into()).await
 }

@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::orders::{DEVICES_MAX, OrderedMany, for_each_device};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{BindDevice, ChangeBindings, Done, SwitchLicense};
 use super::write::{author_and_reason, commit};
 use events::identity::hardware_key::HardwareKey;
@@ -19,7 +19,7 @@ pub(super) async fn bind(
     state: ApiState,
     Id(device): Id<DeviceId>,
     Write { body, caller, key: request, .. }: Write<BindDevice>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     require_level(&state).await?;
     let key = body.key.or_else(|| known_key(&state, &device));
@@ -34,7 +34,7 @@ pub(super) async fn unbind(
     state: ApiState,
     Id(device): Id<DeviceId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     require_level(&state).await?;
     commit(&state, key, HardwareKeyUnbound { device, by, reason }.into()).await
@@ -46,7 +46,7 @@ pub(super) async fn unbind(
 pub(super) async fn change_bindings(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ChangeBindings>,
-) -> Answer<OrderedMany> {
+) -> ApiResult<OrderedMany> {
     Refused::unless_some("devices", "devices", body.devices.len(), DEVICES_MAX)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     require_level(&state).await?;

@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::Write;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{Done, SetHeartbeatInterval};
 use super::write::{author_and_reason, commit};
 use crate::config::HEARTBEAT_MS;
@@ -16,7 +16,7 @@ use projector::{Decline, Projector, features};
 pub(super) async fn set(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SetHeartbeatInterval>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     if !HEARTBEAT_MS.contains(&body.heartbeat_ms) {
         let (shortest, longest) = HEARTBEAT_MS.into_inner();

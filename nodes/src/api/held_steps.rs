@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{QueryParams, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{DropHeld, HeldPage, HeldQuery, HeldStepsAnswer, RefusedStep, ReleaseHeld};
 use super::unknown_names::of_empty_page;
 use super::write::{author_and_reason, done, propose, words};
@@ -20,7 +20,7 @@ const FLAGS_MAX: usize = 1000;
 /// Lists the steps that the circuit breaker is holding, oldest flag first.
 #[utoipa::path(get, path = "/v1/operations/held", tag = "operations", params(HeldQuery),
     responses((status = 200, body = HeldPage)))]
-pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<HeldQuery>) -> Answer<HeldPage> {
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<HeldQuery>) -> ApiResult<HeldPage> {
     let HeldQuery { policy, kind, scenario, .. } = &query;
     let name = format!("held {policy:?} {kind:?} {scenario:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
@@ -52,7 +52,7 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<HeldQu
 pub(super) async fn release(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ReleaseHeld>,
-) -> Answer<HeldStepsAnswer> {
+) -> ApiResult<HeldStepsAnswer> {
     let ReleaseHeld { flags, policy, by, reason } = body;
     let policy = policy.map(|policy| words("policy", names::key(&policy))).transpose()?;
     let (by, reason) = author_and_reason(&caller, Some(by), reason)?;
@@ -70,7 +70,7 @@ pub(super) async fn release(
 pub(super) async fn drop_steps(
     state: ApiState,
     Write { body, caller, key, .. }: Write<DropHeld>,
-) -> Answer<HeldStepsAnswer> {
+) -> ApiResult<HeldStepsAnswer> {
     let DropHeld { flags, by, reason } = body;
     let (by, reason) = author_and_reason(&caller, Some(by), reason)?;
     let dropped = |flag| HeldStepDropped { flag, by: by.clone(), reason: reason.clone() }.into();
@@ -83,7 +83,7 @@ async fn answer(
     key: Option<WriteKeyed>,
     mut flags: Vec<FlagId>,
     event: impl Fn(FlagId) -> Event,
-) -> Answer<HeldStepsAnswer> {
+) -> ApiResult<HeldStepsAnswer> {
     Refused::unless_some("flags", "findings", flags.len(), FLAGS_MAX)?;
     let mut named = BTreeSet::new();
     flags.retain(|flag| named.insert(*flag));

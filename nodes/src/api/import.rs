@@ -5,7 +5,7 @@
 use super::ApiState;
 use super::extract::Write;
 use super::factory::{factory_key, lot_created, station_certified};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{ImportManifest, ImportReport, RefusedUnit};
 use super::write::append;
 use crate::crypto_engine::node_engine;
@@ -28,7 +28,7 @@ const DEVICES_PER_BATCH: usize = 1_000;
 pub(super) async fn manifest(
     state: ApiState,
     Write { body: import, large, .. }: Write<ImportManifest>,
-) -> Answer<ImportReport> {
+) -> ApiResult<ImportReport> {
     let factory = factory_key(&state, &import.factory_key)?;
     let opening = state.clone();
     let open = move || open(&opening, &import.manifest.0, &factory);

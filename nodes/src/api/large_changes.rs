@@ -5,7 +5,7 @@ use super::ApiState;
 use super::access::{Caller, FEW_DEVICES_AT_ONCE};
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{LargeChangeDecision, LargeChangeDone, LargeChangePage, LargeChangeQuery};
 use super::write::{author_and_reason, done, propose};
 use super::write_guard::{check_all_parts, require_number, stop_if_dry_run};
@@ -29,7 +29,7 @@ const UNDONE_AT_ONCE: usize = 250;
 pub(super) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<LargeChangeQuery>,
-) -> Answer<LargeChangePage> {
+) -> ApiResult<LargeChangePage> {
     let LargeChangeQuery { standing, current, .. } = query;
     let name = format!("large changes {standing:?} {current:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
@@ -51,7 +51,7 @@ pub(super) async fn list(
 /// Returns a bulk change, with what it affects and who requested, confirmed or undid it.
 #[utoipa::path(get, path = "/v1/large-changes/{id}", tag = "large-changes", params(("id" = u64, Path)),
     operation_id = "show_large_change", responses((status = 200, body = LargeChangeView)))]
-pub(super) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> Answer<LargeChangeView> {
+pub(super) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> ApiResult<LargeChangeView> {
     let brief = read(&state, id).await?;
     Ok(Json(with_actions(&state, state.read(|fold| fold.large_change_in_detail(id)).unwrap_or(brief))))
 }
@@ -64,7 +64,7 @@ pub(super) async fn confirm(
     state: ApiState,
     Id(id): Id<LogIndex>,
     Write { body, caller, key, .. }: Write<LargeChangeDecision>,
-) -> Answer<LargeChangeDone> {
+) -> ApiResult<LargeChangeDone> {
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (confirmer, is_person) = (caller.person(&state), caller.is_person());
@@ -96,7 +96,7 @@ pub(super) async fn reject(
     state: ApiState,
     Id(id): Id<LogIndex>,
     Write { body, caller, key, .. }: Write<LargeChangeDecision>,
-) -> Answer<LargeChangeDone> {
+) -> ApiResult<LargeChangeDone> {
     read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let rejected = LargeChangeRejected { large_change: id, by, reason };
@@ -113,7 +113,7 @@ pub(super) async fn undo(
     state: ApiState,
     Id(id): Id<LogIndex>,
     Write { body, caller, mut key, .. }: Write<LargeChangeDecision>,
-) -> Answer<LargeChangeDone> {
+) -> ApiResult<LargeChangeDone> {
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let mut left: Vec<_> = state.read(|fold| fold.undo_of(id, &by, &reason).collect());
@@ -179,7 +179,7 @@ async fn answer(
     id: LogIndex,
     index: LogIndex,
     outcomes: &[Outcome],
-) -> Answer<LargeChangeDone> {
+) -> ApiResult<LargeChangeDone> {
     let decided = done(index, outcomes.first().unwrap_or(&Outcome::Duplicate))?;
     let mut refused = outcomes.iter().filter_map(|outcome| done(index, outcome).err());
     let warning = refused.next().map(|Refused(first)| {

@@ -5,7 +5,7 @@ use super::ApiState;
 use super::codes;
 use super::extract::{Id, UnchangedSince, Write};
 use super::levels::all_know;
-use super::refusal::{Answer, Refused, each_row};
+use super::refusal::{ApiResult, Refused, each_row};
 use super::rows::commit_rows;
 use super::shapes::{
     CancelLicense, ChangeLicenses, Done, LicenseAction, LicenseDone, LicenseRow, ROWS_MAX, ReissueLicense,
@@ -31,7 +31,7 @@ const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster
 /// Returns a license with its state and change history.
 #[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
     responses((status = 200, body = LicenseView)))]
-pub(super) async fn show(state: ApiState, Id(id): Id<LicenseId>) -> Answer<LicenseView> {
+pub(super) async fn show(state: ApiState, Id(id): Id<LicenseId>) -> ApiResult<LicenseView> {
     read(&state, &id).map(Json)
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn transfer(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<TransferLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let from = body.from;
     let event = LicenseTransferred { license, from, to: body.to, by: by.clone(), reason: reason.clone() };
@@ -62,7 +62,7 @@ pub(super) async fn renew(
     Id(license): Id<LicenseId>,
     since: UnchangedSince,
     Write { body, caller, key, .. }: Write<RenewLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let expires = body.expires;
     let warning = lost_time(&state, &license, expires);
@@ -100,7 +100,7 @@ pub(super) async fn cancel(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<CancelLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let ends = end_of_cancellation(&state, &license, body.ends)?;
     commit(&state, key, license, LicenseCancelled { license, ends, by, reason }.into()).await
@@ -135,7 +135,7 @@ fn end_of_cancellation(
 pub(super) async fn change_licenses(
     state: ApiState,
     Write { body, caller, key, .. }: Write<ChangeLicenses>,
-) -> Answer<RowsDone> {
+) -> ApiResult<RowsDone> {
     Refused::unless_some("changes", "licenses", body.changes.len(), ROWS_MAX)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     if body.changes.iter().any(|row| row.action == LicenseAction::Void) {
@@ -200,7 +200,7 @@ pub(super) async fn suspend(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let event = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
     // For an unknown license, return the projector's error.
@@ -218,7 +218,7 @@ pub(super) async fn resume(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, license, LicenseResumed { license, by, reason }.into()).await
 }
@@ -231,7 +231,7 @@ pub(super) async fn reissue(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
     let event = LicenseReissued { license, code, by, reason };
@@ -245,7 +245,7 @@ async fn take_away(
     key: Option<WriteKeyed>,
     event: Event,
     recall: LicenseTokenRecalled,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let LicenseTokenRecalled { license, device, .. } = recall;
     let recall = Event::from(recall);
     let recalled = all_know(state, recall.level());
@@ -274,13 +274,13 @@ pub(super) async fn commit(
     key: Option<WriteKeyed>,
     license: LicenseId,
     event: Event,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let done = super::write::commit(state, key, event).await;
     let Json(done) = done.map_err(|refused| refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME))?;
     answer(state, license, done)
 }
 
-pub(super) fn answer(state: &ApiState, license: LicenseId, done: Done) -> Answer<LicenseDone> {
+pub(super) fn answer(state: &ApiState, license: LicenseId, done: Done) -> ApiResult<LicenseDone> {
     let license = read(state, &license)?;
     let token = state.read(|fold| {
         let is_recall =

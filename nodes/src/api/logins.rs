@@ -4,7 +4,7 @@
 use super::ApiState;
 use super::access::Caller;
 use super::extract::Write;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{
     AccessList, AccountLogin, AccountName, CallerAccess, Done, Identity, LoginList, RefusalCode, SwitchLogin,
 };
@@ -35,7 +35,7 @@ pub(super) async fn me(state: ApiState, Extension(caller): Extension<Caller>) ->
 pub(super) async fn name_account(
     state: ApiState,
     Write { body: AccountLogin { account, name }, caller, .. }: Write<AccountLogin>,
-) -> Answer<AccountName> {
+) -> ApiResult<AccountName> {
     if caller.role != CallerRole::Role(AccessRole::Console) {
         let why = format!("{} does not have the role console", caller.name);
         return Err(Refused::new(RefusalCode::Forbidden, why, "log in at the console"));
@@ -110,7 +110,7 @@ pub(super) async fn access(state: ApiState) -> Json<AccessList> {
 pub(super) async fn revoke(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SwitchLogin>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let name = words("name", bare(&body.name).to_owned())?;
     if state.read(|fold| fold.names_of_person(&name)).contains(&caller.name.to_ascii_lowercase()) {
         let why = "you cannot revoke your own login, because that could leave the cluster without an admin";
@@ -132,7 +132,7 @@ pub(super) async fn revoke(
 pub(super) async fn restore(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SwitchLogin>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let name = words("name", bare(&body.name).to_owned())?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let warning = state.read(|fold| unknown_login(fold, &name));

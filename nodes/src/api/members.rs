@@ -3,7 +3,7 @@
 
 use super::ApiState;
 use super::extract::{Id, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{AddMember, DeclareRestore, Done, RemoveMember};
 use super::write::{author_and_reason, commit, words};
 use crate::config::{MEMBERS_MAX, is_address};
@@ -18,7 +18,7 @@ use events::vocabulary::{MemberAdded, MemberPlace, MemberRemoved};
 pub(super) async fn add(
     state: ApiState,
     Write { body: add, caller, key, .. }: Write<AddMember>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let AddMember { id, name, region, address, votes, by, reason } = add;
     if id == 0 || !is_address(&address) {
         let why =
@@ -49,7 +49,7 @@ pub(super) async fn remove(
     state: ApiState,
     Id(node): Id<NodeId>,
     Write { body: remove, caller, key, .. }: Write<RemoveMember>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let decided = state.read(|fold| fold.members().any(|(known, _)| known == node));
     if !decided && !state.deps.roster.members().iter().any(|member| member.id == node) {
         return Err(Refused::not_found(format!("node {node}")));
@@ -70,7 +70,7 @@ pub(super) async fn remove(
 pub(super) async fn restored(
     state: ApiState,
     Write { key, body: DeclareRestore {}, .. }: Write<DeclareRestore>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (cluster, now) = (state.deps.config.cluster, state.deps.clock_guard.now());
     commit(&state, key, state.read(|fold| new_generation(fold, cluster, now))).await
 }

@@ -4,7 +4,7 @@
 use super::ApiState;
 use super::codes::digest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::{Answer, Refused, each_row};
+use super::refusal::{ApiResult, Refused, each_row};
 use super::rows::commit_rows;
 use super::shapes::{
     DeviceLabel, Done, LabelUnits, PartialNaming, ROWS_MAX, ReferToCodes, ReferToLicense, ReferenceRow,
@@ -78,7 +78,7 @@ pub(super) async fn refer_to_codes(
 pub(super) async fn set_references(
     state: ApiState,
     Write { body, caller, key, .. }: Write<SetReferences>,
-) -> Answer<RowsDone> {
+) -> ApiResult<RowsDone> {
     within("references", body.references.len(), ROWS_MAX)?;
     let by = author(&caller, body.by)?;
     let rows = each_row(body.references, |ReferenceRow { code, license, reference }| {
@@ -100,7 +100,7 @@ pub(super) async fn refer_to_license(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<ReferToLicense>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     // A license has the id of the code that created it.
     let codes = vec![CodeDigest::from_bytes(*license.as_bytes())];
     let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);

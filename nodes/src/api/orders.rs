@@ -4,7 +4,7 @@
 use super::ApiState;
 use super::access::Caller;
 use super::extract::{Id, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{OrderAnswer, OrderOperation};
 use super::write::{author_and_reason, done, propose, propose_with};
 use crate::config::Right;
@@ -57,7 +57,7 @@ pub(super) async fn order(
     state: ApiState,
     Id(device): Id<DeviceId>,
     Write { body: order, caller, key, .. }: Write<OrderOperation>,
-) -> Answer<OrderAnswer> {
+) -> ApiResult<OrderAnswer> {
     let event = event(&order, device, &given(&state, &caller, &order)?);
     let (index, outcome) = propose_with(&state, key, event, None).await?;
     answer(index, &outcome).map(Json)
@@ -70,7 +70,7 @@ pub(super) async fn order(
 pub(super) async fn order_many(
     state: ApiState,
     Write { body, caller, key, .. }: Write<OrderMany>,
-) -> Answer<OrderedMany> {
+) -> ApiResult<OrderedMany> {
     let OrderMany { devices, order } = body;
     Refused::unless_some("devices", "devices", devices.len(), DEVICES_MAX)?;
     let given = given(&state, &caller, &order)?;
@@ -84,7 +84,7 @@ pub(super) async fn for_each_device(
     mut devices: Vec<DeviceId>,
     event: impl Fn(DeviceId) -> Event,
     order: Option<&OrderOperation>,
-) -> Answer<OrderedMany> {
+) -> ApiResult<OrderedMany> {
     let mut named = BTreeSet::new();
     devices.retain(|device| named.insert(*device));
     let (index, outcomes) = match super::unknown_items::devices(state, &devices).await.len() == devices.len()

@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::QueryParams;
-use super::refusal::Answer;
+use super::refusal::ApiResult;
 use super::shapes::{LiveEvent, PastEventPage, PastEventQuery};
 use crate::feed::{FeedContent, FeedEntry, LastRestore, index_of};
 use crate::history::{HistoryError, PastChanges};
@@ -32,7 +32,7 @@ struct Part {
 pub(super) async fn past_events(
     state: ApiState,
     QueryParams(query): QueryParams<PastEventQuery>,
-) -> Answer<PastEventPage> {
+) -> ApiResult<PastEventPage> {
     let limit = super::cursor::page_limit(query.limit)?;
     let after = index_of(query.after);
     if query.after != after || state.read(LastRestore::of).recent().is_some() {

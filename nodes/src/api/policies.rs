@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::{UnchangedSince, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, RefusalCode};
 use super::write::{author_and_reason, commit_unless_changed};
 use axum::Json;
@@ -12,7 +12,7 @@ use projector::policy::{self, Policy, PolicyTargets};
 
 /// Returns the active policies and how close the circuit breaker is to its limit.
 #[utoipa::path(get, path = "/v1/policies", tag = "policies", responses((status = 200, body = Policies)))]
-pub(super) async fn list(state: ApiState) -> Answer<Policies> {
+pub(super) async fn list(state: ApiState) -> ApiResult<Policies> {
     Ok(Json(state.read(|fold| Policies {
         adopted: fold.policies(),
         breaker: fold.breaker(),
@@ -24,7 +24,7 @@ pub(super) async fn list(state: ApiState) -> Answer<Policies> {
 /// Validates policies and previews their immediate effect. Nothing is changed.
 #[utoipa::path(post, path = "/v1/policies/check", tag = "policies", request_body = PolicyText,
     responses((status = 200, body = PolicyReport)))]
-pub(super) async fn check(state: ApiState, Write { body, .. }: Write<PolicyText>) -> Answer<PolicyReport> {
+pub(super) async fn check(state: ApiState, Write { body, .. }: Write<PolicyText>) -> ApiResult<PolicyReport> {
     let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
     let policies = read("text", &body.text, &there)?;
     let preview = copy.with_policies(&policies);
@@ -40,7 +40,7 @@ pub(super) async fn adopt(
     state: ApiState,
     since: UnchangedSince,
     Write { body, caller, key, .. }: Write<AdoptPolicies>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
     let policies = read("text", &body.text, &there)?;
     if policies.is_empty() {

@@ -5,7 +5,7 @@ use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams};
 use super::listing::{LOOKED_AT_MAX, ListedPage, Listing, Of};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{
     Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, HardwareKeyFilter,
     LicenseOrder, LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage,
@@ -36,7 +36,7 @@ const NOBODY_IS_RETIRED: &str =
 pub(super) async fn devices(
     state: ApiState,
     QueryParams(query): QueryParams<DeviceQuery>,
-) -> Answer<DevicePage> {
+) -> ApiResult<DevicePage> {
     let DeviceQuery { legitimacy, lot, source, flag, license, silent, region, .. } = &query;
     let DeviceQuery {
         label,
@@ -163,7 +163,7 @@ fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> boo
 /// Returns a device with its session, license, flags and latest commands.
 #[utoipa::path(get, path = "/v1/devices/{id}", tag = "devices", params(("id" = DeviceId, Path)),
     responses((status = 200, body = DeviceDetail)))]
-pub(super) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Answer<DeviceDetail> {
+pub(super) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> ApiResult<DeviceDetail> {
     let detail = state.read(|fold| {
         let view = fold.device(fold.slot_of(&id)?)?;
         let latest = fold.operations_of(&id).rev().take(OPERATIONS_SHOWN);
@@ -185,7 +185,7 @@ pub(super) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Answer<Devi
 /// Returns the first and the most recent entries of a device's history.
 #[utoipa::path(get, path = "/v1/devices/{id}/story", tag = "devices", params(("id" = DeviceId, Path)),
     responses((status = 200, body = Story)))]
-pub(super) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> Answer<Story> {
+pub(super) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> ApiResult<Story> {
     let story = state.read(|fold| {
         let view = fold.device(fold.slot_of(&id)?)?;
         let (summary, explanation) = (view.summary(), Some(view.explain()));
@@ -204,7 +204,7 @@ pub(super) async fn flags(
     state: ApiState,
     heads: HeaderMap,
     QueryParams(query): QueryParams<FlagQuery>,
-) -> Answer<FlagPage> {
+) -> ApiResult<FlagPage> {
     let FlagQuery { open, kind, device, source, scenario, since_index, since, .. } = &query;
     let open = open_as_meant(*open, &heads);
     let name =
@@ -260,7 +260,7 @@ pub(super) async fn operations(
     state: ApiState,
     heads: HeaderMap,
     QueryParams(query): QueryParams<OperationQuery>,
-) -> Answer<OperationPage> {
+) -> ApiResult<OperationPage> {
     let OperationQuery { open, kind, device, .. } = &query;
     let open = open_as_meant(*open, &heads);
     let name = format!("operations {open:?} {kind:?} {device:?}");
@@ -292,7 +292,7 @@ pub(super) async fn operations(
 pub(super) async fn licenses(
     state: ApiState,
     QueryParams(query): QueryParams<LicenseQuery>,
-) -> Answer<LicensePage> {
+) -> ApiResult<LicensePage> {
     let LicenseQuery { state: wanted, reseller, device, batch, reference, ends_before, .. } = &query;
     let name = format!("licenses {wanted:?} {reseller:?} {device:?} {batch:?} {reference:?} {ends_before:?}");
     let LicenseQuery { cancelled, changed_since, order, descending, .. } = &query;
@@ -344,7 +344,7 @@ pub(super) async fn licenses(
 /// Lists lots and their stations.
 #[utoipa::path(get, path = "/v1/lots", tag = "factory", params(PageQuery),
     responses((status = 200, body = LotPage)))]
-pub(super) async fn lots(state: ApiState, QueryParams(query): QueryParams<PageQuery>) -> Answer<LotPage> {
+pub(super) async fn lots(state: ApiState, QueryParams(query): QueryParams<PageQuery>) -> ApiResult<LotPage> {
     let ask = PageRequest::new(&state, "lots".to_owned(), query.after.as_ref(), query.limit)?;
     // Lots are sorted by id and new ones can be inserted anywhere, so the cursor is an id rather than an offset.
     let place = |lot: &LotId| u64::from(u32::from_be_bytes(*lot.as_bytes()));
@@ -364,7 +364,7 @@ pub(super) async fn lots(state: ApiState, QueryParams(query): QueryParams<PageQu
 pub(super) async fn sources(
     state: ApiState,
     QueryParams(query): QueryParams<PageQuery>,
-) -> Answer<SourcePage> {
+) -> ApiResult<SourcePage> {
     let ask = PageRequest::new(&state, "sources".to_owned(), query.after.as_ref(), query.limit)?;
     let (sources, next) =
         state.read(|fold| page(&ask, ask.numbers().map_while(|at| fold.source_numbered(at)).map(Some)));

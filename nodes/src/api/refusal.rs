@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use projector::Decline;
 
 /// What a handler returns.
-pub(super) type Answer<T> = Result<Json<T>, Refused>;
+pub(super) type ApiResult<T> = Result<Json<T>, Refused>;
 
 /// A `Refusal` that a handler can return as an HTTP response.
 #[derive(Debug)]

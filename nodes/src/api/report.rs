@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::QueryParams;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{Month, RefusalCode};
 use axum::Json;
 use projector::Projector;
@@ -25,7 +25,7 @@ pub(super) struct ReportQuery {
 pub(super) async fn month(
     state: ApiState,
     QueryParams(query): QueryParams<ReportQuery>,
-) -> Answer<MonthReport> {
+) -> ApiResult<MonthReport> {
     let month = Month::read(query.month.as_deref().unwrap_or("this"), state.read(Projector::stamp))
         .map_err(|why| Refused::malformed(format!("`month`: {why}")))?;
     // A month can have many flags, so work on a copy to avoid blocking the projector.

@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{QueryParams, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::search::found_device;
 use super::shapes::{
     CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale,
@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 /// Lists the codes that have a given reference, with the status of each.
 #[utoipa::path(get, path = "/v1/sales", tag = "licenses", params(SaleQuery),
     responses((status = 200, body = SalePage)))]
-pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<SaleQuery>) -> Answer<SalePage> {
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<SaleQuery>) -> ApiResult<SalePage> {
     let reference = query.reference.ok_or_else(|| Refused::malformed("query: `reference` is missing"))?;
     let ask = PageRequest::new(&state, format!("sales {reference:?}"), query.after.as_ref(), query.limit)?;
     let (codes, next) = state.read(|fold| {
@@ -65,7 +65,7 @@ fn license_of(code: &CodeDigest) -> LicenseId {
 pub(super) async fn void(
     state: ApiState,
     Write { body, caller, key, .. }: Write<VoidSale>,
-) -> Answer<SaleDone> {
+) -> ApiResult<SaleDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     freshness::require_current(&state).await?;
     let codes = codes_of(&state, &body.reference).await?;
@@ -192,7 +192,7 @@ async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, 
 pub(super) async fn replace(
     state: ApiState,
     Write { body, caller, key, seed, .. }: Write<ReplaceCode>,
-) -> Answer<CodeReplacement> {
+) -> ApiResult<CodeReplacement> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (new, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
     let event = CodeReplaced { code: codes::of_id(&body.license), new, by, reason };

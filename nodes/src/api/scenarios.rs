@@ -5,7 +5,7 @@ use super::extract::{UnchangedSince, Write};
 use super::history::with_history;
 use super::limits::LargePlace;
 use super::policies;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{
     AdoptScenarios, AllowSubject, Done, RefusalCode, ScenarioReport, ScenarioText, ScenariosInForce,
     TryScenarios, UNTESTED,
@@ -51,7 +51,7 @@ pub(super) async fn check(
     state: ApiState,
     heads: HeaderMap,
     Write { body, .. }: Write<ScenarioText>,
-) -> Answer<ScenarioReport> {
+) -> ApiResult<ScenarioReport> {
     let (set, _) = read(&state, &heads, &body.text)?;
     let (answered_by, unknown_names, policies, copy) = state.read(|fold| {
         let answered_by = set.iter().map(|scenario| (scenario.name.clone(), fold.policies_for(scenario)));
@@ -78,7 +78,7 @@ pub(super) async fn adopt(
     state: ApiState,
     since: UnchangedSince,
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (set, kept) = read(&state, &heads, &adopt.text)?;
     if set.needs_level_12() {
         super::levels::require(&state, 12, "a scenario on a `service_…` signal")?;
@@ -119,7 +119,7 @@ pub(super) async fn back_test(
     Extension(place): Extension<LargePlace>,
     heads: HeaderMap,
     Write { body: tried, .. }: Write<TryScenarios>,
-) -> Answer<BackTestReport> {
+) -> ApiResult<BackTestReport> {
     let scenarios =
         tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?.map(|(set, _)| set);
     if let Some(text) = &tried.policies {
@@ -191,7 +191,7 @@ fn not_tested(error: HistoryError) -> Refused {
 pub(super) async fn allow(
     state: ApiState,
     Write { body: allow, caller, key, .. }: Write<AllowSubject>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let subject =
         FlagSubject::typed(&allow.subject).map_err(|why| Refused::malformed(format!("`subject`: {why}")))?;
     let subject = state.read(|fold| fold.spelled(subject));

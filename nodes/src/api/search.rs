@@ -10,7 +10,7 @@
 use super::ApiState;
 use super::codes;
 use super::extract::QueryParams;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{FoundBy, FoundDevice, FoundLicense, PlainCode, SearchAnswer, SearchQuery, SearchResult};
 use axum::Json;
 use events::case_number::{CaseNumber, CaseNumberError};
@@ -39,7 +39,7 @@ const BEFORE_A_NUMBER: [&str; 4] = ["number", "no", "nr", "id"];
 pub(super) async fn search(
     state: ApiState,
     QueryParams(query): QueryParams<SearchQuery>,
-) -> Answer<SearchAnswer> {
+) -> ApiResult<SearchAnswer> {
     let words = query.words.trim();
     let length = words.chars().count();
     if !(1..=WORDS_CHARS_MAX).contains(&length) {

@@ -4,7 +4,7 @@
 use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{
     AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, RefusalCode, SwitchUpdate,
     UpdateDevices, UpdateDone,
@@ -35,7 +35,7 @@ pub(super) async fn devices(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
     QueryParams(query): QueryParams<AskUpdateDevices>,
-) -> Answer<UpdateDevices> {
+) -> ApiResult<UpdateDevices> {
     let name = format!("devices of {rollout} {:?}", query.state);
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let mut from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
@@ -66,7 +66,7 @@ pub(super) async fn retry(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer<UpdateDone> {
+) -> ApiResult<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let attempt = find(&state, rollout)?.attempt.saturating_add(1);
     commit(&state, key, rollout, UpdateRetried { rollout, attempt, by, reason }.into()).await
@@ -80,7 +80,7 @@ pub(super) async fn push(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer<UpdateDone> {
+) -> ApiResult<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let view = find(&state, rollout)?;
     let is_last = view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len();
@@ -108,7 +108,7 @@ fn find(state: &ApiState, rollout: RolloutId) -> Result<RolloutView, Refused> {
 pub(super) async fn groups(
     state: ApiState,
     QueryParams(query): QueryParams<GroupQuery>,
-) -> Answer<DeviceGroups> {
+) -> ApiResult<DeviceGroups> {
     let GroupQuery { group: wanted, devices, .. } = &query;
     let name = format!("groups {wanted:?} {devices:?}");
     let ask = PageRequest::by_name(&state, name, query.after.as_ref(), query.limit)?;
@@ -140,7 +140,7 @@ pub(super) async fn change_group(
     state: ApiState,
     Id(group): Id<String>,
     Write { body, caller, key, .. }: Write<ChangeGroup>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (group, joined, left) = (names::key(&group), body.joined, body.left);
     refuse_too_many(&state, &group, &joined, &left)?;

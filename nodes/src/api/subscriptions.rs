@@ -4,7 +4,7 @@ use super::ApiState;
 use super::codes;
 use super::extract::{Id, Write};
 use super::licenses::commit;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{ChangePlan, LicenseDone, PauseLicense, ReissueLicense, UndoLicenseChange, UseCode};
 use super::write::author_and_reason;
 use axum::Json;
@@ -23,7 +23,7 @@ pub(super) async fn change_plan(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<ChangePlan>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (name, entitlements) = codes::plan_for_change(&state, &license, body.name, body.entitlements)?;
     let starts = body.starts.unwrap_or_default();
@@ -43,7 +43,7 @@ pub(super) async fn pause(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<PauseLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let until = body.until;
     let done = commit(&state, key, license, LicensePaused { license, until, by, reason }.into()).await;
@@ -61,7 +61,7 @@ pub(super) async fn top_up(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<UseCode>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let code = codes::named(&state, &body).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let done = commit(&state, key, license, LicenseToppedUp { license, code, by, reason }.into()).await;
@@ -85,7 +85,7 @@ pub(super) async fn convert_to_code(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
     let event = LicenseConvertedToCode { license, code, by, reason };
@@ -101,7 +101,7 @@ pub(super) async fn undo(
     state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<UndoLicenseChange>,
-) -> Answer<LicenseDone> {
+) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let event = LicenseChangeUndone { license, change: body.change, by, reason };
     commit(&state, key, license, event.into()).await.map_err(|refused| {

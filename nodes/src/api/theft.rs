@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::licenses;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{Done, MarkStolen, StolenDone, SwitchLicense};
 use super::write::{author_and_reason, commit, done, propose};
 use crate::config::Right;
@@ -20,7 +20,7 @@ pub(super) async fn mark_stolen(
     state: ApiState,
     Id(device): Id<DeviceId>,
     Write { body, caller, key, .. }: Write<MarkStolen>,
-) -> Answer<StolenDone> {
+) -> ApiResult<StolenDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let mut events = vec![DeviceMarkedStolen { device, by: by.clone(), reason: reason.clone() }.into()];
     let mut license = None;
@@ -79,7 +79,7 @@ pub(super) async fn mark_found(
     state: ApiState,
     Id(device): Id<DeviceId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, StolenMarkLifted { device, by, reason }.into()).await
 }

@@ -4,7 +4,7 @@
 use super::ApiState;
 
 use super::extract::{Id, Write};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
 use super::steering::{name_unknown, too_many};
 use super::write::{author_and_reason, trusted_key};
@@ -29,7 +29,7 @@ const UNCHECKED: &str = "`update_keys` is not set on this node, so it cannot che
 
 /// Lists rollouts, newest first.
 #[utoipa::path(get, path = "/v1/updates", tag = "updates", responses((status = 200, body = UpdateList)))]
-pub(super) async fn list(state: ApiState) -> Answer<UpdateList> {
+pub(super) async fn list(state: ApiState) -> ApiResult<UpdateList> {
     let list = state.read(|fold| {
         let mut newest = fold.rollouts().rev();
         UpdateList { updates: newest.by_ref().take(LIST_MAX).collect(), left_out: newest.count() as u64 }
@@ -40,7 +40,7 @@ pub(super) async fn list(state: ApiState) -> Answer<UpdateList> {
 /// Returns a rollout with its phase and the results from terminals.
 #[utoipa::path(get, path = "/v1/updates/{id}", tag = "updates", params(("id" = RolloutId, Path)),
     responses((status = 200, body = RolloutView)))]
-pub(super) async fn show(state: ApiState, Id(id): Id<RolloutId>) -> Answer<RolloutView> {
+pub(super) async fn show(state: ApiState, Id(id): Id<RolloutId>) -> ApiResult<RolloutView> {
     let found = state.read(|fold| fold.rollout(&id));
     found.map(Json).ok_or_else(|| Refused::not_found(id))
 }
@@ -51,7 +51,7 @@ pub(super) async fn show(state: ApiState, Id(id): Id<RolloutId>) -> Answer<Rollo
 pub(super) async fn create(
     state: ApiState,
     Write { body, caller, key, .. }: Write<CreateUpdate>,
-) -> Answer<UpdateDone> {
+) -> ApiResult<UpdateDone> {
     let malformed = |field: &str, e: &dyn std::fmt::Display| Refused::malformed(format!("`{field}`: {e}"));
     let update_key = update_key(&state, &body.update_key)?;
     let offer = SignedOffer::parse(&body.offer.0).map_err(|e| malformed("offer", &e))?;
@@ -158,7 +158,7 @@ pub(super) async fn pause(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer<UpdateDone> {
+) -> ApiResult<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdatePaused { rollout, by, reason }.into()).await
 }
@@ -170,7 +170,7 @@ pub(super) async fn resume(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer<UpdateDone> {
+) -> ApiResult<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdateResumed { rollout, by, reason }.into()).await
 }
@@ -182,7 +182,7 @@ pub(super) async fn abort(
     state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer<UpdateDone> {
+) -> ApiResult<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdateAborted { rollout, by, reason }.into()).await
 }
@@ -192,7 +192,7 @@ pub(super) async fn commit(
     key: Option<WriteKeyed>,
     rollout: RolloutId,
     event: Event,
-) -> Answer<UpdateDone> {
+) -> ApiResult<UpdateDone> {
     let Json(done) = super::write::commit(state, key, event).await?;
     let update = state.read(|fold| fold.rollout(&rollout));
     Ok(Json(UpdateDone { index: done.index, duplicate: done.duplicate, rollout, update, warning: None }))

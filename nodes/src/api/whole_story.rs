@@ -5,7 +5,7 @@ use super::ApiState;
 use super::extract::Id;
 use super::history::with_history;
 use super::limits::LargePlace;
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::Story;
 use crate::history::{HistoryReader, apply};
 use axum::Json;
@@ -21,7 +21,7 @@ pub(super) async fn whole_story(
     state: ApiState,
     Id(id): Id<DeviceId>,
     Extension(place): Extension<LargePlace>,
-) -> Answer<Story> {
+) -> ApiResult<Story> {
     let (is_known, through) = state.read(|fold| (fold.slot_of(&id).is_some(), fold.applied()));
     if !is_known {
         return Err(Refused::not_found(id));

@@ -4,7 +4,7 @@ use super::ApiState;
 use super::access::{Caller, limit_reach, limit_shop};
 use super::extract::UnchangedSince;
 use super::levels::{all_know, require_known};
-use super::refusal::{Answer, Refused};
+use super::refusal::{ApiResult, Refused};
 use super::shapes::{Base64, Done};
 use super::write_guard;
 use axum::Json;
@@ -17,7 +17,7 @@ use projector::{Outcome, Outcomes};
 const WORDS_MAX: usize = 200;
 
 /// Commits one event.
-pub(super) async fn commit(state: &ApiState, key: Option<WriteKeyed>, event: Event) -> Answer<Done> {
+pub(super) async fn commit(state: &ApiState, key: Option<WriteKeyed>, event: Event) -> ApiResult<Done> {
     commit_with(state, key, event, None).await.map(Json)
 }
 
@@ -30,7 +30,7 @@ pub(super) async fn commit_unless_changed(
     key: Option<WriteKeyed>,
     (subject, UnchangedSince(since)): (WriteSubject, UnchangedSince),
     event: Event,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     let condition = since.map(|unchanged_since| Event::from(WriteConditioned { subject, unchanged_since }));
     let condition = condition.filter(|condition| all_know(state, condition.level()));
     let (index, outcomes) = propose(state, key, condition.into_iter().chain([event]).collect()).await?;

@@ -23,7 +23,7 @@ const MALFORMED: u8 = 1;
 
 /// The answer to a call.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum PeerResponse {
     /// Postcard of a reply.
     Reply(Bytes),
     /// The peer could not decode the call, or could not encode its reply.
@@ -63,11 +63,11 @@ pub(super) fn encode_malformed(number: u64, why: &str) -> Bytes {
 }
 
 /// Splits an answer into its call number and its result. Returns `None` if it is malformed.
-pub(super) fn split_answer(mut answer: Bytes) -> Option<(u64, Answer)> {
+pub(super) fn split_answer(mut answer: Bytes) -> Option<(u64, PeerResponse)> {
     let number = answer.try_get_u64_le().ok()?;
     let answer = match answer.try_get_u8().ok()? {
-        REPLY => Answer::Reply(answer),
-        MALFORMED => Answer::Malformed(String::from_utf8_lossy(&answer).into_owned()),
+        REPLY => PeerResponse::Reply(answer),
+        MALFORMED => PeerResponse::Malformed(String::from_utf8_lossy(&answer).into_owned()),
         _ => return None,
     };
     Some((number, answer))
@@ -126,9 +126,12 @@ mod tests {
         );
 
         let (number, answer) = split_answer(encode_reply(7, &"I")).unwrap();
-        let Answer::Reply(reply) = answer else { panic!("another kind came back") };
+        let PeerResponse::Reply(reply) = answer else { panic!("another kind came back") };
         assert_eq!((number, super::super::message::decode::<String>(&reply).unwrap()), (7, "I".to_owned()));
-        assert_eq!(split_answer(encode_malformed(8, "why")), Some((8, Answer::Malformed("why".to_owned()))));
+        assert_eq!(
+            split_answer(encode_malformed(8, "why")),
+            Some((8, PeerResponse::Malformed("why".to_owned())))
+        );
     }
 
     #[test]

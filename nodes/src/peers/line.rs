@@ -6,7 +6,7 @@
 //! Invariants: a call is answered at most once. When the stream fails, all pending calls fail, and later ones fail
 //! immediately.
 
-use super::codec::{Answer, encode_call, number_call, split_answer};
+use super::codec::{PeerResponse, encode_call, number_call, split_answer};
 use super::message::{PeerReply, PeerRequest, decode};
 use super::{PeerError, chain};
 use bytes::Bytes;
@@ -32,7 +32,7 @@ pub(super) struct PeerStream {
 /// The calls awaiting answers, or the reason that the stream failed.
 struct PendingCalls {
     next: u64,
-    answers: HashMap<u64, oneshot::Sender<Answer>>,
+    answers: HashMap<u64, oneshot::Sender<PeerResponse>>,
     broken: Option<String>,
 }
 
@@ -85,13 +85,13 @@ impl PeerStream {
             return Err(self.broken());
         }
         match answered.await {
-            Ok(Answer::Reply(reply)) => decode(&reply).map_err(|e| malformed(e.to_string())),
-            Ok(Answer::Malformed(why)) => Err(malformed(why)),
+            Ok(PeerResponse::Reply(reply)) => decode(&reply).map_err(|e| malformed(e.to_string())),
+            Ok(PeerResponse::Malformed(why)) => Err(malformed(why)),
             Err(_) => Err(self.broken()),
         }
     }
 
-    fn wait_for_answer(&self) -> Result<(u64, oneshot::Receiver<Answer>), PeerError> {
+    fn wait_for_answer(&self) -> Result<(u64, oneshot::Receiver<PeerResponse>), PeerError> {
         let mut waiting = self.waiting.lock();
         if waiting.broken.is_some() {
             drop(waiting);

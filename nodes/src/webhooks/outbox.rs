@@ -13,7 +13,7 @@
 use super::counters::WebhookCounters;
 use super::cursors::Cursors;
 use super::event::CloudEvent;
-use super::receiver::{Answer, Receiver};
+use super::receiver::{DeliveryResult, Receiver};
 use crate::clock::Clock;
 use crate::entropy::Entropy;
 use events::ids::{ClusterId, LogIndex};
@@ -144,7 +144,7 @@ impl Outbox {
             let takes = self.takes.get(event.kind).copied();
             match self.attempt(&event).await {
                 None => {}
-                Some(Answer::Doubted) if takes != Some(false) => {
+                Some(DeliveryResult::Doubted) if takes != Some(false) => {
                     let repeats = takes == Some(true) || is_last_resort && at == 0;
                     if (at == 0 || repeats) && self.takes_another(repeats).await {
                         self.settle_first(at + 1).await;
@@ -158,8 +158,8 @@ impl Outbox {
                         continue;
                     }
                 }
-                Some(Answer::Taken) => {
-                    self.settle(at, &Answer::Taken);
+                Some(DeliveryResult::Taken) => {
+                    self.settle(at, &DeliveryResult::Taken);
                     for kind in self.settle_first(at).await {
                         self.takes.entry(kind).or_insert(false);
                     }
@@ -189,11 +189,11 @@ impl Outbox {
     /// Whether the receiver accepts a test event or, if `repeats`, the last event that it accepted.
     async fn takes_another(&self, repeats: bool) -> bool {
         let test = self.outgoing(&CloudEvent::test(self.to.cluster, self.to.clock.now()));
-        if self.post(&test).await == Answer::Taken {
+        if self.post(&test).await == DeliveryResult::Taken {
             return true;
         }
         match self.last_taken.as_ref().filter(|_| repeats) {
-            Some(taken) => self.post(taken).await == Answer::Taken,
+            Some(taken) => self.post(taken).await == DeliveryResult::Taken,
             None => false,
         }
     }
@@ -205,7 +205,7 @@ impl Outbox {
         while let Some(event) = self.waiting.front().filter(|_| self.waiting.len() > left).cloned() {
             // After a failure, a different receiver instance with a different secret may respond.
             let Some(answer) = self.attempt(&event).await else { break };
-            if answer == Answer::Doubted {
+            if answer == DeliveryResult::Doubted {
                 refused.insert(event.kind);
             }
             self.settle(0, &answer);
@@ -214,19 +214,19 @@ impl Outbox {
     }
 
     /// Counts a pending event as accepted or rejected.
-    fn settle(&mut self, at: usize, answer: &Answer) {
+    fn settle(&mut self, at: usize, answer: &DeliveryResult) {
         let Some(event) = self.waiting.remove(at) else { return };
         self.pause = RETRY_FIRST;
         self.store_cursor();
         self.publish_oldest();
-        if *answer == Answer::Taken {
+        if *answer == DeliveryResult::Taken {
             self.to.counters.delivered.inc();
             self.takes.insert(event.kind, true);
             self.last_taken = Some(event);
             return;
         }
         self.to.counters.refused.inc();
-        let status = if let Answer::Refused(status) = answer { *status } else { 400 };
+        let status = if let DeliveryResult::Refused(status) = answer { *status } else { 400 };
         let webhook = self.to.counters.name();
         tracing::warn!(
             webhook,
@@ -238,15 +238,17 @@ impl Outbox {
     }
 
     /// Makes one delivery attempt. If it gets no answer about this event, it backs off and returns `None`.
-    async fn attempt(&mut self, event: &Outgoing) -> Option<Answer> {
+    async fn attempt(&mut self, event: &Outgoing) -> Option<DeliveryResult> {
         let (why, wait) = match self.post(event).await {
-            Answer::Gone => {
+            DeliveryResult::Gone => {
                 ("the receiver responded with 410 Gone; retrying once a day".to_owned(), GONE_FOR)
             }
-            Answer::Failed { why, retry_after } => {
+            DeliveryResult::Failed { why, retry_after } => {
                 (why, self.jittered().max(retry_after.unwrap_or_default().min(RETRY_MAX)))
             }
-            answer @ (Answer::Taken | Answer::Refused(_) | Answer::Doubted) => return Some(answer),
+            answer @ (DeliveryResult::Taken | DeliveryResult::Refused(_) | DeliveryResult::Doubted) => {
+                return Some(answer);
+            }
         };
         self.to.counters.failed.inc();
         let (webhook, retry_ms) =
@@ -257,7 +259,7 @@ impl Outbox {
         None
     }
 
-    async fn post(&self, event: &Outgoing) -> Answer {
+    async fn post(&self, event: &Outgoing) -> DeliveryResult {
         self.to.receiver.post(&event.id, self.to.clock.now().as_millis() / 1000, &event.body).await
     }
 

@@ -204,7 +204,7 @@ impl<'a> Fleet<'a> {
         Ok(())
     }
 
-    async fn handle_answer(&mut self, answer: wire::Answer) -> Result<(), FleetError> {
+    async fn handle_answer(&mut self, answer: wire::InboundReply) -> Result<(), FleetError> {
         let Some(Some(terminal)) = self.terminals.get_mut(answer.terminal) else { return Ok(()) };
         terminal.handle_answer(answer.request, &answer.bytes, self.clock.now());
         self.settle(answer.terminal).await?;

@@ -63,7 +63,7 @@ enum Transport {
 }
 
 /// Bytes that arrived for a terminal.
-pub(super) struct Answer {
+pub(super) struct InboundReply {
     pub terminal: usize,
     pub request: RequestId,
     pub bytes: Bytes,
@@ -137,7 +137,7 @@ impl Wire {
     }
 
     /// Receives the next reply to any terminal. This method is cancel safe.
-    pub async fn next_answer(&mut self) -> Result<Answer, FleetError> {
+    pub async fn next_answer(&mut self) -> Result<InboundReply, FleetError> {
         loop {
             let message: Option<Message> = match &mut self.transport {
                 Transport::Shared { answers, .. } => answers.next().await,
@@ -148,7 +148,7 @@ impl Wire {
                 if let Some(spans) = &mut self.spans {
                     spans.answered((terminal, request));
                 }
-                return Ok(Answer { terminal, request, bytes: message.payload });
+                return Ok(InboundReply { terminal, request, bytes: message.payload });
             }
         }
     }

@@ -2,7 +2,7 @@
 //! three nodes are first in one region, and then 88 ms apart from each other.
 
 use super::Plan;
-use super::load::{Answer, Run, WorkerResult};
+use super::load::{Run, TimedReply, WorkerResult};
 use super::processes::CpuMark;
 use super::report::Measurement;
 use anyhow::{Context as _, Result};
@@ -79,7 +79,7 @@ async fn sell_at(plan: &Plan, cluster: &DevCluster, node: NodeId) -> Result<Meas
 }
 
 /// The answer's payload is the error, if there is one.
-async fn sell(api: &Api) -> Answer {
+async fn sell(api: &Api) -> TimedReply {
     let plan = LicensePlan {
         name: "basic".to_owned(),
         entitlements: vec!["tv".to_owned()],
@@ -98,7 +98,7 @@ async fn sell(api: &Api) -> Answer {
     };
     let error = api.post::<_, Done>("/v1/codes", &sale).await.err();
     let payload = error.map(|error| error.to_string()).unwrap_or_default().into();
-    Answer { payload, after: sent.elapsed(), at: Instant::now() }
+    TimedReply { payload, after: sent.elapsed(), at: Instant::now() }
 }
 
 /// Restarts each node on another port. A delaying proxy listens on the address that its peers know.

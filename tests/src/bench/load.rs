@@ -73,12 +73,12 @@ pub struct WorkerResult {
     /// How many of the requests were sent.
     pub count: usize,
     /// The answer to each request; none without one.
-    pub answers: Vec<Option<Answer>>,
+    pub answers: Vec<Option<TimedReply>>,
     pub began: Instant,
     pub ended: Instant,
 }
 
-pub struct Answer {
+pub struct TimedReply {
     pub payload: Bytes,
     /// The time since it was due to be sent.
     pub after: Duration,
@@ -156,7 +156,7 @@ struct RequestTable {
     /// The number of the first request.
     first: usize,
     due: Vec<Instant>,
-    answers: Vec<Option<Answer>>,
+    answers: Vec<Option<TimedReply>>,
     answered: usize,
 }
 
@@ -178,7 +178,7 @@ impl RequestTable {
         let (Some(&due), Some(place)) = (self.due.get(number), self.answers.get_mut(number)) else { return };
         if place.is_none() {
             let at = Instant::now();
-            *place = Some(Answer { payload: message.payload, after: at.duration_since(due), at });
+            *place = Some(TimedReply { payload: message.payload, after: at.duration_since(due), at });
             self.answered += 1;
         }
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
 use testbed::children::{Child, spawn};
-use tests::team::{Answer, TeamConsole, Visitor, small_cluster};
+use tests::team::{HttpResponse, TeamConsole, Visitor, small_cluster};
 use tests::wait::until_true;
 
 const SCHEMA: &str = "/usr/share/dbconfig-common/data/glewlwyd/install/sqlite3";
@@ -103,7 +103,7 @@ impl Glewlwyd {
         browser.get(&format!("{}&g_continue", begun.location())).await.unwrap().location().to_owned()
     }
 
-    async fn log_in(&self, console: &TeamConsole, name: &str) -> (Visitor, Answer) {
+    async fn log_in(&self, console: &TeamConsole, name: &str) -> (Visitor, HttpResponse) {
         let mut browser = console.visitor().unwrap();
         let back = self.authorize(&mut browser, name).await;
         let answer = browser.get(&back).await.unwrap();

@@ -3,7 +3,7 @@
 use super::require_level;
 use crate::api::ApiState;
 use crate::api::extract::Write;
-use crate::api::refusal::{Answer, Refused};
+use crate::api::refusal::{ApiResult, Refused};
 use crate::api::shapes::{AuthorizerKey, AuthorizerKeys, Base64, Done, RefusalCode, RotateAuthorizerKeys};
 use crate::api::write::{author_and_reason, commit};
 use aws_lc_rs::agreement::{ECDH_P256, PrivateKey};
@@ -15,7 +15,7 @@ use projector::AuthorizerKeyNumbers;
 /// Returns the keys that authorizers use to sign and verify access tokens.
 #[utoipa::path(get, path = "/v1/authorizer/keys", tag = "authorizer", operation_id = "authorizer_keys",
     responses((status = 200, body = AuthorizerKeys)))]
-pub(in crate::api) async fn show(state: ApiState) -> Answer<AuthorizerKeys> {
+pub(in crate::api) async fn show(state: ApiState) -> ApiResult<AuthorizerKeys> {
     require_level(&state)?;
     // A lagging node could return a revoked key, or return keys to a revoked login.
     crate::api::freshness::require_current(&state).await?;
@@ -30,7 +30,7 @@ pub(in crate::api) async fn show(state: ApiState) -> Answer<AuthorizerKeys> {
 pub(in crate::api) async fn rotate(
     state: ApiState,
     Write { body, caller, key, .. }: Write<RotateAuthorizerKeys>,
-) -> Answer<Done> {
+) -> ApiResult<Done> {
     require_level(&state)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, AuthorizerKeysRotated { revoke_previous: body.revoke_previous, by, reason }.into())

@@ -4,7 +4,7 @@
 use super::require_level;
 use crate::api::ApiState;
 use crate::api::extract::Write;
-use crate::api::refusal::{Answer, Refused};
+use crate::api::refusal::{ApiResult, Refused};
 use crate::api::shapes::{DeviceLimit, SESSIONS_MAX, UsageReceipt, UsageReport, VIOLATIONS_MAX};
 use crate::api::write::commit;
 use crate::gate::NetworkKey;
@@ -30,7 +30,7 @@ const SESSIONS_AT_ONCE: usize = 1_000;
 pub(in crate::api) async fn report(
     state: ApiState,
     Write { body: report, caller, key, large, .. }: Write<UsageReport>,
-) -> Answer<UsageReceipt> {
+) -> ApiResult<UsageReceipt> {
     require_level(&state)?;
     Refused::unless_at_most("violations", report.violations.len(), VIOLATIONS_MAX)?;
     Refused::unless_at_most("sessions", report.sessions.len(), SESSIONS_MAX)?;

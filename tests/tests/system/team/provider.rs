@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tests::team::{Answer, SERVICE, TeamConsole, Visitor, token_of};
+use tests::team::{HttpResponse, SERVICE, TeamConsole, Visitor, token_of};
 
 const CLIENT_SECRET: &str = "a secret of the client, 32 bytes";
 
@@ -114,7 +114,7 @@ impl Provider {
         format!("{}?code=1&state={}", asked["redirect_uri"], asked["state"])
     }
 
-    async fn log_in(&self, browser: &mut Visitor, changes: Value, signer: Signer<'_>) -> Answer {
+    async fn log_in(&self, browser: &mut Visitor, changes: Value, signer: Signer<'_>) -> HttpResponse {
         let back = self.begin(browser, changes, signer).await;
         browser.get(&back).await.unwrap()
     }
