@@ -35,10 +35,10 @@ struct Arguments {
     /// Only these windows
     #[arg(long = "window", value_name = "N")]
     windows: Vec<usize>,
-    /// Terminals that are burned and activated
+    /// Terminals to provision and activate
     #[arg(long, value_name = "N")]
     terminals: Option<u32>,
-    /// NATS connections over which the terminals speak, at most one for each; every system gets as many [default: 2]
+    /// NATS connections for the terminals, at most one per terminal; the same for every system [default: 2]
     #[arg(long, value_name = "N")]
     connections: Option<usize>,
     /// Terminals of the part `connected`; at most as many as there may be open files [default: 10000]
@@ -56,10 +56,10 @@ struct Arguments {
     /// Run as the echo's responder (this program starts it itself)
     #[arg(long, hide = true, value_name = "URL")]
     respond: Option<String>,
-    /// Run as the consumer that judges (this program starts it itself)
+    /// Run as the consumer that verifies heartbeats (this program starts it itself)
     #[arg(long, hide = true, value_name = "URL")]
     judge: Option<String>,
-    /// Fold one log and print the measurements (`replay` starts this itself)
+    /// Replay one log and print the measurements (`replay` starts this itself)
     #[arg(long, hide = true, value_name = "JSON")]
     fold: Option<String>,
     /// Run as the auth endpoint that always answers 200 (`authorizer` starts this itself)
@@ -82,7 +82,7 @@ struct Common {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Reading history again: plain read, read + checksum + decrypt, full fold, beside a JetStream consumer that folds the
+    /// Measure replay: plain read, read + checksum + decrypt, and full replay, beside a JetStream consumer that applies the
     /// same heartbeats; at 10,000, 100,000 and 1,000,000 devices
     Replay(Replay),
     /// Measure how long a node with 1,000,000 devices and 100,000,000 heartbeats takes to restart; takes about two
@@ -91,18 +91,18 @@ enum Command {
     /// Measure the cost of detection: a cluster with the shipped scenarios and policies, and one without; takes three
     /// minutes
     Detection {
-        /// Rounds; the medians count
+        /// Rounds; the median is reported
         #[arg(long, value_name = "N", default_value_t = 15)]
         rounds: usize,
     },
-    /// Measure how long a rule takes that is tried on a month of 1,000,000 devices; needs 20 GB of disk and half an hour,
+    /// Measure how long it takes to back-test a rule on a month of 1,000,000 devices; needs 20 GB of disk and half an hour,
     /// most of it to make the log
     BackTest {
         /// Devices of the fleet
         #[arg(long, value_name = "N", default_value_t = 1_000_000)]
         devices: u32,
     },
-    /// Measure how long a region takes to come back: perfectly paced, with new agents, and with released ones; takes
+    /// Measure how long a region takes to reconnect: perfectly paced, with new agents, and with released ones; takes
     /// about six minutes
     Logins {
         /// Terminals; each needs an open file of the nats-server and of this program
@@ -150,7 +150,7 @@ struct Age {
     /// The length of each history, as a multiple of --heartbeats
     #[arg(long, value_name = "N", value_delimiter = ',', default_value = "1,10,100")]
     factors: Vec<u64>,
-    /// The size of segments; the shortest history should have whole ones. Nodes write 64
+    /// The size of segments; the shortest history should fill whole segments. Nodes use 64
     #[arg(long, value_name = "MIB", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=64))]
     segment_mib: u64,
     /// Folder with the `muster` of the last release, from whose snapshot the upgrade begins
@@ -173,7 +173,7 @@ struct Restart {
 
 #[derive(Args)]
 struct Replay {
-    /// Only logs of so many devices
+    /// Only logs with this number of devices
     #[arg(long, value_name = "N")]
     devices: Vec<u32>,
     /// Heartbeats of each log

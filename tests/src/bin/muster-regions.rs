@@ -17,7 +17,7 @@ use tests::regions::{Plan, SceneReport, World, play};
 /// has the time that each region was silent.
 #[derive(Parser)]
 struct Arguments {
-    /// Two scenes with short faults, which test the behaviour but not the times
+    /// Two scenes with short faults, which test behavior but not timing
     #[arg(long)]
     small: bool,
     /// Only these scenes; the rolling upgrade needs --released

@@ -173,6 +173,7 @@ async fn a_log_in_json_is_one_document_a_line_from_the_first_to_the_last() {
     until_held(dir.path(), &["node", "health", "--api", "--config", "c/nodes/1/node.toml"]).await;
     assert!(node.stop(PATIENCE).await.unwrap().success());
     let said = std::fs::read_to_string(&log).unwrap();
+    assert!(!said.contains("no other node took over"), "the only voter has no successor: {said}");
     let lines: Vec<serde_json::Value> = said
         .lines()
         .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")))

@@ -65,7 +65,6 @@ pub(crate) fn serve_unless(is_missing: Arc<AtomicBool>, bytes: Vec<u8>) -> Serve
     Server { url, asked }
 }
 
-/// Waits until `look` finds something.
 /// Configures the terminal's trusted key, and a hook that checks the artifact and installs it by raising the version in
 /// the configuration.
 pub(crate) fn prepare_terminal(config: &Path, public_key: &str) {
