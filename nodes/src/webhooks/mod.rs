@@ -28,7 +28,7 @@ mod tests;
 pub use crate::config::{SigningSecret, UnfitSecret};
 pub use counters::{WebhookCounters, WebhookReading, WebhookReadings};
 pub use cursors::Cursors;
-pub use receiver::{DeliveryResult, Receiver, ReceiverError};
+pub use receiver::{AttemptResult, Receiver, ReceiverError};
 pub use receivers_digest::receivers_digest;
 
 use crate::clock::Clock;

@@ -13,7 +13,7 @@
 use super::counters::WebhookCounters;
 use super::cursors::Cursors;
 use super::event::CloudEvent;
-use super::receiver::{DeliveryResult, Receiver};
+use super::receiver::{AttemptResult, Receiver};
 use crate::clock::Clock;
 use crate::entropy::Entropy;
 use events::ids::{ClusterId, LogIndex};
@@ -144,7 +144,7 @@ impl Outbox {
             let takes = self.takes.get(event.kind).copied();
             match self.attempt(&event).await {
                 None => {}
-                Some(DeliveryResult::Doubted) if takes != Some(false) => {
+                Some(AttemptResult::Doubted) if takes != Some(false) => {
                     let repeats = takes == Some(true) || is_last_resort && at == 0;
                     if (at == 0 || repeats) && self.takes_another(repeats).await {
                         self.settle_first(at + 1).await;
@@ -158,8 +158,8 @@ impl Outbox {
                         continue;
                     }
                 }
-                Some(DeliveryResult::Taken) => {
-                    self.settle(at, &DeliveryResult::Taken);
+                Some(AttemptResult::Taken) => {
+                    self.settle(at, &AttemptResult::Taken);
                     for kind in self.settle_first(at).await {
                         self.takes.entry(kind).or_insert(false);
                     }
@@ -189,11 +189,11 @@ impl Outbox {
     /// Whether the receiver accepts a test event or, if `repeats`, the last event that it accepted.
     async fn takes_another(&self, repeats: bool) -> bool {
         let test = self.outgoing(&CloudEvent::test(self.to.cluster, self.to.clock.now()));
-        if self.post(&test).await == DeliveryResult::Taken {
+        if self.post(&test).await == AttemptResult::Taken {
             return true;
         }
         match self.last_taken.as_ref().filter(|_| repeats) {
-            Some(taken) => self.post(taken).await == DeliveryResult::Taken,
+            Some(taken) => self.post(taken).await == AttemptResult::Taken,
             None => false,
         }
     }
@@ -205,7 +205,7 @@ impl Outbox {
         while let Some(event) = self.waiting.front().filter(|_| self.waiting.len() > left).cloned() {
             // After a failure, a different receiver instance with a different secret may respond.
             let Some(answer) = self.attempt(&event).await else { break };
-            if answer == DeliveryResult::Doubted {
+            if answer == AttemptResult::Doubted {
                 refused.insert(event.kind);
             }
             self.settle(0, &answer);
@@ -214,19 +214,19 @@ impl Outbox {
     }
 
     /// Counts a pending event as accepted or rejected.
-    fn settle(&mut self, at: usize, answer: &DeliveryResult) {
+    fn settle(&mut self, at: usize, answer: &AttemptResult) {
         let Some(event) = self.waiting.remove(at) else { return };
         self.pause = RETRY_FIRST;
         self.store_cursor();
         self.publish_oldest();
-        if *answer == DeliveryResult::Taken {
+        if *answer == AttemptResult::Taken {
             self.to.counters.delivered.inc();
             self.takes.insert(event.kind, true);
             self.last_taken = Some(event);
             return;
         }
         self.to.counters.refused.inc();
-        let status = if let DeliveryResult::Refused(status) = answer { *status } else { 400 };
+        let status = if let AttemptResult::Refused(status) = answer { *status } else { 400 };
         let webhook = self.to.counters.name();
         tracing::warn!(
             webhook,
@@ -238,15 +238,15 @@ impl Outbox {
     }
 
     /// Makes one delivery attempt. If it gets no answer about this event, it backs off and returns `None`.
-    async fn attempt(&mut self, event: &Outgoing) -> Option<DeliveryResult> {
+    async fn attempt(&mut self, event: &Outgoing) -> Option<AttemptResult> {
         let (why, wait) = match self.post(event).await {
-            DeliveryResult::Gone => {
+            AttemptResult::Gone => {
                 ("the receiver responded with 410 Gone; retrying once a day".to_owned(), GONE_FOR)
             }
-            DeliveryResult::Failed { why, retry_after } => {
+            AttemptResult::Failed { why, retry_after } => {
                 (why, self.jittered().max(retry_after.unwrap_or_default().min(RETRY_MAX)))
             }
-            answer @ (DeliveryResult::Taken | DeliveryResult::Refused(_) | DeliveryResult::Doubted) => {
+            answer @ (AttemptResult::Taken | AttemptResult::Refused(_) | AttemptResult::Doubted) => {
                 return Some(answer);
             }
         };
@@ -259,7 +259,7 @@ impl Outbox {
         None
     }
 
-    async fn post(&self, event: &Outgoing) -> DeliveryResult {
+    async fn post(&self, event: &Outgoing) -> AttemptResult {
         self.to.receiver.post(&event.id, self.to.clock.now().as_millis() / 1000, &event.body).await
     }
 

@@ -14,7 +14,7 @@ const CLOUD_EVENT: &str = "application/cloudevents+json";
 
 /// The result of one attempt.
 #[derive(Debug, PartialEq, Eq)]
-pub enum DeliveryResult {
+pub enum AttemptResult {
     Taken,
     /// The receiver will never accept this event, but may accept others.
     Refused(u16),
@@ -87,7 +87,7 @@ impl Receiver {
     }
 
     /// One attempt; it ends within the webhook's timeout. `seconds` is the time of the attempt.
-    pub async fn post(&self, id: &str, seconds: u64, body: &[u8]) -> DeliveryResult {
+    pub async fn post(&self, id: &str, seconds: u64, body: &[u8]) -> AttemptResult {
         let request = self
             .http
             .current()
@@ -105,20 +105,20 @@ impl Receiver {
             }
             Err(error) => {
                 let way = if self.has_proxy { "through the proxy: " } else { "" };
-                DeliveryResult::Failed { why: format!("{way}{}", root_cause(error)), retry_after: None }
+                AttemptResult::Failed { why: format!("{way}{}", root_cause(error)), retry_after: None }
             }
         }
     }
 }
 
-fn judge(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> DeliveryResult {
+fn judge(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> AttemptResult {
     match status.as_u16() {
-        200..=299 => DeliveryResult::Taken,
+        200..=299 => AttemptResult::Taken,
         // These concern the event. Other refusals concern the receiver or its configuration, which may be corrected.
-        409 | 413 | 415 | 422 => DeliveryResult::Refused(status.as_u16()),
-        400 => DeliveryResult::Doubted,
-        410 => DeliveryResult::Gone,
-        _ => DeliveryResult::Failed {
+        409 | 413 | 415 | 422 => AttemptResult::Refused(status.as_u16()),
+        400 => AttemptResult::Doubted,
+        410 => AttemptResult::Gone,
+        _ => AttemptResult::Failed {
             why: format!("it responded with {status}"),
             retry_after: retry_after(headers, now),
         },

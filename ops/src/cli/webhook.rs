@@ -11,7 +11,7 @@ use nodes::clock::{Clock, SystemClock};
 use nodes::config::WebhookConfig;
 use nodes::entropy::{Entropy, OsEntropy};
 use nodes::webhooks::event::CloudEvent;
-use nodes::webhooks::{DeliveryResult, Receiver, SigningSecret};
+use nodes::webhooks::{AttemptResult, Receiver, SigningSecret};
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -98,17 +98,17 @@ async fn attempt(cluster: events::ids::ClusterId, hook: &WebhookConfig) -> Deliv
     let now = SystemClock::new().now();
     let event = CloudEvent::test(cluster, now);
     match receiver.post(&event.id, now.as_millis() / 1000, &event.body()).await {
-        DeliveryResult::Taken => said(true, "taken".to_owned()),
-        DeliveryResult::Refused(status) => {
+        AttemptResult::Taken => said(true, "taken".to_owned()),
+        AttemptResult::Refused(status) => {
             said(false, format!("refused with {status}; check the receiver's log"))
         }
-        DeliveryResult::Doubted => said(
+        AttemptResult::Doubted => said(
             false,
             "refused with 400; the receiver uses a different secret, or does not recognize the type \
              `webhook.test`"
                 .to_owned(),
         ),
-        DeliveryResult::Gone => said(false, "410 Gone: nodes retry such a receiver once a day".to_owned()),
-        DeliveryResult::Failed { why, .. } => said(false, why),
+        AttemptResult::Gone => said(false, "410 Gone: nodes retry such a receiver once a day".to_owned()),
+        AttemptResult::Failed { why, .. } => said(false, why),
     }
 }

@@ -57,7 +57,7 @@ impl Crowd {
                 traces_file: None,
             },
             cluster,
-            firmware: Arc::new(self.factory.firmware.clone()),
+            firmware: Arc::new(self.factory.0.firmware.clone()),
             settings: Settings {
                 reply_timeout: 2_000,
                 backoff_first: 200,

@@ -118,6 +118,6 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
     cluster.forget(2);
     cluster.launch().await.unwrap();
     let note = dir.join("nodes/1/data/restored.json");
-    crate::update::until("the new generation", || (!note.exists()).then_some(())).await;
+    tests::wait::until("the new generation", || (!note.exists()).then_some(())).await;
     assert!(cluster.settle().await.unwrap().iter().all(|status| status.applied > held));
 }

@@ -131,9 +131,9 @@ async fn a_renewed_authority_of_a_receiver_counts_at_the_next_delivery() {
     pager.write(&pager.read().replacen("../../../ca.pem", "../../../stranger.pem", 1));
     let config = nodes::config::NodeConfig::load(&pager.config()).unwrap();
     let receiver = nodes::webhooks::Receiver::open(&config.webhooks[0]).unwrap();
-    assert_ne!(receiver.post("1", 1, b"{}").await, nodes::webhooks::DeliveryResult::Taken);
+    assert_ne!(receiver.post("1", 1, b"{}").await, nodes::webhooks::AttemptResult::Taken);
     std::fs::copy(pager.dir.path().join("ca.pem"), pager.dir.path().join("stranger.pem")).unwrap();
-    assert_eq!(receiver.post("1", 1, b"{}").await, nodes::webhooks::DeliveryResult::Taken);
+    assert_eq!(receiver.post("1", 1, b"{}").await, nodes::webhooks::AttemptResult::Taken);
 }
 
 #[tokio::test(flavor = "multi_thread")]

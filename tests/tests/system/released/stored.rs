@@ -89,7 +89,7 @@ impl RestartedNode {
         let deps = NodeDeps { clock, ..NodeDeps::system(&config).await.unwrap() };
         let node = Node::start(config, deps).await.unwrap();
         let is_raised = || node.core().projector().read(|fold| fold.has_level(projector::SNAPSHOT_VERSION));
-        crate::update::until("the level of this version", || is_raised().then_some(())).await;
+        tests::wait::until("the level of this version", || is_raised().then_some(())).await;
         RestartedNode {
             peers: free[1],
             api: free[2],
