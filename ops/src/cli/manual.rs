@@ -43,7 +43,11 @@ fn pages(program: Command, dir: &Path) -> Result<usize> {
 fn write_page(command: &Command, dir: &Path) -> Result<usize> {
     let name = command.get_display_name().unwrap_or(command.get_name()).to_owned();
     let mut page = Vec::new();
-    clap_mangen::Man::new(command.clone()).render(&mut page).context("writing a man page")?;
+    // The default synopsis omits the values of options, so use the one from `--help`.
+    let usage = command.clone().render_usage().to_string();
+    let command_with_usage = command.clone().override_usage(usage.trim_start_matches("Usage: ").to_owned());
+    let man = clap_mangen::Man::new(command_with_usage).source(concat!("muster ", env!("CARGO_PKG_VERSION")));
+    man.render(&mut page).context("writing a man page")?;
     write_public(&dir.join(format!("{name}.1")), &page)?;
     let mut count = 1;
     for verb in command.get_subcommands().filter(|verb| !verb.is_hide_set()) {
@@ -53,11 +57,20 @@ fn write_page(command: &Command, dir: &Path) -> Result<usize> {
 }
 
 fn complete(mut program: Command, dir: &Path) -> Result<usize> {
-    let shells = [Shell::Bash, Shell::Zsh, Shell::Fish];
     let name = program.get_name().to_owned();
+    write_public(&dir.join(format!("{name}.bash")), bash_completion(program.clone(), &name).as_bytes())?;
+    let shells = [Shell::Zsh, Shell::Fish];
     for shell in shells {
         let written = clap_complete::generate_to(shell, &mut program, &name, dir);
         written.with_context(|| format!("writing {shell} completions for {name}"))?;
     }
-    Ok(shells.len())
+    Ok(1 + shells.len())
+}
+
+/// `clap_complete` generates mismatched case labels for a program whose name has a hyphen. This generates the script
+/// for a name without one, and then registers it for the real name.
+fn bash_completion(mut program: Command, name: &str) -> String {
+    let (identifier, mut script) = (name.replace('-', "_"), Vec::new());
+    clap_complete::generate(Shell::Bash, &mut program, &identifier, &mut script);
+    String::from_utf8_lossy(&script).replace(&format!("default {identifier}\n"), &format!("default {name}\n"))
 }

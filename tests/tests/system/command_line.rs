@@ -261,10 +261,25 @@ fn every_command_has_a_man_page_and_every_shell_its_completions() {
     for page in ["muster.1", "muster-device-explain.1", "muster-station-burn.1", "muster-agent-run.1"] {
         let text = std::fs::read_to_string(man.join(page)).unwrap_or_else(|error| panic!("{page}: {error}"));
         assert!(text.contains(".TH muster"), "{page}");
+        assert!(text.contains(concat!("muster ", env!("CARGO_PKG_VERSION"))), "{page}");
     }
+    let restore = std::fs::read_to_string(man.join("muster-cluster-restore.1")).unwrap();
+    assert!(restore.split(".SH DESCRIPTION").next().unwrap().contains(r"\-\-from <"), "{restore}");
     assert_eq!(std::fs::read_dir(&man).unwrap().count() as u64, said["man_pages"].as_u64().unwrap());
     for file in ["muster.bash", "_muster", "muster.fish", "muster-agent.bash"] {
         assert!(dir.path().join("manual/completions").join(file).exists(), "{file}");
+    }
+    for (program, command) in [("muster", "node"), ("muster-agent", "run"), ("muster-agent", "access-token")]
+    {
+        let script = r#". "manual/completions/$1.bash"; COMP_WORDS=("$1" "$2" --he); COMP_CWORD=2
+            read -r function < <(complete -p "$1" | grep -o '_muster[a-z_]*'); $function "$1" --he "$2"; echo "${COMPREPLY[*]}""#;
+        let mut bash = std::process::Command::new("bash");
+        let completed =
+            bash.args(["-c", script, "bash", program, command]).current_dir(dir.path()).output().unwrap();
+        assert!(
+            String::from_utf8_lossy(&completed.stdout).contains("--help"),
+            "{program} {command}: {completed:?}"
+        );
     }
 }
 
