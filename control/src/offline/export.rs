@@ -13,6 +13,7 @@ mod data;
 mod jsonl_sheet;
 #[cfg(test)]
 mod one_type;
+mod outcome;
 mod parquet_sheet;
 mod rows;
 mod sheet;

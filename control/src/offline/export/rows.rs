@@ -1,6 +1,7 @@
 //! The tables and their rows.
 
 use super::data::data_of;
+use super::outcome::outcome_value;
 use super::sheet::{Cell, Column, json, number, text, time};
 use crate::offline::affected::devices_of;
 use crate::offline::fold::{Fold, FoldedEntry};
@@ -8,7 +9,6 @@ use crate::offline::moment::Moment;
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, Epoch, LogIndex};
-use projector::Outcome;
 use projector::view::{FlagSubject, LicenseMoveView};
 use serde_json::Value;
 
@@ -203,28 +203,11 @@ fn events(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) -> R
             Cell::Number(ordinal as u64),
             Cell::text(event.name()),
             Cell::maybe(devices.first()),
-            Cell::Text(outcome_in_words(outcome, outcomes.duplicate)),
+            Cell::Text(outcome_value(outcome, outcomes.duplicate)),
             Cell::Json(data_of(&event)?),
         ])?;
     }
     Ok(())
-}
-
-fn outcome_in_words(outcome: &Outcome, duplicate: bool) -> String {
-    let said = match outcome {
-        Outcome::Accepted => "accepted".to_owned(),
-        Outcome::Activated(grant) => format!("activated: epoch {}", grant.epoch),
-        Outcome::Resumed(grant) => format!("resumed: epoch {}", grant.epoch),
-        Outcome::Observed(outcome) => outcome.status.into_str().to_owned(),
-        Outcome::Imported { slot } => format!("imported: slot {slot}"),
-        Outcome::Ordered { .. } => "ordered".to_owned(),
-        Outcome::Duplicate => "duplicate".to_owned(),
-        Outcome::Raced { expected } => format!("raced: epoch {expected} expected"),
-        Outcome::Refused(reason) => format!("refused: {reason}"),
-        Outcome::Declined(why) => format!("declined: {why}"),
-        Outcome::Repeated { first } => format!("repeated: done by entry {first}"),
-    };
-    if duplicate { format!("batch came before; {said}") } else { said }
 }
 
 fn heartbeats(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) -> Result<()> {
