@@ -1,4 +1,5 @@
-# Alerts of one muster cluster, generated from nodes/src/troubles/list.rs. The nodes detect; these rules say when to call whom.
+# Alerts of one muster cluster, generated from nodes/src/troubles/list.rs. The nodes detect health issues;
+# these rules set each alert's delay and severity.
 groups:
   - name: muster
     rules:
@@ -17,7 +18,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          next_step: "`muster node health` says why"
+          next_step: "run `muster node health` to see the cause"
           runbook: docs/troubles.md#where-to-look
       - alert: MusterNodeAway
         expr: up{job="muster"} == 0
