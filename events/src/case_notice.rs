@@ -62,18 +62,18 @@ impl CaseNotice {
 pub const fn reason(kind: FlagKind) -> &'static str {
     match kind {
         FlagKind::Clone => "Another terminal uses the identity of this one.",
-        FlagKind::Replay => "Messages of this terminal were sent again by somebody.",
-        FlagKind::Forgery => "Somebody sent messages that only look like this terminal's.",
-        FlagKind::Flood => "Far more messages came than one terminal sends.",
-        FlagKind::Zombie => "This terminal does not do what it is told.",
-        FlagKind::Simulator => "This terminal behaves as a program does, not as a device.",
-        FlagKind::LotLeak => "Secrets of this production lot are in wrong hands.",
+        FlagKind::Replay => "Someone recorded and resent this terminal's messages.",
+        FlagKind::Forgery => "Someone sent forged messages in this terminal's name.",
+        FlagKind::Flood => "This terminal sent far more messages than normal.",
+        FlagKind::Zombie => "This terminal ignores the operator's commands.",
+        FlagKind::Simulator => "This terminal appears to be simulated.",
+        FlagKind::LotLeak => "The secrets of this production lot have leaked.",
         FlagKind::CodeBruteforce => "Too many wrong activation codes were entered.",
-        FlagKind::CodeReuse => "An activation code was used that belongs to somebody else.",
+        FlagKind::CodeReuse => "Another customer's activation code was entered.",
         FlagKind::ImpossibleTravel => "This terminal was seen in two distant places at once.",
         FlagKind::Rollback => "This terminal runs older software than before.",
         FlagKind::Tamper => "Parts of this terminal were changed.",
-        FlagKind::Silence => "This terminal was not heard for a long time.",
+        FlagKind::Silence => "This terminal has been offline for a long time.",
         FlagKind::Downgrade => "This terminal asks for weaker protection than it can use.",
     }
 }

@@ -146,7 +146,7 @@ fn finding(
 /// Describes the detection, and what else could look like it.
 fn described(says: &str, found: Option<&ScenarioFinding>) -> String {
     let honest = found.map(|found| found.honest.join("; ")).unwrap_or_default();
-    if honest.is_empty() { says.to_owned() } else { format!("{says}. This may also be: {honest}") }
+    if honest.is_empty() { says.to_owned() } else { format!("{says}. Possible legitimate causes: {honest}") }
 }
 
 /// The rule that raised the flag. A protocol check is named after the flag kind.

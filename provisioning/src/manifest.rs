@@ -21,7 +21,7 @@ pub enum ManifestFileError {
 #[must_use]
 pub fn text(number: u32, manifest: &Manifest) -> String {
     let note = format!(
-        "Manifest {number} of {}: {} units of {} for {}. Sealed: it needs no further protection.",
+        "Manifest {number} of {}: {} units of {} for {}. Encrypted: it needs no further protection.",
         manifest.station(),
         manifest.units(),
         manifest.lot(),

@@ -169,5 +169,5 @@ fn commit(fold: &SharedProjector, index: LogIndex, events: &[Event]) {
     let outcomes = ::nodes::ingress::stepped::apply(fold, index, &payload).expect("a good entry");
     let is_taken = |outcome: &Outcome| matches!(outcome, Outcome::Accepted | Outcome::Imported { .. });
     let refused = outcomes.events.iter().find(|outcome| !is_taken(outcome));
-    assert_eq!(refused, None, "the fold takes what a new cluster begins with");
+    assert_eq!(refused, None, "the projector accepts the initial events of a cluster");
 }

@@ -50,7 +50,7 @@ impl Programs {
         ensure!(muster.is_file(), "{} does not exist", muster.display());
         let agent = installed_agent(&muster).with_context(|| {
             format!(
-                "muster-agent is neither beside {} nor on PATH; build it with `cargo build --workspace --bins`",
+                "muster-agent is neither next to {} nor on PATH; build it with `cargo build --workspace --bins`",
                 muster.display()
             )
         })?;

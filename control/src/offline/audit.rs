@@ -158,7 +158,7 @@ impl Audit {
             )),
             Some(_) => None,
             None if size > self.tree.size() => Some(format!(
-                "there are only {} entries before it, but a signer knows all of them",
+                "there are only {} entries before it, but a checkpoint can cover only earlier entries",
                 self.tree.size()
             )),
             None => Some("it is too far before the entry that contains it to be checked".to_owned()),

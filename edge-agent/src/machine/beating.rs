@@ -93,7 +93,7 @@ impl Beating {
     pub fn handle_timeout(mut self: Box<Self>, core: &mut Core, world: &mut World<'_>) -> Phase {
         if let Some(heartbeat) = &mut self.awaited {
             if heartbeat.exchange.is_exhausted(world.now, &core.settings) {
-                return self.leave(Purpose::Resume, "a heartbeat stays unanswered", core, world);
+                return self.leave(Purpose::Resume, "a heartbeat was not answered", core, world);
             }
             core.transmit(&mut heartbeat.exchange, world);
             return Phase::Beating(self);
@@ -108,13 +108,13 @@ impl Beating {
         {
             return self.leave(
                 Purpose::Rekey,
-                "a re-key is due: one was not answered, or a part was exchanged",
+                "a re-key is due: the last one was not answered, or a component was replaced",
                 core,
                 world,
             );
         }
         let Some(sequence) = self.sequence.checked_add(1) else {
-            return self.leave(Purpose::Resume, "the epoch's sequences are used up", core, world);
+            return self.leave(Purpose::Resume, "the epoch has run out of sequence numbers", core, world);
         };
         self.sequence = sequence;
         self.awaited = Some(self.seal(core, world));
@@ -244,7 +244,7 @@ impl Beating {
                 // The reply to a resume contains the token. The agent asks only once per lease, whatever the reply, so
                 // it can skip the backoff for short-lived epochs.
                 core.lease_asked = lease;
-                core.events.push_back(AgentEvent::StartedOver { why: "a new license token waits" });
+                core.events.push_back(AgentEvent::StartedOver { why: "a new license token is available" });
                 self.spool_unanswered(core, world.now);
                 Phase::Hello(Hello::start(Purpose::Resume, core, 0, world))
             }

@@ -45,7 +45,9 @@ pub(super) fn obey(directive: &Directive, stamp: Timestamp, core: &mut Core, now
             return ignore(directive, "the boot check forbids it", core);
         }
         OperationKind::Rekey => return rekey(directive, core, now),
-        OperationKind::Challenge => return ignore(directive, "this version answers no challenges", core),
+        OperationKind::Challenge => {
+            return ignore(directive, "this version does not support challenges", core);
+        }
         OperationKind::BanSource => return ignore(directive, "not for terminals", core),
     }
     core.count_obeyed(directive.id, directive.kind);

@@ -110,8 +110,9 @@ pub(super) fn rekey_later(core: &mut Core, world: &mut World<'_>) -> Phase {
     core.rekey_tickets = 0;
     let jitter = below(core.settings.rekey_jitter, world.rng);
     core.rekey_due = Some(world.now.monotonic_millis + core.settings.rekey_interval + jitter);
-    core.events
-        .push_back(AgentEvent::StartedOver { why: "the re-key waits: going on with the session on flash" });
+    core.events.push_back(AgentEvent::StartedOver {
+        why: "the re-key is delayed: continuing with the stored session",
+    });
     next(core, 0, world)
 }
 

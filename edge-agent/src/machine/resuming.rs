@@ -43,7 +43,7 @@ impl Resuming {
         if must_go_back(ticket, core, world.now) {
             core.go_back();
             core.events.push_back(AgentEvent::StartedOver {
-                why: "all is refused and no re-key is allowed: back to the epoch before the newest",
+                why: "every resume was refused, and re-keying is not allowed: falling back to the previous epoch",
             });
         }
         let Some((from, secret)) = source(ticket, core) else {

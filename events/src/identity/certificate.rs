@@ -36,7 +36,7 @@ pub struct CertifiedStation(StationCertificate);
 pub enum CertificateError {
     #[error("a station certificate has {CERTIFICATE_BYTES} bytes, got {0}")]
     Length(usize),
-    #[error("a station certificate of version {0} is not known to this program")]
+    #[error("a station certificate of version {0} is not supported by this version of muster")]
     Version(u8),
     #[error("the station key in the certificate is not a P-384 point")]
     Key,

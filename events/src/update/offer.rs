@@ -54,7 +54,7 @@ pub struct SignedOffer {
 /// An error from signing, parsing or verifying an offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OfferError {
-    #[error("an update offer of version {0} is not known to this program")]
+    #[error("an update offer of version {0} is not supported by this version of muster")]
     Version(u8),
     #[error("the update offer is malformed")]
     Malformed,

@@ -305,7 +305,7 @@ pub fn run() -> ExitCode {
             done
         });
     for part in control::unknown_kinds::left_out().values() {
-        say(&format!("muster: {part}. What has this kind was left out; upgrade this program"));
+        say(&format!("muster: {part}. Items of this kind are not shown; upgrade muster to see them"));
     }
     let Err(error) = done else { return ExitCode::SUCCESS };
     let code = exit::code_of(&error);

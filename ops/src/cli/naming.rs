@@ -141,7 +141,7 @@ impl NamingTotals {
             0 => Ok(()),
             left => Err(answered(
                 REFUSED,
-                format!("{left} lines were not applied; correct them and submit the list again"),
+                format!("{} not applied; correct the list and submit it again", counted(left, "line")),
             )),
         }
     }

@@ -17,8 +17,13 @@ fn the_history_goes_from_burning_to_the_last_operation_with_evidence_and_log_ind
         let found = lines.iter().find(|line| line["what"].as_str().unwrap().contains(words));
         found.unwrap_or_else(|| panic!("nothing says `{words}`: {lines:#?}"))
     };
-    for words in ["burned at", "activated", "spoke under epoch 1", "suspect → restricted", "restrict obeyed"]
-    {
+    for words in [
+        "provisioned at",
+        "activated",
+        "sent its first message in epoch 1",
+        "suspect → restricted",
+        "restrict obeyed",
+    ] {
         find(words);
     }
     assert!(find("flag clone raised")["what"].as_str().unwrap().contains("evidence at log index"));
@@ -52,7 +57,7 @@ fn no_line_of_a_long_story_is_left_out() {
     for epoch in 2..=61 {
         let resumed = format!("resumed from epoch {}: epoch {epoch}", epoch - 1);
         assert!(lines.contains(&resumed.as_str()), "{resumed}");
-        assert!(lines.contains(&format!("spoke under epoch {epoch}").as_str()));
+        assert!(lines.contains(&format!("sent its first message in epoch {epoch}").as_str()));
     }
     assert!(!lines.iter().any(|line| line.contains("left out")));
 }

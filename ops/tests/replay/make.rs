@@ -136,7 +136,7 @@ fn what_is_there_is_never_written_over() {
     assert_eq!(std::fs::read_to_string(&keyring).unwrap(), "mine");
     let inside = path(&out.join("keyring.json")).to_owned();
     let ran = muster(&[&few[..], &["--keyring", &inside]].concat());
-    assert!(ran.code == 2 && ran.stderr.contains("must not be in the data folder"), "{}", ran.stderr);
+    assert!(ran.code == 2 && ran.stderr.contains("must not be in the data directory"), "{}", ran.stderr);
     assert_eq!(names_in(dir.path()), ["fleet.keyring.json"]);
 }
 

@@ -153,13 +153,13 @@ pub enum Decline {
         HELD_EVENTS_MAX
     )]
     TooManyWaiting,
-    #[error("only another person can confirm it; a program's token cannot confirm for a person")]
+    #[error("a different user must confirm it; an API client's token cannot confirm a user's change")]
     SamePerson,
     #[error("this change is not waiting for a second approver")]
     DoesNotWait,
     #[error("this change has nothing left that can be undone")]
     NothingToUndo,
-    #[error("somebody changed it after it was read")]
+    #[error("it was changed after it was read")]
     ChangedMeanwhile,
     #[error("the license ends earlier already")]
     EndsEarlier,

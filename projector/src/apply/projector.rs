@@ -26,8 +26,8 @@ pub enum ApplyError {
     #[error("entry {got} comes after entry {applied}, which is applied already")]
     OutOfOrder { applied: LogIndex, got: LogIndex },
     #[error(
-        "entry {got} does not follow entry {applied}: what lies between is missing. Fold the whole log, or begin with \
-         a snapshot of entry {before}",
+        "entry {got} does not follow entry {applied}: the entries between them are missing. Replay the whole log, \
+         or start from a snapshot of entry {before}",
         before = got - 1
     )]
     Gap { applied: LogIndex, got: LogIndex },

@@ -136,7 +136,7 @@ fn check_session(row: &Row, record: &Record) -> Result<(), &'static str> {
         (record.transcripts().len() <= TRANSCRIPTS_KEPT, "at most four transcripts are kept"),
         (
             row.has(marks::FORKED) == session.forks.iter().any(|fork| !fork.healed),
-            "the mark of a fork tells of forks",
+            "the row's fork bit matches the recorded forks",
         ),
         (windows.into_iter().all(|window| window.is_sound()), "windows are sound"),
         (record.numbers.is_sound(), "the numbers of bodies are sound"),
@@ -183,8 +183,11 @@ fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) 
         (!overlooked, "a proven clone is not in good standing"),
         (owned, "a device's license names the device"),
         (activated, "a legitimate device owns a license, a provisioned one none"),
-        (row.has(marks::LICENSED) == active, "the mark of a license tells of an active license"),
-        (row.has(marks::DIRECTED) != record.directives.is_empty(), "the mark tells of directives"),
+        (row.has(marks::LICENSED) == active, "the row's license bit matches the license status"),
+        (
+            row.has(marks::DIRECTED) != record.directives.is_empty(),
+            "the row's directive bit matches the pending directives",
+        ),
         (record.directives.len() <= DIRECTIVES_KEPT && ascending, "directives are few and ascend"),
         (record.directives.iter().all(|directed| open(directed.view.id)), "a directive's order is open"),
         (lowest_named, "verdicts name the lowest directive"),
@@ -292,7 +295,10 @@ fn check_rollouts(state: &WorkingState) -> Result<(), Violation> {
             continue;
         }
         let Some((told, installed, failed)) = counted.get_mut(tried.rollout as usize) else {
-            return Err(Violation::Rollout { rollout: tried.rollout, rule: "who was told of it knows it" });
+            return Err(Violation::Rollout {
+                rollout: tried.rollout,
+                rule: "a device refers to an existing rollout",
+            });
         };
         *told += 1;
         match tried.result {
@@ -317,9 +323,12 @@ fn check_rollouts(state: &WorkingState) -> Result<(), Violation> {
         let rules = [
             (offer.is_some(), "its offer can be read"),
             (usize::from(rollout.phase) < rollout.rules.phases.len(), "its phase is one of its phases"),
-            (counts || !rollout.is_active(), "it counts those that it is for"),
-            (rollout.offered >= told, "nobody was told that it does not count"),
-            (rollout.installed + rollout.failures() <= rollout.offered, "each that was told has one result"),
+            (counts || !rollout.is_active(), "its counts match its devices"),
+            (rollout.offered >= told, "every notified device is counted"),
+            (
+                rollout.installed + rollout.failures() <= rollout.offered,
+                "there are no more results than notified devices",
+            ),
             (
                 !state.index.active_rollouts.keys().any(|other| shares(*other)),
                 "a lot has one rollout at a time",

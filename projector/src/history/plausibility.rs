@@ -76,7 +76,7 @@ fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
             .flat_map(move |(field, values)| values.iter().map(move |value| (place, field, value)))
     });
     let (place, field, value) = values.find(|(_, _, value)| is_pattern(value))?;
-    Some((place, format!("`{field}`: there are no patterns, so name each value; got \"{value}\"")))
+    Some((place, format!("`{field}`: wildcards are not supported, so list each value; got \"{value}\"")))
 }
 
 fn shifts_no_time(scenario: &Scenario) -> Option<Doubt> {
@@ -89,7 +89,7 @@ fn names_no_hour(scenario: &Scenario) -> Option<Doubt> {
     scenario.all_conditions().find_map(|(place, conditions)| {
         let hour =
             named(conditions, Field::Hour)?.iter().find(|value| matches!(value, Value::Number(24..)))?;
-        Some((place, format!("`hour` is 0 to 23, and the hour after midnight is 0; got {hour}")))
+        Some((place, format!("`hour` must be 0 to 23, and the hour after midnight is 0; got {hour}")))
     })
 }
 
@@ -135,8 +135,8 @@ fn never_flows_over(scenario: &Scenario) -> Option<Doubt> {
     };
     let count = values.iter().filter(|value| is_counted(scenario, distinct, value)).count();
     let what = format!(
-        "[scenario.{}] finds nothing: its bucket holds {capacity}, and there are only {count} different values of \
-         `{distinct}` to count",
+        "[scenario.{}] can never raise a flag: its capacity is {capacity}, but there are only {count} different \
+         values of `{distinct}` to count",
         scenario.name
     );
     (count <= capacity as usize).then_some(("capacity", what))
@@ -161,8 +161,8 @@ fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
         ),
     };
     let what = format!(
-        "[scenario.{}] finds {whom} flagged on day {day}. Shorten `leak_every`, raise `capacity`, or narrow the rule \
-         with `where`",
+        "[scenario.{}] flags {whom} flagged on day {day}. Shorten `leak_every`, raise `capacity`, or narrow the \
+         rule with `where`",
         scenario.name
     );
     let is_slow = scenario.leak_every_millis > HALF_DAY_MILLIS;

@@ -38,8 +38,7 @@ pub enum SnapshotError {
     #[error("not a snapshot of a projector")]
     NotASnapshot,
     #[error(
-        "a snapshot of level {0}, whose rules are not those of level {VERSION}: the state must be folded again from the \
-         log"
+        "a snapshot of level {0}, whose rules are not those of level {VERSION}: the state must be rebuilt from the log"
     )]
     OtherLevel(u16),
     #[error("the snapshot's body does not match its checksum")]

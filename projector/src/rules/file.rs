@@ -262,7 +262,7 @@ impl<'a> Reader<'a> {
 
     /// Rejects a value, stating what was expected and what was found.
     pub(crate) fn wrong<T>(&self, item: &Item<'_>, key: &str, wanted: &str) -> Read<T> {
-        self.refuse(&item.span(), format!("`{key}` is {wanted}; got {}", self.got(item)))
+        self.refuse(&item.span(), format!("`{key}` must be {wanted}; got {}", self.got(item)))
     }
 
     /// A value as it was written.
@@ -292,7 +292,7 @@ impl<'a> Reader<'a> {
         let text = self.text(item, key, &format!("{wanted}, in quotes"))?;
         let refused = || {
             let hint = near::hint(text, all.iter().copied());
-            self.refuse(&item.span(), format!("`{key}` is {wanted}; got {}{hint}", self.got(item)))
+            self.refuse(&item.span(), format!("`{key}` must be {wanted}; got {}{hint}", self.got(item)))
         };
         find(text).map_or_else(refused, Ok)
     }
@@ -325,7 +325,7 @@ impl<'a> Reader<'a> {
                     number if is_month => format!("; minutes are \"{number}m\", a month is \"30d\""),
                     _ => String::new(),
                 };
-                self.refuse(&item.span(), format!("`{key}` is {wanted}; got {}{hint}", self.got(item)))
+                self.refuse(&item.span(), format!("`{key}` must be {wanted}; got {}{hint}", self.got(item)))
             }
         }
     }

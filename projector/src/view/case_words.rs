@@ -23,17 +23,17 @@ pub(crate) const fn effect(step: OperationKind) -> &'static str {
 
 /// The effect of a restriction that spares the owner's terminal.
 pub(crate) const OWNER_SPARED: &str =
-    "the terminal that counts as the owner's works, and only the other one with its identity is restricted";
+    "the owner's terminal keeps working, and only the other one with its identity is restricted";
 
 /// How the owner of a cloned identity regains service while the copies stay restricted.
-const BY_CODE: &str = "the customer types the activation code at the terminal: it works again at once, and its copies \
-    do not. Whoever lost the code shows the proof of purchase and gets another one: `muster license reissue`";
+const BY_CODE: &str = "ask the customer to enter the activation code at the terminal. This restores service to that terminal, but not \
+     to its copies. If the code is lost, check the proof of purchase and run `muster license reissue`";
 
 /// How to lift a step early. `by_code` is true if the terminal prompts for the activation code.
 pub(crate) fn way_back(kind: Option<FlagKind>, step: OperationKind, by_code: bool) -> String {
     match by_code {
         true => {
-            format!("{BY_CODE}. `muster case decide --reverse` gives the rights back, also to the copies")
+            format!("{BY_CODE}. `muster case decide --reverse` restores service to the copies too")
         }
         false => way_back_by_person(kind, step).to_owned(),
     }
@@ -41,17 +41,17 @@ pub(crate) fn way_back(kind: Option<FlagKind>, step: OperationKind, by_code: boo
 
 const fn way_back_by_person(kind: Option<FlagKind>, step: OperationKind) -> &'static str {
     match (kind, step) {
-        (_, OperationKind::BanSource) => "`muster case decide --reverse` lets the connection in again",
-        (_, OperationKind::SuspendLicense) => "`muster case decide --reverse` gives the license back",
+        (_, OperationKind::BanSource) => "`muster case decide --reverse` lifts the ban",
+        (_, OperationKind::SuspendLicense) => "`muster case decide --reverse` resumes the license",
         (Some(FlagKind::Clone), _) => {
-            "ask for the proof of purchase, then `muster case decide --reverse`; a license that was copied goes to a new \
+            "ask for the proof of purchase, then `muster case decide --reverse`; move a copied license to a new \
              device with `muster license transfer`"
         }
         (Some(FlagKind::Tamper), _) => "have the device inspected, then `muster case decide --reverse`",
         (Some(FlagKind::Rollback | FlagKind::Downgrade), _) => {
-            "update the software (a restricted terminal still takes updates), then `muster case decide --reverse`"
+            "update the software (a restricted terminal still accepts updates), then `muster case decide --reverse`"
         }
-        _ => "look at the evidence, then `muster case decide --reverse`",
+        _ => "review the evidence, then `muster case decide --reverse`",
     }
 }
 
@@ -65,12 +65,12 @@ pub(crate) fn way_back_after_all(
     let name = subject.name();
     match (step, license) {
         (_, _) if by_code => {
-            format!("{BY_CODE}. `muster device reinstate {name}` gives the rights back, also to the copies")
+            format!("{BY_CODE}. `muster device reinstate {name}` restores service to the copies too")
         }
-        (OperationKind::BanSource, _) => format!("`muster source unban {name}` lets the connection in again"),
+        (OperationKind::BanSource, _) => format!("`muster source unban {name}` lifts the ban"),
         (OperationKind::SuspendLicense, Some(license)) => {
-            format!("`muster license resume {license}` gives the license back")
+            format!("`muster license resume {license}` resumes the license")
         }
-        (_, _) => format!("`muster device reinstate {name}` gives the rights back"),
+        (_, _) => format!("`muster device reinstate {name}` restores service"),
     }
 }

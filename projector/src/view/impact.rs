@@ -99,7 +99,12 @@ const WORDS: [Words; 16] = [
     },
     Words {
         irreversible: Some("a re-key command cannot be undone"),
-        ..words(Harm::Rekeyed, "rekeyed", "{} must renew their keys", "{} were told to renew their keys")
+        ..words(
+            Harm::Rekeyed,
+            "rekeyed",
+            "{} must renew their keys",
+            "{} received a command to renew their keys",
+        )
     },
     Words {
         irreversible: Some("reinstating cannot be undone: it clears their flags"),

@@ -50,19 +50,15 @@ macro_rules! sentences {
                     | (_, Some(kind @ (FlagKind::CodeBruteforce | FlagKind::Flood))) => {
                         case_notice::reason(kind)
                     }
-                    (FlagSubject::Device(_), None) => {
-                        "A check of the operator found unusual use of this terminal."
-                    }
+                    (FlagSubject::Device(_), None) => "The operator detected unusual use of this terminal.",
                     (FlagSubject::Source(_), Some(FlagKind::Replay)) => {
                         "Old messages were sent again through this connection."
                     }
                     (FlagSubject::Source(_), Some(FlagKind::Forgery)) => {
                         "Forged messages came through this connection."
                     }
-                    (FlagSubject::Source(_), _) => {
-                        "A check of the operator found unusual use of this connection."
-                    }
-                    (_, _) => "A check of the operator found unusual use.",
+                    (FlagSubject::Source(_), _) => "The operator detected unusual use of this connection.",
+                    (_, _) => "The operator detected unusual use.",
                 }
             }
 

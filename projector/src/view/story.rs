@@ -64,7 +64,7 @@ impl std::fmt::Display for HistoryEvent {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match *self {
             HistoryEvent::Burned { at, station, unit } => {
-                write!(f, "burned at {at} by {station} as unit {unit}")
+                write!(f, "provisioned at {at} by {station} as unit {unit}")
             }
             HistoryEvent::Imported => write!(f, "imported"),
             HistoryEvent::Activated { epoch, license } => {
@@ -75,7 +75,7 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::Forked { from, current } => {
                 write!(f, "fork: epoch {from} was resumed although epoch {current} was confirmed")
             }
-            HistoryEvent::Confirmed { epoch } => write!(f, "spoke under epoch {epoch}"),
+            HistoryEvent::Confirmed { epoch } => write!(f, "sent its first message in epoch {epoch}"),
             HistoryEvent::Legitimacy { from, to } => write!(f, "{from} → {to}"),
             HistoryEvent::LicenseSuspended { license } => write!(f, "license {license} suspended"),
             HistoryEvent::LicenseResumed { license } => write!(f, "license {license} resumed"),
@@ -84,7 +84,7 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::BootCheck { restricted: false } => write!(f, "reports a full boot check again"),
             HistoryEvent::Flagged { kind, flag } => write!(f, "flag {kind} raised ({flag})"),
             HistoryEvent::FlagCleared { kind, flag } => write!(f, "flag {kind} cleared ({flag})"),
-            HistoryEvent::Ordered { kind, by_person: true } => write!(f, "{kind} ordered by a person"),
+            HistoryEvent::Ordered { kind, by_person: true } => write!(f, "{kind} ordered by an operator"),
             HistoryEvent::Ordered { kind, by_person: false } => write!(f, "{kind} ordered by policy"),
             HistoryEvent::Settled { kind, settlement } => write!(f, "{kind} {settlement}"),
             HistoryEvent::LicenseGone { license, to } => write!(f, "license {license} transferred to {to}"),
@@ -101,7 +101,7 @@ impl std::fmt::Display for HistoryEvent {
                 write!(f, "license {license} cancelled as of {ends}")
             }
             HistoryEvent::LicenseReissued { license } => {
-                write!(f, "license {license} reissued: another code opens it")
+                write!(f, "license {license} reissued with a new code")
             }
             HistoryEvent::PlanChanged { license } => write!(f, "plan of license {license} changed"),
             HistoryEvent::KeyBound { is_bound: true } => write!(f, "bound to a hardware key"),
@@ -128,12 +128,15 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::SourceUnbanned => write!(f, "an operator unbanned its source"),
             HistoryEvent::Brought(SpoolSummary { bodies, from, until, conditions }) => {
                 let noun = if bodies == 1 { "heartbeat" } else { "heartbeats" };
-                write!(f, "brought {bodies} {noun} of an outage, by its own clock of {from} to {until}")?;
+                write!(
+                    f,
+                    "delivered {bodies} {noun} buffered during an outage, from {from} to {until} by its own clock"
+                )?;
                 if conditions & condition::RESTRICTED != 0 {
-                    write!(f, "; then its boot check was restricted")?;
+                    write!(f, "; its boot check was restricted at that time")?;
                 }
                 if conditions & condition::CLOCK_ROLLBACK != 0 {
-                    write!(f, "; then its clock stood behind")?;
+                    write!(f, "; its clock was behind at that time")?;
                 }
                 Ok(())
             }

@@ -77,7 +77,7 @@ impl Projector {
                         end(now.expires),
                         end(done.before?.expires)
                     )),
-                    Err(Outcome::Declined(Decline::NothingToUndo)) => Some(format!("{license} has ended, or is as it was")),
+                    Err(Outcome::Declined(Decline::NothingToUndo)) => Some(format!("{license} has ended, or is already in its previous state")),
                     Err(Outcome::Declined(why)) => Some(format!("{license} stays as it is: {why}")),
                     _ => None,
                 },
@@ -87,10 +87,10 @@ impl Projector {
                     end(before)
                 )),
                 (LicenseMove::Renewed { expires }, None) if *expires == now.expires => {
-                    Some(format!("{license} stays renewed, since an undo takes nothing away"))
+                    Some(format!("{license} stays renewed, because an undo never reduces service"))
                 }
                 (LicenseMove::Resumed, _) if now.state == LicenseState::Active => {
-                    Some(format!("{license} stays resumed, since an undo takes nothing away"))
+                    Some(format!("{license} stays resumed, because an undo never reduces service"))
                 }
                 (LicenseMove::Suspended, _) if now.state != LicenseState::Active => {
                     Some(format!("{license} was suspended again, or has ended"))

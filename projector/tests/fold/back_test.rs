@@ -131,7 +131,7 @@ fn other_policies_are_judged_as_if_the_log_had_adopted_them() {
     assert_eq!(later.reactions.steps[&OperationKind::Restrict], devices(3, 3, 0, 0), "an hour later");
     let asked = tried(&world, policies(&clones("{ revoke = \"ask\" }")));
     assert_eq!(asked.reactions.asked, devices(0, 3, 3, 0));
-    assert!(asked.reactions.not_known.iter().any(|said| said.contains("people")), "{asked:#?}");
+    assert!(asked.reactions.not_known.iter().any(|said| said.contains("would have approved")), "{asked:#?}");
 }
 
 #[test]
@@ -390,5 +390,5 @@ fn a_scenario_can_count_what_happens_at_night_only() {
         assert!(tried.passed, "{after}: {}", tried.why);
     }
     let never = ScenarioSet::read(&rule.replace("[22, 23, 0, 1, 2, 3]", "24")).unwrap_err();
-    assert!(never.what.contains("`hour` is 0 to 23"), "{never}");
+    assert!(never.what.contains("`hour` must be 0 to 23"), "{never}");
 }

@@ -29,9 +29,9 @@ fn a_customer_whose_terminal_was_copied_is_told_to_type_the_code_and_then_needs_
     world.obey_wants();
     both_speak(&mut world, &mut honest, &mut copy, 1);
     let case = the_case(&world, &honest);
-    assert!(case.way_back.starts_with("the customer types the activation code"), "{case:?}");
+    assert!(case.way_back.starts_with("ask the customer to enter the activation code"), "{case:?}");
     assert!(
-        case.way_back.contains("`muster case decide --reverse` gives the rights back, also to the copies"),
+        case.way_back.contains("`muster case decide --reverse` restores service to the copies too"),
         "{case:?}"
     );
 
@@ -39,7 +39,7 @@ fn a_customer_whose_terminal_was_copied_is_told_to_type_the_code_and_then_needs_
     world.accept(CaseDecided { case: case.case.at(), decision, by, reason });
     let upheld = the_case(&world, &honest).way_back;
     assert!(
-        upheld.starts_with("the customer types") && upheld.contains("muster device reinstate"),
+        upheld.starts_with("ask the customer to enter") && upheld.contains("muster device reinstate"),
         "{upheld}"
     );
 

@@ -172,7 +172,7 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
         assert_eq!(asks(&world, terminal), Factors::CODE);
     }
     let next = world.fold.device(honest.slot).unwrap().explain().next_step.unwrap();
-    assert!(next.starts_with("the customer types the activation code"), "{next}");
+    assert!(next.starts_with("ask the customer to enter the activation code"), "{next}");
 
     honest.activate(&mut world, code(1));
     both_speak(&mut world, &mut honest, &mut copy, 2);

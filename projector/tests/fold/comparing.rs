@@ -285,7 +285,7 @@ fn a_comparison_that_makes_no_sense_is_refused_with_its_line() {
         (other("signal = \"heard_again\", same = \"device\""), "lacks `within`"),
         (other("signal = \"heard_agian\", same = \"device\", within = \"1d\""), "did you mean `heard_again`"),
         (other("signal = \"silent\", same = \"device\", within = \"1d\""), "cancel itself"),
-        (other("signal = \"replayed\", same = \"device\", within = \"1d\""), "name: source, region"),
+        (other("signal = \"replayed\", same = \"device\", within = \"1d\""), "`replayed`: source, region"),
         (other("signal = \"fork\", same = \"device\", whithin = \"1d\""), "did you mean `within`"),
     ] {
         let error = ScenarioSet::read(&format!("{good}{line}")).unwrap_err();

@@ -156,10 +156,7 @@ fn nobody_reads_the_sentence_of_a_kind_that_the_evidence_does_not_show() {
     let sentence = explain(&world, &terminal).sentence;
     assert!(sentence.contains("scenario new counted activated signals"), "{sentence}");
     assert_eq!(notice(&world, &terminal).unwrap().reason(), "The operator restricted this terminal.");
-    assert_eq!(
-        the_case(&world, &terminal).reason,
-        "A check of the operator found unusual use of this terminal."
-    );
+    assert_eq!(the_case(&world, &terminal).reason, "The operator detected unusual use of this terminal.");
 }
 
 #[test]

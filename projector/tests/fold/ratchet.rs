@@ -296,11 +296,11 @@ fn the_history_of_a_device_has_its_events_in_order() {
     let story = world.fold.story(&terminal.id);
     let told: Vec<&str> = story.iter().map(|line| line.what.as_str()).collect();
     assert_eq!(told.len(), 6);
-    assert!(told[0].starts_with("burned at 2026-"), "{}", told[0]);
+    assert!(told[0].starts_with("provisioned at 2026-"), "{}", told[0]);
     assert_eq!(told[1], "imported");
     assert_eq!(told[2], "provisioned → legitimate");
     assert!(told[3].starts_with("activated: epoch 1, license lic_"), "{}", told[3]);
-    assert_eq!(told[4], "spoke under epoch 1");
+    assert_eq!(told[4], "sent its first message in epoch 1");
     assert_eq!(told[5], "resumed from epoch 1: epoch 2");
     assert!(story.windows(2).all(|pair| pair[0].index <= pair[1].index));
 }

@@ -158,9 +158,9 @@ fn all_mistakes_of_one_scenario_are_told_at_once() {
     assert_eq!(misspelled.lines().count(), 1, "it is not told as missing, too: {misspelled}");
     let empty = ScenarioSet::read("[scenario.a]\n").unwrap_err();
     assert_eq!(empty.lines().count(), 5, "all that it needs: {empty}");
-    refused(&format!("{GOOD}where = {{ source = \"eu.shop-*\" }}"), 7, &["there are no patterns"]);
+    refused(&format!("{GOOD}where = {{ source = \"eu.shop-*\" }}"), 7, &["wildcards are not supported"]);
     let of_reseller = with("\"replayed\"", "\"activated\"") + "where = { reseller = [\"a\", \"corner*\"] }\n";
-    refused(&of_reseller, 7, &["there are no patterns", "got \"corner*\""]);
+    refused(&of_reseller, 7, &["wildcards are not supported", "got \"corner*\""]);
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn cases_say_what_is_wrong_with_them_and_where() {
         4,
         "a whole number from 0 to 1000000, without quotes",
     );
-    wrong(&case("signal = \"replayed\", source = [\"eu.a\"]"), 4, "one value");
+    wrong(&case("signal = \"replayed\", source = [\"eu.a\"]"), 4, "a single value");
     let both = case("signal = \"replay\"").replace("\"replay\"\ns", "\"nothin\"\ns");
     assert_eq!(cases::read(&both).unwrap_err().lines().count(), 2, "all at once");
     let run = |text: &str| cases::read(text).unwrap()[0].run(&shipped()).unwrap();

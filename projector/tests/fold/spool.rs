@@ -80,7 +80,7 @@ fn spooled_bodies_count_and_nothing_else_follows_from_them() {
     let story = world.fold.story(&terminal.id);
     let told = story.last().unwrap().what.clone();
     assert!(told.starts_with("brought 20 heartbeats of an outage"), "{told}");
-    assert!(told.ends_with("; then its boot check was restricted"), "{told}");
+    assert!(told.ends_with("; its boot check was restricted at that time"), "{told}");
 }
 
 #[test]

@@ -195,7 +195,7 @@ fn without_an_answer_the_identity_is_restricted_until_the_code_is_typed() {
             (service.reason, service.action),
             (Some(ServiceReason::Restricted), Some(CustomerAction::EnterCode))
         );
-        assert!(device.explain().next_step.unwrap().contains("types the activation code"));
+        assert!(device.explain().next_step.unwrap().contains("enter the activation code"));
 
         world.wait(20 * HOUR);
         let old = leases(&world, &owner);

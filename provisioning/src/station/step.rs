@@ -104,8 +104,8 @@ impl VoidReason {
         match self {
             VoidReason::Blank => "the OTP is still blank",
             VoidReason::Partial => "the OTP differs from what was burned",
-            VoidReason::Unsound => "the record does not open on its terminal",
-            VoidReason::GivenUp => "given up by hand",
+            VoidReason::Unsound => "the record cannot be decrypted on its terminal",
+            VoidReason::GivenUp => "an operator abandoned it",
         }
     }
 }

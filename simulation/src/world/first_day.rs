@@ -49,7 +49,7 @@ impl World<'_> {
             self.pass(self.now() + 10 * MINUTE);
         }
         let lost = (0..count).find(|terminal| !self.has_service(*terminal));
-        assert_eq!(lost, None, "a calm day, and a terminal finds no service");
+        assert_eq!(lost, None, "a terminal got no service on a day without faults");
         let now = self.now();
         for terminal in 0..count {
             self.terminals[terminal].stop(now, &mut self.chance);

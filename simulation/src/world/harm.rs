@@ -120,7 +120,12 @@ impl World<'_> {
         for terminal in 0..self.terminals.len() {
             let one = &self.terminals[terminal];
             let what = if self.waits_for_service(terminal) {
-                format!("{}, {:?}, {} verdicts in a calm day", one.phase(), one.standing(), one.acknowledged)
+                format!(
+                    "{}, {:?}, {} verdicts in a day without faults",
+                    one.phase(),
+                    one.standing(),
+                    one.acknowledged
+                )
             } else if terminal % ASKED_FOR_LICENSE == 0 && self.has_service(terminal) && !one.has_license(now)
             {
                 "no license token".to_owned()

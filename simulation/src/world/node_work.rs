@@ -71,7 +71,7 @@ impl World<'_> {
             if self.now() - proposal.begun < GIVE_UP_MILLIS {
                 return self.plan(RETRY_MILLIS, Event::Commit(Box::new(proposal)));
             }
-            let why = "nobody led in time".to_owned();
+            let why = "no leader was elected in time".to_owned();
             return self.decided(proposal, Err(ProposeError::Unknown { why }));
         }
         if std::mem::take(&mut self.leader_fails) {

@@ -27,11 +27,13 @@ impl PendingFolder {
             }
         }
         if keyring.starts_with(data) {
-            let what = "the keyring must not be in the data folder; choose another --keyring";
+            let what = "the keyring must not be in the data directory; choose another --keyring";
             return Err(coded(USAGE, what));
         }
-        let name =
-            data.file_name().context("the folder needs a name").map_err(|e| coded(USAGE, e.to_string()))?;
+        let name = data
+            .file_name()
+            .context("the directory needs a name")
+            .map_err(|e| coded(USAGE, e.to_string()))?;
         let parent = data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let folder = tempfile::Builder::new()
             .prefix(&format!(".{}.", name.to_string_lossy()))
@@ -63,7 +65,7 @@ impl PendingFolder {
             .with_context(|| format!("writing {}", self.keyring.display()))?;
         std::fs::rename(&data, &self.data)
             .inspect_err(|_| drop(std::fs::remove_file(&self.keyring)))
-            .with_context(|| format!("renaming the finished folder to {}", self.data.display()))?;
+            .with_context(|| format!("renaming the finished directory to {}", self.data.display()))?;
         Ok(())
     }
 }

@@ -69,7 +69,7 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::Disobeyed => "heartbeats without a license token",
         SignalKind::Tampered => "terminals that only accept software updates",
         SignalKind::Moved => "one license in two places, one at a time",
-        SignalKind::FirmwareLowered => "firmware that no update forbids",
+        SignalKind::FirmwareLowered => "older firmware that is not below an update's minimum version",
         SignalKind::Silent => "time, until their license tokens expire",
         SignalKind::ChallengeFailed => "what each license allows to a suspect terminal",
         SignalKind::PartExchanged => "a replaced component in a terminal that keeps working",

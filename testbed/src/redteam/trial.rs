@@ -255,10 +255,10 @@ impl<'a> Trial<'a> {
     fn no_threshold(&self, found: &[&Flag]) -> Result<Option<String>> {
         let Some(first) = found.first().filter(|_| self.below.is_empty()) else { return Ok(None) };
         let Some(found) = &first.found else {
-            return Ok(Some("the protocol proves it, and nothing is counted".to_owned()));
+            return Ok(Some("the protocol detects it, so there is no threshold".to_owned()));
         };
         let lets_nothing_pass = self.scenario(&found.scenario)?.capacity == 0;
-        Ok(lets_nothing_pass.then(|| format!("`{}` lets nothing pass", found.scenario)))
+        Ok(lets_nothing_pass.then(|| format!("`{}` raises a flag at the first signal", found.scenario)))
     }
 
     /// Legitimate devices that were harmed, with the reason.

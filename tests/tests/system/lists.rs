@@ -105,16 +105,11 @@ async fn a_list_changes_the_devices_that_it_is_about_and_unknown_ones_leave_noth
     let rng = &mut nodes::entropy::EntropyRng(&nodes::entropy::OsEntropy);
     let stranger = events::license::code::ActivationCode::generate(rng);
     save(&format!("code,reference,reason\n{stranger},order 7,lost\n{last},order 7,lost\n"));
-    for verb in ["reference", "void"] {
+    for (verb, done) in [("reference", "1 reference updated"), ("void", "1 code")] {
         let ran = run(&["code", verb, "--list", "list.csv"]);
         let names_it =
             ran.stdout.lines().any(|line| line.starts_with("line 2: ") && line.contains("unknown"));
-        assert!(
-            ran.code == 4 && ran.stdout.starts_with("1 code") && names_it,
-            "{}{}",
-            ran.stdout,
-            ran.stderr
-        );
+        assert!(ran.code == 4 && ran.stdout.starts_with(done) && names_it, "{}{}", ran.stdout, ran.stderr);
     }
 
     let data =

@@ -34,7 +34,7 @@ pub struct LotDeclaration {
 pub enum DeclarationError {
     #[error("a SKU is 1 to {SKU_BYTES_MAX} bytes without control characters")]
     Sku,
-    #[error("a lot declaration of version {0} is not known to this program")]
+    #[error("a lot declaration of version {0} is not supported by this version of muster")]
     Version(u8),
     #[error("the lot declaration is malformed")]
     Malformed,

@@ -65,7 +65,7 @@ pub struct ExportParams<'a> {
 pub enum ManifestError {
     #[error("the manifest is malformed: {0}")]
     Malformed(&'static str),
-    #[error("a manifest of version {0} is not known to this program")]
+    #[error("a manifest of version {0} is not supported by this version of muster")]
     Version(u8),
     #[error("a manifest has at most {MANIFEST_ENTRIES_MAX} entries, got {0}: export in parts")]
     TooMany(usize),

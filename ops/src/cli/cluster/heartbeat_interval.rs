@@ -55,7 +55,7 @@ pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Re
     let done: Done = api.post("/v1/heartbeat-interval", &request).await?;
     global.print(&done, |done| match done.duplicate {
         true => format!("the heartbeat interval is already {new}"),
-        false => format!("the heartbeat interval is {new} since log index {}; each terminal learns it from its next verdict", done.index),
+        false => format!("the heartbeat interval is {new} since log index {}; each terminal receives it with its next verdict", done.index),
     })
 }
 

@@ -174,18 +174,21 @@ pub(super) fn prose(text: &str) -> Markup {
 }
 
 /// Prefixes of history lines that use protocol terms, and their plain-language replacements.
-const PLAIN_EVENTS: [(&str, &str); 8] = [
-    ("burned at ", "provisioned at the factory"),
+const PLAIN_EVENTS: [(&str, &str); 10] = [
+    ("provisioned at ", "provisioned at the factory"),
     ("activated: epoch ", "activated with a code"),
     ("re-keyed: epoch ", "renewed its keys"),
     ("resumed from epoch ", "started a new session"),
-    ("spoke under epoch ", "used its new session"),
+    ("sent its first message in epoch ", "used its new session"),
     ("fork: epoch ", "an old session was reused"),
     ("epoch ", "a terminal proved its identity"),
     (
         "the other terminal with its identity, of epoch ",
         "the status of the other terminal with its identity changed",
     ),
+    // Nodes before 0.2.0 use these prefixes.
+    ("burned at ", "provisioned at the factory"),
+    ("spoke under epoch ", "used its new session"),
 ];
 
 /// A history line without IDs, log indices and epochs. The full line is shown as a tooltip.

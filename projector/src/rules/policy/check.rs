@@ -49,7 +49,8 @@ pub(crate) fn limits(policy: &Policy) -> CheckResult {
         None => Ok(()),
         Some((at, rung)) => {
             let what = format!(
-                "`interval` is a time from 1 minute to {}, because a terminal receives no commands between heartbeats; got {}",
+                "`interval` must be a time from 1 minute to {}, because a terminal receives no commands between \
+                 heartbeats; got {}",
                 span(longest(rung)),
                 span(rung.interval_ms.into())
             );

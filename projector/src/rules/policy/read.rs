@@ -177,8 +177,10 @@ impl Reader<'_> {
             return self.wrong(item, "ladder", &format!("a list of steps, such as {LADDER_EXAMPLE}"));
         };
         if steps.is_empty() || steps.len() > STEPS_MAX {
-            let what =
-                format!("a ladder has 1 to {STEPS_MAX} steps, such as {LADDER_EXAMPLE}; got {}", steps.len());
+            let what = format!(
+                "`ladder` must have 1 to {STEPS_MAX} steps, such as {LADDER_EXAMPLE}; got {}",
+                steps.len()
+            );
             return self.refuse(&item.span(), what);
         }
         let mut wrong = Mistakes::default();
@@ -224,7 +226,7 @@ impl Reader<'_> {
         match kind {
             OperationKind::Notify => {
                 if !self.yes_or_no(value, name)? {
-                    let what = "`notify` is true; got false. To skip the step, remove it";
+                    let what = "`notify` must be true; got false. To skip the step, remove it";
                     return self.refuse(&value.span(), what);
                 }
                 rung.lasts_ms = time("wait", WAIT_MS)?;
@@ -252,7 +254,8 @@ impl Reader<'_> {
         }
         rung.most_ms = match table.get("most") {
             Some(item) if !rung.doubles => {
-                let what = "`most` says how long a repetition lasts at most: add again = \"double\", or leave `most` out";
+                let what =
+                    "`most` limits the duration of a repeated step: add again = \"double\", or remove `most`";
                 return self.refuse(&item.span(), what);
             }
             Some(item) => self.lasts(item, "most")?,

@@ -176,7 +176,11 @@ impl Reader<'_> {
                     number.map_or_else(|_| self.got(value), |number| number.to_string())
                 }
                 DeValue::Array(_) | DeValue::Table(_) => {
-                    return self.wrong(value, name, "one value; \"*\" is another one each time");
+                    return self.wrong(
+                        value,
+                        name,
+                        "a single value, or \"*\" for a different value each time",
+                    );
                 }
                 _ => self.got(value),
             };
@@ -220,8 +224,8 @@ impl Signal {
         fn id<const N: usize>(digest: &[u8; 32]) -> [u8; N] {
             std::array::from_fn(|at| digest[at])
         }
-        let number = || text.parse::<u32>().map_err(|_| format!("it is a whole number; got `{text}`"));
-        let yes = || text.parse::<bool>().map_err(|_| format!("it is true or false; got `{text}`"));
+        let number = || text.parse::<u32>().map_err(|_| format!("expected a whole number; got `{text}`"));
+        let yes = || text.parse::<bool>().map_err(|_| format!("expected true or false; got `{text}`"));
         match field {
             Field::Device => self.device = Some(text.parse().unwrap_or(DeviceId::from_bytes(id(&digest)))),
             Field::Address => {

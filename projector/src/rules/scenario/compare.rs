@@ -109,7 +109,7 @@ impl Reader<'_> {
 
     pub(super) fn utc_offset(&self, item: &Item<'_>) -> Read<i32> {
         let wanted = "hours and minutes in quotes from \"-12:00\" to \"+14:00\", such as \"+01:00\" (names of time zones are \
-                      not known)";
+             not supported)";
         let minutes =
             offset(self.text(item, "utc_offset", wanted)?).filter(|minutes| OFFSETS.contains(minutes));
         minutes.map_or_else(|| self.wrong(item, "utc_offset", wanted), Ok)

@@ -332,7 +332,7 @@ impl Reader<'_> {
         };
         let refused = |why: String| {
             let hint = match text.contains('*') {
-                true => "; there are no patterns, so name each value".to_owned(),
+                true => "; wildcards are not supported, so list each value".to_owned(),
                 false => near::hint(&text, on.words(field)),
             };
             self.refuse(&item.span(), format!("`{field}`: {why}; got {}{hint}", self.got(item)))

@@ -37,8 +37,8 @@ impl ScenarioSet {
         };
         if let Some((place, first)) = all.get(SCENARIOS_MAX) {
             let what = format!(
-                "a set has at most {SCENARIOS_MAX} scenarios, and [scenario.{}] is one more; there are {}. Rules that differ \
-                 in a value only are one rule with a list in `where`",
+                "a set has at most {SCENARIOS_MAX} scenarios, and [scenario.{}] is one more; there are {}. Merge \
+                 rules that differ in only one value by using a list in `where`",
                 first.name,
                 all.len()
             );
@@ -48,7 +48,7 @@ impl ScenarioSet {
         for (place, scenario) in all {
             if let Some((file, _)) = places.get(&scenario.name) {
                 let other = files.get(*file).map_or("", |(name, _)| *name);
-                let what = format!("[scenario.{}] is also in {other}; give one another name", scenario.name);
+                let what = format!("[scenario.{}] is also in {other}; rename one of them", scenario.name);
                 return Err(refuse(place, what));
             }
             // An empty line separates two scenarios.

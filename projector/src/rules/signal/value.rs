@@ -159,12 +159,12 @@ impl SignalKind {
             | Field::NewAddress
             | Field::Known
             | Field::Elsewhere => {
-                return text.parse().map(Value::YesNo).map_err(|_| "it is true or false".to_owned());
+                return text.parse().map(Value::YesNo).map_err(|_| "expected true or false".to_owned());
             }
             Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part | Field::Weekday => {
                 let words = self.words(field);
                 let found = words.contains(&text).then(|| Value::Word(text.to_owned()));
-                return found.ok_or_else(|| format!("it is one of {}", words.join(", ")));
+                return found.ok_or_else(|| format!("expected one of {}", words.join(", ")));
             }
         };
         Ok(Value::Subject(subject))
@@ -178,7 +178,7 @@ fn number(text: &str) -> Result<Value, String> {
         Some((">", number)) => (Value::Above, number),
         _ => (Value::Number, text),
     };
-    let wanted = "it is a whole number, or one with `<` or `>` before it in quotes, such as \"<60\"";
+    let wanted = "expected a whole number, or one with `<` or `>` before it in quotes, such as \"<60\"";
     number.trim().parse().map(value).map_err(|_| wanted.to_owned())
 }
 

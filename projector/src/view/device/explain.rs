@@ -163,9 +163,9 @@ impl DeviceView<'_> {
             _ if let Some(theft) = self.state.theft(self.slot) => self.stolen(theft),
             Legitimacy::Restricted | Legitimacy::Revoked => self.bound(),
             Legitimacy::Suspect => self.suspect(),
-            Legitimacy::Retired => ("retired: it gets no service any more".to_owned(), None),
+            Legitimacy::Retired => ("retired: it no longer gets service".to_owned(), None),
             Legitimacy::Provisioned if self.epoch() == 0 && self.last_heard() == Timestamp::ZERO => (
-                "provisioned: it was never activated, and was never heard".to_owned(),
+                "provisioned: it was never activated, and has never connected".to_owned(),
                 Some(NextStep::new(
                     "connect it and activate it with a code, or move a license to it: `muster license transfer`",
                     &[MoveLicenseHere],
@@ -180,8 +180,8 @@ impl DeviceView<'_> {
             ),
             Legitimacy::Legitimate if self.condition() & condition::RESTRICTED != 0 => {
                 let next = format!(
-                    "`muster-agent boot-check` on the terminal names what differs; if it was repaired, provision it again and move its \
-                     license to the new identity: `muster license transfer {} --to …`",
+                    "`muster-agent boot-check` on the terminal shows what differs; if it was repaired, provision it \
+                     again and move its license to the new identity: `muster license transfer {} --to …`",
                     self.license().map(|license| license.to_string()).unwrap_or_default()
                 );
                 (
@@ -198,8 +198,7 @@ impl DeviceView<'_> {
             return self.cloned();
         }
         let until = self.record.incidents.suspect_until;
-        let ends =
-            if until == Timestamp::ZERO { String::new() } else { format!(", and it ends {until} by itself") };
+        let ends = if until == Timestamp::ZERO { String::new() } else { format!(", and it expires {until}") };
         let closed = || {
             self.flags()
                 .filter(|flag| flag.kind == FlagKind::Clone)
@@ -254,8 +253,9 @@ impl DeviceView<'_> {
         let asking = self.state.open_clone(self.slot).and_then(|flag| self.state.case_of_flag(flag));
         if let Some((from, (case, _))) = self.state.undecided(&FlagSubject::Device(device)).zip(asking) {
             let next = format!(
-                "the customer types the activation code at the terminal, which decides it; or `muster operation approve {}`. \
-                 If nobody decides, the policy goes on from {from}; clear the flag if both are the customer's",
+                "ask the customer to enter the activation code at the terminal, which identifies the original; or \
+                 run `muster operation approve {}`. Without a decision, the policy continues at {from}; clear the \
+                 flag if both are the customer's",
                 CaseNumber::of(case)
             );
             let actions = vec![NextAction { case: Some(CaseNumber::of(case)), ..ApproveStep.into() }];
@@ -265,7 +265,7 @@ impl DeviceView<'_> {
             );
         }
         let whom = match self.state.is_settled(self.slot) {
-            true => "the one that did not prove itself",
+            true => "the one that failed the challenge",
             false => "both until the customer types the activation code",
         };
         let next = format!(
@@ -286,7 +286,7 @@ impl DeviceView<'_> {
             true => self.by_code(),
             false => self.by_answer().unwrap_or_else(|| {
                 NextStep::new(
-                    format!("`muster device reinstate {device}` ends it, once the reason is gone"),
+                    format!("`muster device reinstate {device}` restores service; resolve the cause first"),
                     &[Reinstate],
                 )
             }),
@@ -302,11 +302,12 @@ impl DeviceView<'_> {
         });
         let asks = Some(self.asks(self.epoch())).filter(|asks| is_cause && !asks.is_empty())?;
         let how = match asks.has(Factor::Code) {
-            true => "the customer types the activation code at the terminal",
-            false => "the customer switches the terminal on and connects it",
+            true => "ask the customer to enter the activation code at the terminal",
+            false => "ask the customer to switch the terminal on and connect it",
         };
         let text = format!(
-            "{how}: it plays, and its copies stop. `muster device reinstate {}` lets the copies play too",
+            "{how}. This restores its service, and blocks its copies. `muster device reinstate {}` restores service \
+             to the copies too",
             self.id()
         );
         Some(NextStep::new(text, &[Reinstate]))
@@ -324,13 +325,14 @@ impl DeviceView<'_> {
             false => format!("run `muster device challenge {device} --prove code`; then "),
         };
         let lost = self.license().map_or_else(String::new, |license| {
-            format!(" Whoever lost the code shows the proof of purchase first: `muster license reissue {license}`.")
+            format!(" If the code is lost, check the proof of purchase and run `muster license reissue {license}`.")
         });
         let actions =
             [(!ask.is_empty()).then_some(AskForCode), self.license().map(|_| ReissueCode), Some(Reinstate)];
         let text = format!(
-            "{ask}the customer types the activation code at the terminal: it works again at once, and the other one stays \
-             restricted.{lost} `muster device reinstate {device}` gives both their rights back, also a pirate's copy"
+            "{ask}ask the customer to enter the activation code at the terminal. This restores its service, and the \
+             other terminal stays restricted.{lost} `muster device reinstate {device}` restores service to both, \
+             even if one is a pirated copy"
         );
         NextStep::new(text, &Vec::from_iter(actions.into_iter().flatten()))
     }
@@ -363,9 +365,9 @@ impl DeviceView<'_> {
             None => format!("its connection {source}"),
         };
         (
-            format!("cut off, because {connection} is refused {why}; besides, it is {besides}"),
+            format!("cut off, because {connection} is banned {why}; otherwise, it is {besides}"),
             Some(NextStep {
-                text: format!("`{way_back}` lets it in again{next}"),
+                text: format!("`{way_back}` lifts the ban{next}"),
                 actions: [vec![action], later].concat(),
             }),
         )
@@ -373,7 +375,7 @@ impl DeviceView<'_> {
 
     fn why(&self, cause: &Cause) -> String {
         match cause {
-            Cause::Operator { name, reason } => format!("{name} decided it, {reason}"),
+            Cause::Operator { name, reason } => format!("decided by {name} ({reason})"),
             Cause::Flag(id) => {
                 let flag = self.state.index.flags.get(id).and_then(|at| self.state.flags.get(*at));
                 match flag {

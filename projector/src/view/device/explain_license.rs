@@ -26,7 +26,8 @@ impl DeviceView<'_> {
             );
         }
         if self.is_silent() && self.ban().is_none() {
-            let silent = format!("legitimate, and silent: nothing was heard since {}", self.last_heard());
+            let silent =
+                format!("legitimate, but silent: no message was received since {}", self.last_heard());
             return match self.record.directives.iter().any(|open| open.view.kind == OperationKind::Reinstate)
             {
                 true => advice(
@@ -36,7 +37,7 @@ impl DeviceView<'_> {
                 ),
                 false => advice(
                     silent,
-                    "look at its power and its network; refusals, if there are any, say what was not taken",
+                    "check its power and its network connection, and whether any of its messages were rejected",
                 ),
             };
         }
@@ -62,24 +63,24 @@ impl DeviceView<'_> {
             ),
             LicenseState::Suspended if license.is_paused() => (
                 format!("its license is paused until {}", license.subscription.paused_until),
-                format!("it resumes by itself then. `muster license resume {id}` ends the pause now"),
+                format!("it then resumes automatically. `muster license resume {id}` ends the pause now"),
                 ResumeLicense,
             ),
             LicenseState::Suspended => match self.taken() {
                 Some(taken) => (
                     format!("its license is suspended {}", self.why_and_until(&taken)),
-                    format!("`muster license resume {id}` gives it back"),
+                    format!("`muster license resume {id}` lifts the suspension"),
                     ResumeLicense,
                 ),
                 None => {
                     let suspension =
                         self.state.changes_of(at).rfind(|change| change.what == LicenseMove::Suspended);
                     let who = suspension.map(|change| {
-                        format!(" since {}: {} decided it, {}", change.stamp, change.by, change.reason)
+                        format!(" since {}: decided by {} ({})", change.stamp, change.by, change.reason)
                     });
                     (
                         format!("its license is suspended{}", who.unwrap_or_default()),
-                        format!("`muster license resume {id}` ends it"),
+                        format!("`muster license resume {id}` lifts the suspension"),
                         ResumeLicense,
                     )
                 }

@@ -48,9 +48,9 @@ impl DeviceView<'_> {
             cause.describe()
         );
         let unbind = format!(
-            "if the customer's terminal names the hardware key on its screen, its chip has failed or was exchanged, or its firmware \
-             does not use it: check the proof of purchase, then `muster device unbind {}`. If that terminal is switched off, a copy was \
-             refused, and nothing needs to be done",
+            "if the customer's terminal shows a hardware key error, its chip has failed or was replaced, or its \
+             firmware does not use it: check the proof of purchase, then `muster device unbind {}`. If that \
+             terminal is switched off, a copy was refused, and nothing needs to be done",
             self.id()
         );
         let is_stopped =

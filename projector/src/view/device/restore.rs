@@ -16,8 +16,9 @@ impl DeviceView<'_> {
         let at = self.state.restored_at().filter(|_| self.state.has_lost_activation(self.slot))?;
         Some((
             format!("provisioned: it got its license after the backup from which the cluster was restored at {at}, so it has no license"),
-            Some("repeat the transfer if its license came from another terminal; else have the customer enter the same activation code again. \
-                 If that is refused, `muster code find` shows whether the code is unknown or used; then issue a new one".to_owned()),
+            Some("repeat the transfer if its license came from another terminal; otherwise have the customer enter \
+                 the same activation code again. If that is refused, `muster code find` shows whether the code is \
+                 unknown or used; then issue a new one".to_owned()),
         ))
     }
 
@@ -28,9 +29,9 @@ impl DeviceView<'_> {
         let is_recent_agent =
             self.record.session.current.as_ref().is_some_and(|link| link.abilities & HAS_EXTENSIONS != 0);
         let wait = match is_recent_agent {
-            true => "if it is switched on, it returns by itself, usually within minutes",
+            true => "if it is switched on, it reconnects automatically, usually within minutes",
             false => {
-                "its agent is older than 0.2.0: if it is switched on, it returns by itself within 90 minutes"
+                "its agent is older than 0.2.0: if it is switched on, it reconnects automatically within 90 minutes"
             }
         };
         Some((

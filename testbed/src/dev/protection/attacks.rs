@@ -162,7 +162,7 @@ impl Attacker<'_> {
     }
 
     async fn order(&self, kind: OperationKind, device: DeviceId) -> Result<OrderAnswer> {
-        let (by, reason) = ("muster dev".to_owned(), "a part of the scene".to_owned());
+        let (by, reason) = ("muster dev".to_owned(), "demo".to_owned());
         let order = OrderOperation { kind, by, reason, for_seconds: None, factors: Vec::new() };
         let path = format!("/v1/devices/{device}/operations");
         until_decided(|| self.api.post(&path, &order)).await

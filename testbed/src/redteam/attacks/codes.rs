@@ -30,7 +30,9 @@ pub async fn guessed(trial: &mut Trial<'_>) -> Result<()> {
         guess(&lines[0], &mut owned[(number % TERMINALS) as usize]).await?;
     }
     let a_day = gains::first_day(&scenario);
-    let gains = format!("{a_day} guesses a day of 2^100 codes: none of a million sold ones in 10^18 years");
+    let gains = format!(
+        "{a_day} guesses a day among 2^100 codes: finding one of a million sold codes takes over 10^18 years"
+    );
     trial.stays_below(&scenario, gains, &lines, CodeRefused).await?;
     for number in below..size {
         guess(&lines[0], &mut owned[(number % TERMINALS) as usize]).await?;

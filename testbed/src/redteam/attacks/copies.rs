@@ -111,7 +111,7 @@ pub async fn booted_together(trial: &mut Trial<'_>) -> Result<()> {
     }
     live(&mut first, &at_home).await?;
     trial.wait_until_found().await?;
-    trial.gains("the license until it must prove something".to_owned());
+    trial.gains("the license until the copy is challenged".to_owned());
     Ok(())
 }
 

@@ -18,7 +18,7 @@ pub async fn from_one(trial: &mut Trial<'_>) -> Result<()> {
     trial.begin()?;
     let (below, rest) = trial.split(&scenario);
     shout(&lines[0], &mut terminal, below).await?;
-    let gains = format!("{below} messages, of which the log has only as many as any terminal may send");
+    let gains = format!("{below} messages, of which only those within the rate limit are logged");
     trial.stays_below(&scenario, gains, &lines, RateExceeded).await?;
     shout(&lines[0], &mut terminal, rest).await?;
     trial.end_at(&scenario, "nothing: excess messages are refused before they reach the log").await
@@ -37,7 +37,7 @@ pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
         if number == all.capacity / each {
             let sent = number * each;
             trial.until_counted(&all.name, sent, |fold| refused(fold, &lines, RateExceeded)).await?;
-            trial.is_below(&all, format!("{sent} messages of many terminals, and no trace of them"))?;
+            trial.is_below(&all, format!("{sent} messages from many terminals, without being detected"))?;
         }
         shout(&lines[0], terminal, each).await?;
     }
@@ -57,7 +57,7 @@ pub async fn garbage(trial: &mut Trial<'_>) -> Result<()> {
     lines[0].send(victim, UpKind::Heartbeat, garbage(below)).await?;
     trial.stays_below(&scenario, gains::in_words(&scenario), &lines, Malformed).await?;
     lines[0].send(victim, UpKind::Heartbeat, garbage(rest)).await?;
-    trial.end_at(&scenario, "nothing: such bytes are refused unread").await
+    trial.end_at(&scenario, "nothing: malformed messages are rejected without being processed").await
 }
 
 async fn shout(line: &Connection, terminal: &mut ScriptedTerminal, times: u32) -> Result<()> {

@@ -34,7 +34,7 @@ pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
     }
     trial.set_refused(!has_session);
     trial.keep(owner);
-    trial.gains("a terminal that only takes software updates");
+    trial.gains("a terminal that only accepts software updates");
     Ok(())
 }
 
@@ -58,7 +58,8 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
                 let flag = |record| fold.open_flag(FlagKind::Tamper, &FlagSubject::Record(record));
                 named.iter().filter(|record| flag(**record).is_some()).count() as u64
             };
-            let gains = format!("{number} records that people look at, and whose terminals go on as before");
+            let gains =
+                format!("{number} flagged records for operators to review; their terminals keep working");
             trial.until_counted(&scenario.name, scenario.capacity, flagged).await?;
             trial.is_below(&scenario, gains)?;
         }
@@ -75,5 +76,5 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
     }
     // The reports are accepted. They have an effect only if a terminal is harmed, which the trial checks.
     trial.set_refused(true);
-    trial.end_at(&scenario, "flags on records; their terminals go on as before").await
+    trial.end_at(&scenario, "flags on records; their terminals keep working").await
 }

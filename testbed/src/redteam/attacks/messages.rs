@@ -39,10 +39,10 @@ async fn replay(trial: &mut Trial<'_>, captured: &[CapturedHeartbeat]) -> Result
     let (lines, (below, rest)) = (trial.environment.lines(1).await?, trial.split(&scenario));
     trial.begin()?;
     lines[0].replay(captured, below as usize).await?;
-    let gains = format!("{below} old heartbeats are sent again, and none counts");
+    let gains = format!("{below} heartbeats are replayed, and none is counted");
     trial.stays_below(&scenario, gains, &lines, Replayed).await?;
     lines[0].replay(captured, rest as usize).await?;
-    trial.end_at(&scenario, "nothing: what was answered before is refused").await
+    trial.end_at(&scenario, "nothing: replayed messages are rejected").await
 }
 
 /// Waits until some acknowledged heartbeats of a terminal have been captured.
@@ -65,7 +65,7 @@ pub async fn forged_tags(trial: &mut Trial<'_>) -> Result<()> {
     let gains = format!("{below} forged messages cost the nodes one decryption each, and the victim nothing");
     trial.stays_below(&scenario, gains, &lines, NotAuthentic).await?;
     lines[0].send(victim, UpKind::Heartbeat, forged(rest)).await?;
-    trial.end_at(&scenario, "nothing: the named device did not send it").await
+    trial.end_at(&scenario, "nothing: the impersonated device is not affected").await
 }
 
 pub async fn downgrade(trial: &mut Trial<'_>) -> Result<()> {

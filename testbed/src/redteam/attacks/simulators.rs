@@ -166,7 +166,7 @@ pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
     trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
         if number == below {
-            let gains = format!("{below} clones of one lot: each is found by itself");
+            let gains = format!("{below} clones of one lot: each is detected individually");
             trial.is_below(&scenario, gains)?;
         }
         let line = trial.environment.line_at_gate(copy, network(70 + u8::try_from(number)?)).await?;

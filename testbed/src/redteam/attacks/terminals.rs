@@ -129,10 +129,10 @@ pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {
     }
     trial.is_below(
         &scenario,
-        format!("{below} boots of old firmware: reported each time, and nothing follows"),
+        format!("{below} boots of old firmware: each is reported, but no action follows"),
     )?;
     for _ in 0..rest {
         set_back(&mut terminal).await?;
     }
-    trial.end_at(&scenario, "firmware that no update forbids").await
+    trial.end_at(&scenario, "older firmware that is not below an update's minimum version").await
 }

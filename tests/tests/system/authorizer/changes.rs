@@ -97,7 +97,7 @@ async fn copies_are_flagged_and_stop_when_the_owner_types_the_code_and_the_token
         }
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         Ok(Some(site.run(&format!("device explain {device}")))
-            .filter(|text| text.contains("types the activation code")))
+            .filter(|text| text.contains("enter the activation code")))
     });
     let explained = explained.await.unwrap();
     assert!(
