@@ -93,7 +93,7 @@ fn an_order_is_shown_with_its_author_and_reason() {
     let told = explain(&world, &terminal);
     assert!(
         told.sentence.starts_with("restricted since")
-            && told.sentence.contains("ada decided it, stolen truck")
+            && told.sentence.contains("decided by ada, reason: stolen truck")
     );
     assert!(told.next_step.unwrap().contains("muster device reinstate"));
 }
@@ -106,7 +106,8 @@ fn a_suspended_license_is_shown_with_who_suspended_it_and_why() {
     world.accept(LicenseSuspended { license, by: "kim".into(), reason: "chargeback".into() });
     let told = explain(&world, &terminal);
     assert!(
-        told.sentence.contains("is suspended since") && told.sentence.ends_with("kim decided it, chargeback")
+        told.sentence.contains("is suspended since")
+            && told.sentence.ends_with("decided by kim, reason: chargeback")
     );
     assert!(told.next_step.unwrap().contains("muster license resume lic_"));
 }
@@ -127,7 +128,7 @@ fn a_suspect_device_is_explained_by_what_made_it_suspect() {
         by: by.clone(),
         reason: reason.clone(),
     });
-    says(&world, &terminal, "to prove otp (kim decided it, routine), and has not answered yet");
+    says(&world, &terminal, "to prove otp (decided by kim, reason: routine), and has not answered yet");
     assert_eq!((terminal.beat(&mut world), terminal.beat(&mut world)), (COMMITTED, COMMITTED));
     world.wait(HOUR);
     says(&world, &terminal, "did not prove it in time");

@@ -70,14 +70,14 @@ fn a_misspelled_word_is_refused_with_the_one_that_was_meant() {
 #[test]
 fn a_value_of_a_wrong_type_is_told_with_what_stands_there() {
     for (from, to, line, says) in [
-        ("\"replayed\"", "7", 2, ["`on` is one of activated", "got 7"]),
-        ("\"source\"", "[\"source\"]", 3, ["`group_by` is one of source, region", "got [\"source\"]"]),
+        ("\"replayed\"", "7", 2, ["`on` must be one of activated", "got 7"]),
+        ("\"source\"", "[\"source\"]", 3, ["`group_by` must be one of source, region", "got [\"source\"]"]),
         ("capacity = 3", "capacity = \"3\"", 4, ["a whole number from 0 to 1000000", "got \"3\""]),
         ("capacity = 3", "capacity = 3.5", 4, ["a whole number", "got 3.5"]),
         ("\"1h\"", "60", 5, ["such as \"90s\", \"15m\", \"2h\"", "got 60; which unit? \"60s\", \"60m\""]),
         ("\"1h\"", "\"60\"", 5, ["a time in quotes", "\"60m\""]),
         ("\"1h\"", "true", 5, ["a time in quotes", "got true"]),
-        ("\"replay\"", "true", 6, ["`raises` is one of replay", "got true"]),
+        ("\"replay\"", "true", 6, ["`raises` must be one of replay", "got true"]),
         ("\"replay\"", "\"replay\"\nsays = 5", 7, ["in quotes", "got 5"]),
         ("\"replay\"", "\"replay\"\nversion = \"two\"", 7, ["a whole number", "got \"two\""]),
         (
@@ -296,10 +296,10 @@ fn a_scenario_that_every_honest_terminal_sets_off_is_refused_with_the_field_to_c
         (
             everyday("resumed", "lot", 3, "1h", "distinct = \"device\""),
             4,
-            "finds every lot: one with 10 legitimate",
+            "flags every lot: one with 10 legitimate",
         ),
     ] {
-        refused(&text, line, &["[scenario.a] finds every", says, "`where`"]);
+        refused(&text, line, &["[scenario.a] flags every", says, "`where`"]);
         let in_force = ScenarioSet::read_adopted(&text).unwrap();
         assert_eq!(ScenarioSet::read_beside(&text, &in_force), Ok(in_force), "what is in force may stay");
     }

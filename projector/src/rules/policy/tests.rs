@@ -48,7 +48,7 @@ fn what_is_wrong_names_its_line_and_what_is_allowed() {
         ("{ restrict = \"24h\", most = \"2d\" }", "again = \"double\""),
         ("{ restrict = \"24h\", approvals = 3 }", "1 or 2"),
         ("{ restrict = \"24h\", again = \"triple\" }", "\"double\""),
-        ("{ restrict = \"24h\", again = true }", "`again` is \"double\""),
+        ("{ restrict = \"24h\", again = true }", "`again` must be \"double\""),
         ("{ restrict = \"24h\", again = \"double\", most = \"1h\" }", "shorter than the step itself: \"1h\""),
         ("{ restrict = \"24h\", approvals = \"two\" }", "1 or 2"),
         ("{ revoke = \"now\" }", "revoke = \"ask\""),

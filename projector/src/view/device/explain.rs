@@ -375,7 +375,7 @@ impl DeviceView<'_> {
 
     fn why(&self, cause: &Cause) -> String {
         match cause {
-            Cause::Operator { name, reason } => format!("decided by {name} ({reason})"),
+            Cause::Operator { name, reason } => format!("decided by {name}, reason: {reason}"),
             Cause::Flag(id) => {
                 let flag = self.state.index.flags.get(id).and_then(|at| self.state.flags.get(*at));
                 match flag {

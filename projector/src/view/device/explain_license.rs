@@ -76,7 +76,10 @@ impl DeviceView<'_> {
                     let suspension =
                         self.state.changes_of(at).rfind(|change| change.what == LicenseMove::Suspended);
                     let who = suspension.map(|change| {
-                        format!(" since {}: decided by {} ({})", change.stamp, change.by, change.reason)
+                        format!(
+                            " since {}: decided by {}, reason: {}",
+                            change.stamp, change.by, change.reason
+                        )
                     });
                     (
                         format!("its license is suspended{}", who.unwrap_or_default()),

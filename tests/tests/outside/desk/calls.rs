@@ -95,7 +95,7 @@ impl Calls {
         let order = json!({ "kind": "restrict", "reason": HOSTILE });
         self.post(&format!("/v1/devices/{}/operations", self.boxes[3]), order).await;
         let page = finds(desk, "sn 007013", "This device is restricted").await;
-        says(&page, &format!("decided it, {HOSTILE}"));
+        says(&page, &format!("reason: {HOSTILE}"));
         assert!(!page.contains("Revoke"), "support may not revoke: {page}");
         assert_eq!(desk.next_buttons(), ["Reinstate"]);
         desk.press("Reinstate", &[("reason", "the rent came")]);
