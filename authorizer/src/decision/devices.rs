@@ -73,7 +73,7 @@ pub(super) struct Licensed {
 }
 
 /// The authorization of a device that may play.
-pub(super) struct Standing {
+pub(super) struct Authorization {
     /// `None` if the token is newer than the table, in which case the token's plan applies.
     pub plan: Option<Arc<AuthorizedPlan>>,
     pub may_open: bool,
@@ -201,7 +201,11 @@ impl DeviceTable {
     /// overrides the table's license state, so a newly activated terminal is served at once. A token never overrides a
     /// restriction of the device itself. A token from a period that was lost in a restore proves an activation or a
     /// renewal.
-    pub(super) fn standing(&self, device: Option<&Device>, token: Licensed) -> Result<Standing, Refusal> {
+    pub(super) fn standing(
+        &self,
+        device: Option<&Device>,
+        token: Licensed,
+    ) -> Result<Authorization, Refusal> {
         let unknown = Device::default();
         let device = device.unwrap_or(&unknown);
         let is_same_license = device.license == token.license;
@@ -210,7 +214,7 @@ impl DeviceTable {
         match device.refusal {
             None if is_same_license || !is_newer => {
                 let lease = if is_same_license { token.lease } else { 0 };
-                Ok(Standing {
+                Ok(Authorization {
                     plan: self.plans.read().by_number.get(device.plan as usize).cloned(),
                     may_open: lease >= device.min_lease_to_open,
                     may_continue: lease >= device.min_lease_to_continue,
@@ -223,7 +227,9 @@ impl DeviceTable {
             {
                 Err(Refusal::Device(reason))
             }
-            None | Some(_) => Ok(Standing { plan: None, may_open: true, may_continue: true, min_lease: 0 }),
+            None | Some(_) => {
+                Ok(Authorization { plan: None, may_open: true, may_continue: true, min_lease: 0 })
+            }
         }
     }
 

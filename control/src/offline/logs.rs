@@ -31,7 +31,7 @@ pub struct Logs {
 
 struct Source {
     reader: Reader,
-    head: Head,
+    head: NextItem,
     /// The last entry that this log returned.
     last: Option<LogIndex>,
     passed: BytesRead,
@@ -45,7 +45,7 @@ enum Reader {
 }
 
 /// The next item of a log.
-enum Head {
+enum NextItem {
     Unread,
     Entry(HistoryEntry),
     Gap { from: LogIndex, through: LogIndex },
@@ -64,7 +64,7 @@ impl Logs {
     pub fn new(readers: Vec<LogReader>) -> Self {
         let source = |reader| Source {
             reader: Reader::Here(Box::new(reader)),
-            head: Head::Unread,
+            head: NextItem::Unread,
             last: None,
             passed: BytesRead::default(),
         };
@@ -131,7 +131,7 @@ impl Logs {
         if let Some(entry) = self.take_next()? {
             return Ok(Some(History::Entry(entry)));
         }
-        let has_failed = self.sources.iter().any(|source| matches!(source.head, Head::Failed(..)));
+        let has_failed = self.sources.iter().any(|source| matches!(source.head, NextItem::Failed(..)));
         let Some((from, through)) = self.missing().filter(|_| !has_failed) else {
             return self.end().map(|()| None);
         };
@@ -209,8 +209,8 @@ impl Logs {
     #[must_use]
     pub fn compensated_damage(&self) -> Vec<String> {
         let failed = |source: &Source| match &source.head {
-            Head::Failed(_, why) => Some(why.clone()),
-            Head::Unread | Head::Entry(_) | Head::Gap { .. } | Head::End => None,
+            NextItem::Failed(_, why) => Some(why.clone()),
+            NextItem::Unread | NextItem::Entry(_) | NextItem::Gap { .. } | NextItem::End => None,
         };
         self.sources.iter().filter_map(failed).collect()
     }
@@ -227,10 +227,10 @@ impl Logs {
             return Err(coded(CHECK_FAILED, why));
         }
         let readable = self.next.filter(|_| self.entries > 0).map(|next| next - 1);
-        let whole = |source: &Source| matches!(source.head, Head::End) && source.last == readable;
+        let whole = |source: &Source| matches!(source.head, NextItem::End) && source.last == readable;
         let in_order = readable.is_some() && self.sources.iter().any(whole) && self.missing().is_none();
         for source in &mut self.sources {
-            if let Head::Failed(error, why) = &mut source.head {
+            if let NextItem::Failed(error, why) = &mut source.head {
                 if in_order && source.reader.goes_on_to() <= readable {
                     continue;
                 }
@@ -258,9 +258,9 @@ impl Logs {
     fn missing(&self) -> Option<(LogIndex, LogIndex)> {
         let from = self.next?;
         let through = self.sources.iter().filter_map(|source| match &source.head {
-            Head::Gap { from: begins, through } if *begins <= from => Some(*through),
-            Head::Gap { .. } | Head::Entry(_) => source.begins()?.checked_sub(1),
-            Head::Unread | Head::End | Head::Failed(..) => None,
+            NextItem::Gap { from: begins, through } if *begins <= from => Some(*through),
+            NextItem::Gap { .. } | NextItem::Entry(_) => source.begins()?.checked_sub(1),
+            NextItem::Unread | NextItem::End | NextItem::Failed(..) => None,
         });
         Some((from, through.min()?))
     }
@@ -302,10 +302,10 @@ impl Source {
     fn read_to(&mut self, next: Option<LogIndex>) {
         loop {
             let passed = match &self.head {
-                Head::Unread => true,
-                Head::Entry(entry) => next.is_some_and(|next| entry.entry.at.index < next),
-                Head::Gap { through, .. } => next.is_some_and(|next| *through < next),
-                Head::End | Head::Failed(..) => false,
+                NextItem::Unread => true,
+                NextItem::Entry(entry) => next.is_some_and(|next| entry.entry.at.index < next),
+                NextItem::Gap { through, .. } => next.is_some_and(|next| *through < next),
+                NextItem::End | NextItem::Failed(..) => false,
             };
             if !passed {
                 return;
@@ -314,29 +314,29 @@ impl Source {
                 Some(Ok(History::Entry(entry))) => {
                     self.last = Some(entry.entry.at.index);
                     self.passed.note_entry(&entry);
-                    Head::Entry(entry)
+                    NextItem::Entry(entry)
                 }
-                Some(Ok(History::Gap { from, through })) => Head::Gap { from, through },
+                Some(Ok(History::Gap { from, through })) => NextItem::Gap { from, through },
                 Some(Err(error)) => {
                     let why = error.to_string();
-                    Head::Failed(Some(error), why)
+                    NextItem::Failed(Some(error), why)
                 }
-                None => Head::End,
+                None => NextItem::End,
             };
         }
     }
 
     fn begins(&self) -> Option<LogIndex> {
         match &self.head {
-            Head::Entry(entry) => Some(entry.entry.at.index),
-            Head::Gap { from, .. } => Some(*from),
-            Head::Unread | Head::End | Head::Failed(..) => None,
+            NextItem::Entry(entry) => Some(entry.entry.at.index),
+            NextItem::Gap { from, .. } => Some(*from),
+            NextItem::Unread | NextItem::End | NextItem::Failed(..) => None,
         }
     }
 
     fn take(&mut self, index: LogIndex) -> Option<HistoryEntry> {
-        match std::mem::replace(&mut self.head, Head::Unread) {
-            Head::Entry(entry) if entry.entry.at.index == index => Some(entry),
+        match std::mem::replace(&mut self.head, NextItem::Unread) {
+            NextItem::Entry(entry) if entry.entry.at.index == index => Some(entry),
             other => {
                 self.head = other;
                 None

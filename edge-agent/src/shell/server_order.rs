@@ -22,7 +22,7 @@ pub(super) struct ServerOrder {
     /// The terminal logs in with its factory-provisioned key.
     by_own_key: bool,
     turn: Mutex<Rotation>,
-    pace: watch::Sender<Pace>,
+    pace: watch::Sender<ReconnectSpread>,
 }
 
 #[derive(Default)]
@@ -38,13 +38,13 @@ struct Rotation {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Pace {
+struct ReconnectSpread {
     spread_millis: u32,
     /// The disconnect affects only this terminal, so the reconnect need not be staggered.
     is_alone: bool,
 }
 
-impl Pace {
+impl ReconnectSpread {
     fn spread(self) -> u32 {
         if self.is_alone { 0 } else { self.spread_millis }
     }
@@ -52,7 +52,7 @@ impl Pace {
 
 impl ServerOrder {
     pub fn new(by_own_key: bool, spread_millis: u32) -> Self {
-        let pace = watch::Sender::new(Pace { spread_millis, is_alone: false });
+        let pace = watch::Sender::new(ReconnectSpread { spread_millis, is_alone: false });
         ServerOrder { by_own_key, pace, ..ServerOrder::default() }
     }
 

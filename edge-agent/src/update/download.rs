@@ -10,7 +10,7 @@
 use super::free_space::{FreeSpace, delete_artifact_if_full};
 use super::http::{HttpClient, HttpError, Response, host_of};
 use super::mirrors::{AttemptResult, Mirrors};
-use super::pace::{PACE_BYTES_MIN, Pace};
+use super::pace::{PACE_BYTES_MIN, SpeedMonitor};
 use super::store::{ArtifactFile, Store};
 use crate::platform::entropy::jitter;
 use events::update::{Offer, UpdateFailure};
@@ -234,7 +234,7 @@ impl<'a> Download<'a> {
             return AttemptEnd::Disk(error);
         }
         let most = self.offer.size.saturating_mul(RECEIVED_MAX).saturating_add(RECEIVED_EXTRA_BYTES);
-        let (mut at, mut pace) = (response.from, Pace::default());
+        let (mut at, mut pace) = (response.from, SpeedMonitor::default());
         let brought = |at: u64| match at.saturating_sub(have) {
             PACE_BYTES_MIN.. => AttemptEnd::Incomplete(AttemptResult::Something),
             _ => AttemptEnd::Incomplete(AttemptResult::Nothing),

@@ -9,13 +9,13 @@ const PACE_WINDOW: Duration = Duration::from_secs(60);
 
 /// Measures one connection.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct SpeedMonitor {
     /// Bytes since the last full [`PACE_BYTES_MIN`].
     lately: u64,
     waited: Duration,
 }
 
-impl Pace {
+impl SpeedMonitor {
     /// Counts `bytes` that came after `waited`. False if the connection is too slow.
     #[must_use]
     pub fn keeps_up(&mut self, bytes: u64, wait: Duration) -> bool {
@@ -34,16 +34,16 @@ mod tests {
 
     #[test]
     fn a_byte_now_and_then_is_too_slow_and_a_slow_line_is_not() {
-        let mut drip = Pace::default();
+        let mut drip = SpeedMonitor::default();
         let kept_up = (0..10).take_while(|_| drip.keeps_up(1, Duration::from_secs(29))).count();
         assert_eq!(kept_up, 2);
-        let mut line = Pace::default();
+        let mut line = SpeedMonitor::default();
         assert!((0..1000).all(|_| line.keeps_up(200, Duration::from_secs(1))));
     }
 
     #[test]
     fn what_came_quickly_does_not_excuse_a_drip_after_it() {
-        let mut pace = Pace::default();
+        let mut pace = SpeedMonitor::default();
         assert!(pace.keeps_up(1_000_000, Duration::from_secs(1)));
         assert!(!(0..10).all(|_| pace.keeps_up(1, Duration::from_secs(29))));
     }

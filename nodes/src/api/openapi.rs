@@ -27,7 +27,7 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement
             same filters."
     )
 )]
-pub(super) struct Head;
+pub(super) struct ApiMetadata;
 
 /// The serialized document. It is cached because it takes longer to generate than any other response.
 static TEXT: LazyLock<Bytes> = LazyLock::new(|| openapi().to_string().into());

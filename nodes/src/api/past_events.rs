@@ -16,10 +16,10 @@ const READ_AT_ONCE: usize = 32_768;
 
 /// Caches the last read from the log, to serve the following pages.
 #[derive(Default)]
-pub(super) struct PastChangesCache(Mutex<Option<Part>>);
+pub(super) struct PastChangesCache(Mutex<Option<ChangeRange>>);
 
 /// All changes of the entries above `after`, up to `through`.
-struct Part {
+struct ChangeRange {
     after: LogIndex,
     through: LogIndex,
     changed: Vec<Arc<FeedEntry>>,
@@ -71,12 +71,12 @@ impl PastChangesCache {
         }
         let changed = past.between(after, through, READ_AT_ONCE).await?;
         let end = changed.last().filter(|_| changed.len() == READ_AT_ONCE).map(|last| last.index);
-        let part = last.insert(Part { after, through: end.unwrap_or(through), changed });
+        let part = last.insert(ChangeRange { after, through: end.unwrap_or(through), changed });
         Ok(part.above(after, through).unwrap_or_default())
     }
 }
 
-impl Part {
+impl ChangeRange {
     /// Returns `None` if this part does not cover the entries right after `after`.
     fn above(&self, after: LogIndex, through: LogIndex) -> Option<(Vec<Arc<FeedEntry>>, bool)> {
         let (is_all, begin) =
@@ -116,7 +116,7 @@ mod tests {
     fn a_part_of_the_log_answers_for_what_it_holds_and_for_nothing_else() {
         let told = || FeedContent::Changes { stamp: Timestamp::ZERO, changes: Vec::new() };
         let changed = [12, 15, 20].map(|index| Arc::new(FeedEntry { index, content: told() }));
-        let part = Part { after: 10, through: 20, changed: changed.into() };
+        let part = ChangeRange { after: 10, through: 20, changed: changed.into() };
         let above = |after, through| {
             let (changed, is_all) = part.above(after, through)?;
             Some((changed.iter().map(|one| one.index).collect::<Vec<_>>(), is_all))

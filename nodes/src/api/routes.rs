@@ -43,7 +43,7 @@ pub(super) fn router(state: ApiState) -> Router {
 
 /// Builds the OpenAPI document for the same routes.
 pub(super) fn document() -> utoipa::openapi::OpenApi {
-    let open = OpenApiRouter::with_openapi(openapi::Head::openapi()).merge(open_to_all());
+    let open = OpenApiRouter::with_openapi(openapi::ApiMetadata::openapi()).merge(open_to_all());
     let all = groups().fold(open, |open, (_, _, routes)| open.merge(routes));
     let mut document = all.into_openapi();
     openapi::finish(&mut document);

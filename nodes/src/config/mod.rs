@@ -27,7 +27,7 @@ pub use nats::nats_server;
 pub use roles::{AccessRole, CallerRole, Job, Right};
 pub use secret::Secret;
 pub use signing_secret::{SigningSecret, UnfitSecret};
-pub use timers::Pace;
+pub use timers::RaftTimeouts;
 pub use webhooks::WebhookConfig;
 
 use events::identity::key::PublicKey;

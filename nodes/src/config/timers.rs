@@ -30,21 +30,21 @@ const ROUND_TRIP_MS_MAX: u64 = 2_000;
 
 /// The timeouts that a round-trip time requires, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct RaftTimeouts {
     pub heartbeat_ms: u64,
     pub election_ms_min: u64,
     pub election_ms_max: u64,
 }
 
-impl Pace {
+impl RaftTimeouts {
     /// Returns the timeouts for this longest round trip between voters; 0 means a LAN. All members must use the same
     /// ones. A member that still follows a leader votes for no other, so the longest timeout would dominate.
     #[must_use]
-    pub fn for_round_trip(round_trip_ms: u64) -> Pace {
+    pub fn for_round_trip(round_trip_ms: u64) -> RaftTimeouts {
         let heartbeat_ms = (round_trip_ms * 5).div_ceil(30).saturating_mul(10).max(HEARTBEAT_MS);
         let election_ms_min = (heartbeat_ms * 16 / 5).max(ELECTION_MS_MIN);
         let apart = round_trip_ms.max(ELECTION_MS_APART);
-        Pace { heartbeat_ms, election_ms_min, election_ms_max: election_ms_min + apart }
+        RaftTimeouts { heartbeat_ms, election_ms_min, election_ms_max: election_ms_min + apart }
     }
 }
 
@@ -69,7 +69,7 @@ impl RaftTimers {
     pub fn misfit(&self, round_trip_ms: u64) -> Option<(&'static str, String)> {
         let silence = self.election_ms_min + self.election_ms_max;
         if self.heartbeat_ms * 3 <= round_trip_ms * 4 {
-            let needed = Pace::for_round_trip(round_trip_ms).heartbeat_ms;
+            let needed = RaftTimeouts::for_round_trip(round_trip_ms).heartbeat_ms;
             let why = format!(
                 "expected {needed} or more for a round trip of {round_trip_ms} ms, got {}: the leader would \
                  not receive responses in time",
@@ -78,7 +78,7 @@ impl RaftTimers {
             return Some(("raft.heartbeat_ms", why));
         }
         if silence < SILENT_ROUND_TRIPS * round_trip_ms {
-            let needed = Pace::for_round_trip(round_trip_ms).election_ms_min;
+            let needed = RaftTimeouts::for_round_trip(round_trip_ms).election_ms_min;
             let why = format!(
                 "expected {needed} or more for a round trip of {round_trip_ms} ms, got {}: members would \
                  start elections while the leader is healthy",
@@ -103,7 +103,7 @@ impl RaftTimers {
 impl Checker<'_> {
     pub(super) fn raft(&self, file: RaftFile) -> Result<RaftTimers, ConfigError> {
         self.within("raft.round_trip_ms", file.round_trip_ms, 0, ROUND_TRIP_MS_MAX)?;
-        let pace = Pace::for_round_trip(file.round_trip_ms);
+        let pace = RaftTimeouts::for_round_trip(file.round_trip_ms);
         let heartbeat_ms =
             file.heartbeat_ms.unwrap_or(pace.heartbeat_ms.max(file.election_ms_min.unwrap_or(0) / 6));
         self.within("raft.heartbeat_ms", heartbeat_ms, 10, 10_000)?;

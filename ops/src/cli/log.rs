@@ -92,7 +92,7 @@ pub(crate) async fn run(global: &Global, command: LogCommand) -> Result<()> {
 
 /// One committed entry, as `cat` prints it.
 #[derive(Serialize)]
-struct Line {
+struct PrintedEntry {
     index: LogIndex,
     term: u64,
     #[serde(flatten)]
@@ -158,7 +158,7 @@ struct Row {
     sequence: Sequence,
 }
 
-impl Line {
+impl PrintedEntry {
     fn of(entry: &HistoryEntry) -> Result<Self> {
         let body = match &entry.entry.body {
             EntryBody::Blank => Body::Blank,
@@ -186,7 +186,7 @@ impl Line {
                 }
             }
         };
-        Ok(Line { index: entry.entry.at.index, term: entry.entry.at.term, body })
+        Ok(PrintedEntry { index: entry.entry.at.index, term: entry.entry.at.term, body })
     }
 
     /// Events of kinds that this version does not know, by kind.
@@ -243,9 +243,9 @@ fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
         }
         stamp = stamp.max(entry.entry.stamp().unwrap_or(stamp));
         if !from.is_after(entry.entry.at.index, stamp) {
-            let entry = Line::of(&entry)?;
+            let entry = PrintedEntry::of(&entry)?;
             progress.make_way();
-            global.format().print(&entry, Line::human)?;
+            global.format().print(&entry, PrintedEntry::human)?;
         }
         // The next entry may be in a missing file.
         if until == Moment::Index(last) {

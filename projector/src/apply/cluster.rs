@@ -8,7 +8,7 @@ use crate::features;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::state::State;
 use crate::state::checkpoints::CheckpointView;
-use crate::state::session::{Session, Standing};
+use crate::state::session::{EpochState, Session};
 use crate::vocabulary::LicenseState;
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
 use events::vocabulary::{CheckpointSigned, ClusterCreated, HeartbeatIntervalSet, LevelRaised};
@@ -122,7 +122,7 @@ impl State {
                 source.licensed_heard = source.licensed_heard.max(row.last_heard);
             }
             if let Some(license) = record.license.and_then(|at| self.licenses.get_mut(at)) {
-                let links = record.sessions().flat_map(Session::all).map(Standing::link);
+                let links = record.sessions().flat_map(Session::all).map(EpochState::link);
                 license.source = links.min_by_key(|link| link.epoch).map(|link| link.source);
             }
         }

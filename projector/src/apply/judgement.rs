@@ -6,7 +6,7 @@ use super::working_state::WorkingState;
 use crate::state::device::Record;
 use crate::state::license::CodeStatus;
 use crate::state::row::{HeardHeader, Row, marks};
-use crate::state::session::{Link, Session, Standing, SupersededEpoch};
+use crate::state::session::{EpochState, Link, Session, SupersededEpoch};
 use crate::state::window::SequenceStatus;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{BootId, CodeDigest, Epoch, Generation, Slot};
@@ -62,8 +62,8 @@ impl WorkingState {
         match session.find(heard.epoch) {
             None => Judgement::UnknownEpoch,
             Some(_) if heard.sequence == 0 => Judgement::Stale,
-            Some(Standing::Pending(_)) => Judgement::Irregular,
-            Some(Standing::Current(_)) => {
+            Some(EpochState::Pending(_)) => Judgement::Irregular,
+            Some(EpochState::Current(_)) => {
                 let judged = judge_current(self.generation, row, session, heard);
                 // A row of a batch is always the device's own.
                 let is_beside = judged == Judgement::Routine && record.session.find(heard.epoch).is_none();
@@ -77,7 +77,7 @@ impl WorkingState {
                     | SequenceStatus::TooOld => Judgement::Stale,
                 })
             }
-            Some(Standing::Superseded(old)) => {
+            Some(EpochState::Superseded(old)) => {
                 let judged = judge_superseded(self.generation, old, session, heard);
                 self.unless_shown(record, judged, || Judgement::Stale)
             }
@@ -133,7 +133,7 @@ impl WorkingState {
             Some(_) => {
                 // Compared by branch, since a resume after a re-key forgets the re-key's epoch but not its branch.
                 let again = |link: &&Link| link.root != 0 && is_recent(link.granted_at);
-                let roots = record.session.all().map(Standing::link).filter(again).map(|link| link.root);
+                let roots = record.session.all().map(EpochState::link).filter(again).map(|link| link.root);
                 roots.collect::<BTreeSet<_>>().len() >= REACTIVATIONS_MAX
             }
         };

@@ -17,7 +17,7 @@ use events::vocabulary::LicenseChangeUndone;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
+enum LicenseAspect {
     Plan,
     End,
     Suspension,
@@ -32,11 +32,11 @@ pub(crate) struct Reversal {
 }
 
 impl LicenseChange {
-    fn part(&self) -> Option<Part> {
+    fn part(&self) -> Option<LicenseAspect> {
         match (self.what, &self.detail) {
-            (_, ChangeDetail::Plan { .. }) => Some(Part::Plan),
-            (LicenseMove::Renewed { .. }, _) => Some(Part::End),
-            (LicenseMove::Suspended | LicenseMove::Resumed, _) => Some(Part::Suspension),
+            (_, ChangeDetail::Plan { .. }) => Some(LicenseAspect::Plan),
+            (LicenseMove::Renewed { .. }, _) => Some(LicenseAspect::End),
+            (LicenseMove::Suspended | LicenseMove::Resumed, _) => Some(LicenseAspect::Suspension),
             (LicenseMove::Transferred { .. } | LicenseMove::Reissued { .. }, _) => None,
         }
     }
@@ -81,7 +81,12 @@ impl WorkingState {
         if to == from && codes.is_empty() { Err(nothing()) } else { Ok(Reversal { from, to, codes }) }
     }
 
-    fn require_latest(&self, at: u32, entry: LogIndex, parts: &BTreeSet<Part>) -> Result<(), Outcome> {
+    fn require_latest(
+        &self,
+        at: u32,
+        entry: LogIndex,
+        parts: &BTreeSet<LicenseAspect>,
+    ) -> Result<(), Outcome> {
         let (mut undone, mut result) = (BTreeSet::new(), Ok(()));
         for later in self.changes_of(at).rev().take_while(|later| later.index > entry) {
             match later.undoes {
@@ -99,27 +104,33 @@ impl WorkingState {
 
     /// The current terms with `parts` reverted to their values before the change at `changed`, adjusted for the time
     /// since.
-    fn restored(&self, now: Terms, before: Terms, parts: &BTreeSet<Part>, changed: Timestamp) -> Terms {
+    fn restored(
+        &self,
+        now: Terms,
+        before: Terms,
+        parts: &BTreeSet<LicenseAspect>,
+        changed: Timestamp,
+    ) -> Terms {
         let mut to = now;
         let is_paused = |terms: &Terms| terms.subscription.paused_until != Timestamp::ZERO;
-        if parts.contains(&Part::Plan) {
+        if parts.contains(&LicenseAspect::Plan) {
             (to.subscription.plan, to.subscription.next_plan) =
                 (before.subscription.plan, before.subscription.next_plan);
         }
-        if parts.contains(&Part::End) {
+        if parts.contains(&LicenseAspect::End) {
             (to.expires, to.cancelled_from) = (before.expires, before.cancelled_from);
             to.subscription.is_repaid = before.subscription.is_repaid;
             // The time that a pause has lasted is not lost.
-            if parts.contains(&Part::Suspension) && is_paused(&now) {
+            if parts.contains(&LicenseAspect::Suspension) && is_paused(&now) {
                 let resumed = if is_paused(&before) { before.subscription.paused_until } else { changed };
                 to.expires = shifted(to.expires, resumed, resumed.max(self.stamp));
             }
         }
-        let ends_are_restored = parts.contains(&Part::End);
+        let ends_are_restored = parts.contains(&LicenseAspect::End);
         let has_ended = now.state == LicenseState::Expired;
         // A cancellation also ends a suspension, and shortens a pause.
         let hid_suspension = ends_are_restored && (has_ended || is_paused(&now));
-        if parts.contains(&Part::Suspension) && !has_ended || hid_suspension {
+        if parts.contains(&LicenseAspect::Suspension) && !has_ended || hid_suspension {
             (to.state, to.subscription.paused_until) = (before.state, before.subscription.paused_until);
         }
         if to.expires != Timestamp::ZERO && to.expires <= self.stamp {

@@ -8,7 +8,7 @@ use crate::features;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::HeldLease;
 use crate::state::row::marks;
-use crate::state::session::{Fork, Link, Origin, Standing};
+use crate::state::session::{EpochState, Fork, Link, Origin};
 use crate::state::story::HistoryEvent;
 use crate::state::window::Window;
 use crate::vocabulary::SessionStart;
@@ -105,22 +105,26 @@ impl Step<'_> {
             && record.session.pending.iter().any(|link| link.branch == coded);
         match standing {
             // The owner has typed the code, and has not used the new epoch yet. A copy may hold the current one.
-            Standing::Current(_) if awaits_owner => Err(RejectionReason::EpochStale),
-            Standing::Pending(_) => Ok(Resumption { branch, root, confirms: true, forks: false, abilities }),
+            EpochState::Current(_) if awaits_owner => Err(RejectionReason::EpochStale),
+            EpochState::Pending(_) => {
+                Ok(Resumption { branch, root, confirms: true, forks: false, abilities })
+            }
             _ if !record.session.has_place(event.from_epoch, event.ticket_applied) => {
                 Err(RejectionReason::EpochStale)
             }
-            Standing::Current(_) => Ok(Resumption { branch, root, confirms: false, forks: false, abilities }),
-            Standing::Superseded(_) if self.state.is_ended_by_code(slot, event.from_epoch) => {
+            EpochState::Current(_) => {
+                Ok(Resumption { branch, root, confirms: false, forks: false, abilities })
+            }
+            EpochState::Superseded(_) if self.state.is_ended_by_code(slot, event.from_epoch) => {
                 Err(RejectionReason::EpochStale)
             }
-            Standing::Superseded(old) if old.generation != self.state.generation => {
+            EpochState::Superseded(old) if old.generation != self.state.generation => {
                 Ok(Resumption::apart(event.epoch, false, abilities))
             }
-            Standing::Superseded(old) if event.ticket_applied >= old.at => {
+            EpochState::Superseded(old) if event.ticket_applied >= old.at => {
                 Ok(Resumption::apart(event.epoch, true, abilities))
             }
-            Standing::Superseded(_) => Err(RejectionReason::EpochStale),
+            EpochState::Superseded(_) => Err(RejectionReason::EpochStale),
         }
     }
 
@@ -257,7 +261,7 @@ impl Step<'_> {
     fn fork(&mut self, slot: Slot, from: Epoch) {
         let Some(record) = self.state.records.get(slot) else { return };
         let Some(current) = &record.session.current else { return };
-        let Some(Standing::Superseded(resumed)) = record.session.find(from) else { return };
+        let Some(EpochState::Superseded(resumed)) = record.session.find(from) else { return };
         let fork = Fork {
             index: self.index,
             stamp: self.now,

@@ -8,7 +8,7 @@ use crate::state::factory::Lot;
 use crate::state::index::Index;
 use crate::state::license::CodeStatus;
 use crate::state::row::{NO_SOURCE, Row, marks};
-use crate::state::session::{FORKS_KEPT, Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Standing};
+use crate::state::session::{EpochState, FORKS_KEPT, Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT};
 use crate::state::subscription::Subscription;
 use crate::state::update::UpdateResult;
 use crate::vocabulary::LicenseState;
@@ -113,7 +113,7 @@ fn check_session(row: &Row, record: &Record) -> Result<(), &'static str> {
     let numbers: Vec<_> = session.all().map(|standing| standing.link().epoch).collect();
     let current = session.current.as_ref().map_or(0, |link| link.epoch);
     let superseded_below_current = session.superseded.iter().all(|old| old.link.epoch != current);
-    let links_sound = session.all().map(Standing::link).all(|link| link.parent < link.epoch);
+    let links_sound = session.all().map(EpochState::link).all(|link| link.parent < link.epoch);
     let evicted: BTreeMap<_, _> = session.evicted.iter().map(|e| (e.parent, e.ticket)).collect();
     let older = |link: &Link| evicted.get(&link.parent).is_some_and(|&ticket| link.ticket < ticket);
     let evicted_sound = evicted.len() == session.evicted.len()

@@ -142,27 +142,27 @@ impl Fork {
 
 /// The state of an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing<'a> {
+pub(crate) enum EpochState<'a> {
     Current(&'a Link),
     Pending(&'a Link),
     Superseded(&'a SupersededEpoch),
 }
 
-impl<'a> Standing<'a> {
+impl<'a> EpochState<'a> {
     pub(crate) fn link(self) -> &'a Link {
         match self {
-            Standing::Current(link) | Standing::Pending(link) => link,
-            Standing::Superseded(superseded) => &superseded.link,
+            EpochState::Current(link) | EpochState::Pending(link) => link,
+            EpochState::Superseded(superseded) => &superseded.link,
         }
     }
 }
 
 impl Session {
     /// All kept epochs, the current one first.
-    pub(crate) fn all(&self) -> impl Iterator<Item = Standing<'_>> {
-        let current = self.current.iter().map(Standing::Current);
-        let pending = self.pending.iter().map(Standing::Pending);
-        current.chain(pending).chain(self.superseded.iter().rev().map(Standing::Superseded))
+    pub(crate) fn all(&self) -> impl Iterator<Item = EpochState<'_>> {
+        let current = self.current.iter().map(EpochState::Current);
+        let pending = self.pending.iter().map(EpochState::Pending);
+        current.chain(pending).chain(self.superseded.iter().rev().map(EpochState::Superseded))
     }
 
     /// The confirmed epoch; 0 if there was none yet.
@@ -170,19 +170,19 @@ impl Session {
         self.current.as_ref().map_or(0, |link| link.epoch)
     }
 
-    pub(crate) fn find(&self, epoch: Epoch) -> Option<Standing<'_>> {
+    pub(crate) fn find(&self, epoch: Epoch) -> Option<EpochState<'_>> {
         self.all().find(|standing| standing.link().epoch == epoch)
     }
 
     /// The earlier grant for the same resume.
     pub(crate) fn resumed_before(&self, from: Epoch, nonce: &[u8; 16]) -> Option<&Link> {
         let same = |link: &&Link| link.parent == from && link.origin == Origin::Resume(*nonce);
-        self.all().map(Standing::link).find(same)
+        self.all().map(EpochState::link).find(same)
     }
 
     /// The earlier grant for the same activation.
     pub(crate) fn activated_before(&self, transcript: &[u8; 32]) -> Option<&Link> {
-        self.all().map(Standing::link).find(|link| link.origin == Origin::Activation(*transcript))
+        self.all().map(EpochState::link).find(|link| link.origin == Origin::Activation(*transcript))
     }
 
     /// Whether a successor of `parent` with this ticket would be kept. Not if it may have been evicted before, nor if

@@ -20,7 +20,7 @@ use crate::state::license::CodeStatus;
 use crate::state::license::license_id;
 use crate::state::row::{Row, marks};
 use crate::state::secret::InlineSecret;
-use crate::state::session::{Link, Origin, Session, Standing};
+use crate::state::session::{EpochState, Link, Origin, Session};
 use crate::vocabulary::DirectiveView;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, Epoch, Generation, LicenseId, LotId, RecordDigest, Slot, SourceId};
@@ -361,14 +361,14 @@ impl<'a> EpochView<'a> {
         self.resumption.into()
     }
 
-    fn of(standing: Standing<'a>) -> Self {
+    fn of(standing: EpochState<'a>) -> Self {
         let link: &'a Link = standing.link();
         EpochView {
             epoch: link.epoch,
             standing: match standing {
-                Standing::Current(_) => EpochStanding::Current,
-                Standing::Pending(_) => EpochStanding::Pending,
-                Standing::Superseded(_) => EpochStanding::Superseded,
+                EpochState::Current(_) => EpochStanding::Current,
+                EpochState::Pending(_) => EpochStanding::Pending,
+                EpochState::Superseded(_) => EpochStanding::Superseded,
             },
             suite: link.suite,
             generation: link.generation,

@@ -7,7 +7,7 @@ use crate::apply::decide::POLICY;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::flag::{Flag, Review};
-use crate::state::session::{Session, Standing};
+use crate::state::session::{EpochState, Session};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, Epoch, LogIndex, SourceId};
 use events::vocabulary::policy::Decision;
@@ -99,7 +99,7 @@ impl WorkingState {
     /// The entry that granted an epoch, and the source that requested it; `None` if the epoch is no longer kept.
     fn granted(&self, device: &DeviceId, epoch: Epoch) -> Option<(LogIndex, Option<SourceId>)> {
         let record = self.records.get(self.slot_of(device)?)?;
-        let mut links = record.sessions().flat_map(Session::all).map(Standing::link);
+        let mut links = record.sessions().flat_map(Session::all).map(EpochState::link);
         let link = links.find(|link| link.epoch == epoch)?;
         Some((link.granted, self.sources.get(link.source).map(|source| source.name.clone())))
     }

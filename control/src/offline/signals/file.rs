@@ -60,7 +60,7 @@ pub(super) struct Origin {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct FileHeader {
     level: u16,
     covered: EntryRange,
     origin: Origin,
@@ -79,7 +79,7 @@ struct Part {
 /// A file with a valid header.
 pub(super) struct NotesFile {
     path: PathBuf,
-    head: Head,
+    head: FileHeader,
     cipher: Aes256Gcm,
     /// Where the first part begins.
     begins: u64,
@@ -120,7 +120,7 @@ impl Owner {
             parts.push(Part { kind, sealed_bytes: part.len() as u64 });
             sealed.extend(part);
         }
-        let head = Head { level: SNAPSHOT_VERSION, covered, origin, key, salt, parts };
+        let head = FileHeader { level: SNAPSHOT_VERSION, covered, origin, key, salt, parts };
         let head = postcard::to_stdvec(&head).map_err(io::Error::other)?;
         let tag = cipher.encrypt(&nonce(HEAD), Payload { msg: &[], aad: &head }).map_err(|_| sealing())?;
         let length = u32::try_from(head.len()).map_err(io::Error::other)?.to_le_bytes();
@@ -139,7 +139,7 @@ impl Owner {
         let mut said = vec![0; Some(length).filter(|length| *length <= HEAD_BYTES_MAX)? + TAG_BYTES];
         file.read_exact(&mut said).ok()?;
         let tag = said.split_off(length);
-        let head: Head = postcard::from_bytes(&said).ok()?;
+        let head: FileHeader = postcard::from_bytes(&said).ok()?;
         let cipher = self.cipher(head.key, &head.salt).filter(|_| head.level == SNAPSHOT_VERSION)?;
         cipher.decrypt(&nonce(HEAD), Payload { msg: &tag, aad: &said }).ok()?;
         let begins = (start.len() + length + TAG_BYTES) as u64;

@@ -2,7 +2,7 @@
 
 use super::DeviceView;
 use crate::apply::claimants::Claimant;
-use crate::state::session::{Link, Standing};
+use crate::state::session::{EpochState, Link};
 use crate::view::explanation::HolderView;
 use events::ids::{Epoch, SourceId};
 use events::time::Timestamp;
@@ -20,8 +20,8 @@ impl DeviceView<'_> {
             return Vec::new();
         }
         // Unconfirmed epochs may be retries of one terminal, so they do not count.
-        let confirmed = session.all().filter(|standing| !matches!(standing, Standing::Pending(_)));
-        let links: Vec<&Link> = confirmed.map(Standing::link).collect();
+        let confirmed = session.all().filter(|standing| !matches!(standing, EpochState::Pending(_)));
+        let links: Vec<&Link> = confirmed.map(EpochState::link).collect();
         let successors = |epoch: Epoch| links.iter().filter(move |link| link.parent == epoch);
         let last = links.iter().filter(|link| successors(link.epoch).next().is_none());
         let holders = last.map(|last| {
