@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const HEAD: &str = r#"# Alerts of one muster cluster, generated from nodes/src/troubles/list.rs. The nodes detect; these rules say when to call whom.
+const HEAD: &str = r#"# Alerts of one muster cluster, generated from nodes/src/troubles/list.rs. The nodes detect health issues;
+# these rules set each alert's delay and severity.
 groups:
   - name: muster
     rules:
@@ -24,7 +25,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          next_step: "`muster node health` says why"
+          next_step: "run `muster node health` to see the cause"
           runbook: docs/troubles.md#where-to-look
 "#;
 
