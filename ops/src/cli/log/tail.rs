@@ -1,6 +1,6 @@
 //! `muster log tail`: prints the last entries, and optionally follows the log.
 
-use super::{Gap, Line, LogArguments};
+use super::{Gap, LogArguments, PrintedEntry};
 use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::Result;
@@ -69,7 +69,7 @@ fn read(reader: &mut LogReader, mut take: impl FnMut(History) -> Result<()>) -> 
 
 fn print(global: &Global, history: History) -> Result<()> {
     match history {
-        History::Entry(entry) => global.format().print(&Line::of(&entry)?, Line::human),
+        History::Entry(entry) => global.format().print(&PrintedEntry::of(&entry)?, PrintedEntry::human),
         History::Gap { from, through } => {
             let gap = Gap::of(from, through);
             global.format().print(&gap, Gap::human)

@@ -1,6 +1,6 @@
 //! Checks the files of one directory: frames, the order of the entries, and that each can be read.
 
-use crate::cli::log::Line;
+use crate::cli::log::PrintedEntry;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use control::offline::audit::sizes_in;
@@ -155,7 +155,7 @@ fn check(history: History, last: Option<LogIndex>) -> Result<CheckedItem, Fault>
     {
         return Err(Fault { why: format!("{place}: entry {index} follows entry {last}"), place });
     }
-    match Line::of(&entry) {
+    match PrintedEntry::of(&entry) {
         Ok(line) => Ok(CheckedItem::Entry(index, line.into_unknown())),
         Err(why) => Err(Fault { why: format!("{place}: entry {index}: {why}"), place }),
     }
