@@ -1,4 +1,4 @@
-//! Activation: from a code to a session, through three gates and P-384.
+//! Tests activation from a code to a session, including the three admission checks and the P-384 operations.
 
 use crate::terminal::digests;
 use crate::world::{World, answered, limits, reason, rng, source_id};
@@ -80,7 +80,7 @@ async fn an_activation_that_was_answered_costs_no_p384_no_entry_and_no_token_of_
     assert_eq!(refused, 30 - 8, "the thief spends its own tokens");
     world.until_refused("thief", RejectionReason::RateExceeded, refused).await;
     assert_eq!(world.nodes[0].ingress.counters().p384, p384);
-    // Another node has to open it once; it answers from what apply kept.
+    // Another node must decrypt it once, and then answers from the applied state.
     for _ in 0..3 {
         let message = prepared.message.clone();
         let name = terminal.name();
@@ -124,7 +124,7 @@ async fn the_same_activation_while_it_is_under_way_is_opened_once_and_answered_t
     assert_eq!(activations(&world), 1);
 }
 
-/// Whoever owns a terminal can sign that its hardware is another as often as its bucket lets him, for ever.
+/// A terminal's owner can keep signing hardware mismatch reports indefinitely, as fast as the rate limit allows.
 #[tokio::test]
 async fn signed_reports_of_other_hardware_are_bounded_and_count_against_the_signers_record() {
     let mut world = World::new().await;
@@ -200,7 +200,7 @@ async fn a_guess_that_had_to_wait_still_counts_and_a_valid_code_works_after_the_
     }
 }
 
-/// Rule 17: what a thief of the bytes, or an agent whose answers get lost, sends again is the same guess.
+/// Rule 17: a replay by an eavesdropper, or a retry after a lost reply, counts as the same guess.
 #[tokio::test]
 async fn a_refused_activation_that_comes_again_is_one_guess() {
     let mut world = World::new().await;

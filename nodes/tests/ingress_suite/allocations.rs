@@ -1,5 +1,4 @@
-//! A heartbeat on its way through ingress, from the bus to its verdict, allocates nothing of its own: what is allocated is
-//! a burst's or a batch's.
+//! Tests that ingress allocates only per burst or per batch, never per heartbeat, from the bus to the verdict.
 
 use crate::throughput::attest;
 use crate::world::{TOO_LONG, World, limits};
@@ -17,8 +16,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 const DEVICES: usize = 128;
-/// What a heartbeat may cost on average: growth of what a burst shares, and more bursts where the machine is busy. One
-/// allocation for each would be 1.
+/// The limit on average allocations per heartbeat. It allows for growth of shared buffers, and for more bursts on a
+/// busy machine. One allocation per heartbeat would give 1.
 const OF_A_HEARTBEAT_MAX: f64 = 0.5;
 
 thread_local! {
@@ -44,7 +43,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// A bus that delivers what was made before, and counts answers: nothing of its own is allocated while it does.
+/// A bus that delivers prepared messages and counts replies, without allocating.
 #[derive(Clone)]
 struct Quiet(Arc<Inner>);
 
@@ -157,7 +156,7 @@ async fn a_heartbeat_costs_no_allocation_of_its_own() {
         messages.reverse();
         messages
     };
-    // Sessions are found, tables grow.
+    // Warm up the session lookups and tables.
     for _ in 0..4 {
         bus.allocated_by(beats(1)).await;
     }
@@ -168,7 +167,7 @@ async fn a_heartbeat_costs_no_allocation_of_its_own() {
     );
     let counters = ingress.counters();
     assert_eq!(counters.verdicts as usize, 14 * DEVICES, "{counters:?}");
-    // But for the first of each device, which tells what was not known of it.
+    // All are routine except each device's first heartbeat, which carries new information.
     assert_eq!(counters.heartbeats_routine as usize, 13 * DEVICES, "{counters:?}");
     assert!(few > 0, "the allocator must count");
     assert!(of_a_heartbeat <= OF_A_HEARTBEAT_MAX, "{of_a_heartbeat} allocations a heartbeat");

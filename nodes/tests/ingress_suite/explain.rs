@@ -1,4 +1,4 @@
-//! A porter learns which check refused a message, where an operator switched that on, and nobody does where it is off.
+//! Tests that a developer who ports the agent learns which check refused a message, only if an operator enabled that.
 
 use crate::terminal::Terminal;
 use crate::world::{World, answered, limits, reason};

@@ -1,4 +1,4 @@
-//! Whatever comes, the process lives, counts it, and goes on serving.
+//! Tests that ingress survives arbitrary input, counts it, and keeps serving.
 
 use crate::world::{LOT, World, limits};
 use events::vocabulary::Event;

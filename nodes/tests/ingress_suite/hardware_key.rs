@@ -1,4 +1,4 @@
-//! Signed requests, as a stranger or a copy would send them.
+//! Tests signed requests from an attacker or a cloned terminal.
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, reason};

@@ -73,7 +73,7 @@ async fn rule_2_the_same_bytes_while_they_are_under_way_are_answered_together_an
     assert_eq!(world.rows(), 1);
 }
 
-/// What was routine when it was admitted may not be when it is applied: then it becomes an event, whoever repeated it.
+/// A heartbeat that is routine on admission may be irregular when applied. It then becomes one event, even if repeated.
 #[tokio::test]
 async fn a_heartbeat_that_hundreds_repeat_while_it_is_under_way_becomes_one_event_and_not_hundreds() {
     let mut world = World::new().await;
@@ -91,7 +91,7 @@ async fn a_heartbeat_that_hundreds_repeat_while_it_is_under_way_becomes_one_even
     };
     let mut repeated: Vec<_> = (0..300).map(repeat).collect();
     world.admitted(0).await;
-    // Another node's word for the same sequence is committed first.
+    // Another node's event for the same sequence number is committed first.
     let other = HeartbeatObserved {
         device: terminal.id,
         epoch: live.epoch,
@@ -106,7 +106,7 @@ async fn a_heartbeat_that_hundreds_repeat_while_it_is_under_way_becomes_one_even
     world.log.hold(false);
     let told = |answer: &[u8]| live.keys.open_verdict(&RequestDigest::of(&message), answer).is_ok();
     assert!(told(&answered(&mut own).await), "the sender hears what became of it");
-    // Who repeated it was answered in the same burst; not everybody hears that he is refused.
+    // The duplicates were answered in the same burst. Not every refused sender gets a reply.
     let heard = repeated.iter_mut().filter_map(|inbox| inbox.try_recv().ok());
     assert_eq!(
         heard.filter(|answer| told(&answer.payload)).count(),
@@ -177,12 +177,12 @@ async fn late_copies_through_the_devices_own_source_are_not_charged() {
     let answer = terminal.send_heartbeat(&world, 0, &late).await;
     terminal.accept(&mut live, &late, &answer);
     terminal.beat(&world, &mut live).await;
-    // A node that was frozen goes through what its socket held.
+    // A node that was paused processes the backlog in its socket.
     for _ in 0..3 {
         let answer = terminal.send_heartbeat(&world, 0, &late).await;
         assert_eq!(reason(&answer), RejectionReason::Replayed);
     }
-    // Without end it is somebody's doing, whoever's source it is.
+    // Sustained replays count as deliberate, whichever NATS user sends them.
     for _ in 0..100 {
         terminal.send_heartbeat(&world, 0, &late).await;
     }
@@ -217,7 +217,7 @@ async fn a_source_that_is_not_authentic_without_end_is_not_listened_to_and_its_p
         *refused.entry(reason(&answered(inbox).await)).or_default() += 1;
     }
     let tried = refused.remove(&RejectionReason::NotAuthentic).unwrap();
-    // What came in one burst is judged by what was known before it.
+    // Messages in one burst are checked against the state from before the burst.
     assert!((100..1_000).contains(&tried), "{tried}");
     assert_eq!(refused, BTreeMap::from([(RejectionReason::RateExceeded, 2_000 - tried)]));
     let counters = world.nodes[0].ingress.counters();
@@ -261,7 +261,7 @@ async fn the_same_sequence_with_other_content_is_proposed_as_evidence() {
     assert!(world.nodes[0].fold.read(|fold| fold.flags().any(|flag| flag.kind == FlagKind::Clone)));
 }
 
-/// With one node it is this number; each further node may have one more under way.
+/// The limit is for one node. Each additional node may have one more event in flight.
 #[tokio::test]
 async fn a_stream_of_contradictory_heartbeats_adds_only_four_events_to_an_open_case() {
     let mut world = World::new().await;
@@ -310,7 +310,7 @@ async fn replayed_bytes_use_up_the_replaying_sources_answers_and_not_the_termina
     assert_eq!(verdict.status, HeartbeatStatus::Retried, "the terminal's answer was lost");
 }
 
-/// Not the time, which is too coarse to tell, but what is done.
+/// Compares operation counts, because timing is too coarse to show a difference.
 #[tokio::test]
 async fn rule_16_an_unknown_device_an_unknown_epoch_and_a_bad_tag_cost_the_same_operations() {
     let mut world = World::new().await;

@@ -1,4 +1,4 @@
-//! A node whose keyring lacks a key: retired, or not given to it yet. What it cannot judge is held against nobody.
+//! Tests a node that lacks a retired or not yet distributed key. It penalizes no sender for messages it cannot verify.
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{LOT, World, reason, source_id};
@@ -8,7 +8,7 @@ use events::keyring::rotation::KeyList;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use nodes::bus::subject::UpKind;
 
-/// A world whose second node lacks the key of what is wrapped so far in `list`, with a terminal that is in service.
+/// Sets up an active terminal, and a second node that lacks the key in `list` that wrapped the existing secrets.
 async fn world_lacking(list: KeyList) -> (World, Terminal, Live) {
     let mut world = World::new().await;
     world.add_twin_lacking(list).await;

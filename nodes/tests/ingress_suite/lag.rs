@@ -1,4 +1,4 @@
-//! A node that lags (protocol.md rule 9): it waits before it counts.
+//! Tests that a lagging node waits to catch up before it counts a refusal (protocol.md rule 9).
 
 use crate::world::{HEARTBEAT_MILLIS, World, answered, reason};
 use events::envelope::{Answer, HeartbeatStatus, open_activation_answer};
@@ -45,7 +45,7 @@ async fn rule_9_a_resume_of_an_epoch_that_a_node_has_not_applied_waits_for_it() 
     let mut inbox = world.send(FOLLOWER, UpKind::Resume, &terminal.source, &name, message.clone());
     until_parked(&world, 1).await;
     world.log.catch_up();
-    // Its own next batch shows the node that it caught up; a refusal of something else brings one.
+    // The node learns that it has caught up from its own next batch. An unrelated refusal triggers one.
     world.ask_node(FOLLOWER, UpKind::Heartbeat, "prober", &name, vec![1]).await;
     let mut committed = world.nodes[0].fold.applied();
     let answer = loop {
@@ -163,7 +163,7 @@ async fn rule_7_an_epoch_that_a_restore_forgot_is_called_so_and_not_silent() {
     let restored = ClusterCreated { cluster, generation: 2, heartbeat_millis: HEARTBEAT_MILLIS };
     world.commit(&[restored.into()]);
     live.seen = 1_000_000;
-    // As the session of another device: its epoch is none that the log knows of this one.
+    // Use another device's id, for which the log has no such epoch.
     let message = terminal.seal_heartbeat(&mut live);
     let mut forgotten = message.clone();
     forgotten[4..20].copy_from_slice(other.id.as_bytes());

@@ -12,7 +12,7 @@ async fn until_members(world: &World, members: usize) {
     timeout(TOO_LONG, wait).await.expect("the membership must change");
 }
 
-/// Waits until the node says so of itself.
+/// Waits until the node reports the given queue group membership.
 async fn until_told(world: &World, is_member: bool) {
     let mut joined = world.nodes[0].ingress.joined();
     timeout(TOO_LONG, joined.wait_for(|joined| *joined == is_member)).await.expect("it must say so").unwrap();

@@ -184,7 +184,7 @@ async fn terminals_are_served_over_a_real_server_and_again_after_it_restarted() 
     timeout(TOO_LONG, ingress.drain()).await.expect("draining must end");
 }
 
-/// The next messages of a place in a queue group; none once it ended.
+/// The next messages of a queue group subscription, or `None` once it has ended.
 async fn burst(place: &mut dyn nodes::bus::Subscription) -> Option<Vec<nodes::bus::Message>> {
     let mut into = Vec::new();
     let goes_on = std::future::poll_fn(|cx| place.poll_burst(cx, &mut into, 64)).await;
@@ -250,7 +250,7 @@ async fn a_node_that_cannot_commit_leaves_the_group_to_the_others() {
     nodes[0].1.send_replace(false);
     let mut joined = nodes[0].0.joined();
     timeout(TOO_LONG, joined.wait_for(|joined| !*joined)).await.expect("it must leave").unwrap();
-    // The server heard of it before what is asked from here on: only the other one answers.
+    // The server processes the unsubscribe before the following requests, so only the other node answers.
     let counts = || [0, 1].map(|node: usize| nodes[node].0.counters().tickets);
     hello(&client, &terminal).await;
     let before = counts();
@@ -292,7 +292,7 @@ async fn a_refused_login_is_logged_and_repeated_until_it_succeeds() {
     std::fs::write(server.folder.path().join("nats.conf"), CONFINED).unwrap();
     server.restart().await;
     until_health(&bus, BusHealth::Connected).await;
-    // And back: one that ran is refused as one that starts is.
+    // Switch back: a running node is refused just like a starting one.
     std::fs::write(server.folder.path().join("nats.conf"), &another).unwrap();
     server.restart().await;
     let mut health = bus.health();
@@ -324,8 +324,8 @@ fn what_a_hostile_terminal_writes(device: &str) -> Vec<Vec<u8>> {
     ]
 }
 
-/// The client library gives a connection up that brings bytes which are no text, with all that waits in it. The server
-/// passes them on, whatever it confines their sender to.
+/// The client library drops a connection, with its pending messages, when it receives invalid text. The server forwards
+/// such bytes regardless of the sender's permissions.
 #[tokio::test]
 async fn nothing_that_a_terminal_writes_costs_a_node_its_connection_and_all_is_charged_to_its_source() {
     let Some(server) = Server::start_with(CONFINED).await else { return };

@@ -1,4 +1,4 @@
-//! What one source does costs itself, and nobody of its name elsewhere.
+//! Tests that abuse by a NATS user affects only that user, not one with the same name in another region.
 
 use crate::world::{World, answered, limits, reason};
 use events::envelope::Refusal;

@@ -1,4 +1,4 @@
-//! The case for a terminal's screen, as verdicts carry it.
+//! Tests the case notices that verdicts carry for display on a terminal's screen.
 
 use crate::terminal::{Live, Terminal};
 use crate::update::roll_out_version;
@@ -22,7 +22,7 @@ const RESTARTS: &str = "[scenario.restarts]\nstatus = \"stable\"\nsays = \"{devi
 const LADDER: &str =
     "[policy.simulator]\nwhen = { flag = \"simulator\" }\nladder = [{ suspend_license = \"6h\" }]\n";
 
-/// A terminal that stands well and whose license automation suspended.
+/// A terminal in good standing whose license was suspended by automation.
 async fn suspended(world: &mut World) -> (Terminal, Live) {
     suspended_with(world, 0).await
 }

@@ -1,4 +1,5 @@
-//! Bad input on every subject: a coded answer, a count, a summary, and legitimate terminals that go on unharmed.
+//! Tests that bad input on every subject gets an error code, is counted and summarized, and does not affect legitimate
+//! terminals.
 
 use crate::world::{World, reason, source_id};
 use events::envelope::{Refusal, TamperReport};

@@ -1,4 +1,4 @@
-//! The ratchet, as it looks from the bus.
+//! Tests session resumption and the key ratchet through the bus.
 
 use crate::world::{World, answered, reason};
 use events::envelope::Answer;

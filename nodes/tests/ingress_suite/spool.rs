@@ -1,4 +1,4 @@
-//! What terminals bring from their spools: one event for many bodies, never a row, and no more than a spool holds.
+//! Tests spooled heartbeats: many bodies are logged as one event, never as rows, up to the capacity of a spool.
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{HEARTBEAT_MILLIS, World, reason};
@@ -9,7 +9,7 @@ use events::vocabulary::Event;
 use events::vocabulary::heartbeat::SpooledBody;
 use events::vocabulary::rejection::RejectionReason;
 
-/// As many as one heartbeat brings, of numbers that no other heartbeat of these tests has.
+/// As many spooled bodies as one heartbeat carries, with numbers that are unique in these tests.
 fn part(at: u32) -> Vec<SpooledBody> {
     let body = |number| SpooledBody {
         boot_count: 1,
@@ -80,7 +80,7 @@ async fn a_terminal_catches_up_with_one_spool_at_once_and_then_at_twice_its_rate
     assert_eq!(world.log.entries().len(), entries, "counted, and not logged");
     assert_eq!(spooled(&world, &terminal), SPOOL_BODIES_MAX as u64);
 
-    // How it is now may be told all the same.
+    // A current heartbeat is still accepted.
     assert_eq!(terminal.beat(&world, &mut live).await.status, HeartbeatStatus::Committed);
 
     world.clock.advance(u64::from(HEARTBEAT_MILLIS) / 2 * SPOOLED_BODIES_MAX as u64);

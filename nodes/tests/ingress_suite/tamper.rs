@@ -1,4 +1,4 @@
-//! Reports under a lot's key: weak, bounded, held against nobody named.
+//! Tests tamper reports under a lot key. They are weak evidence, rate-limited, and not counted against a named device.
 
 use crate::world::{LOT, World, reason};
 use events::envelope::TamperReport;

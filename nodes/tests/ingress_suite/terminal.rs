@@ -1,4 +1,4 @@
-//! A terminal as the agent would be: it holds its seed and speaks real envelopes.
+//! A test terminal that, like the agent, holds its seed and sends real envelopes.
 
 use crate::world::{LOT, START, STATION, World, rng};
 use events::envelope::heartbeat::{HeartbeatHead, RequestDigest};
@@ -256,7 +256,7 @@ impl Terminal {
         self.accept(live, &message, &answer)
     }
 
-    /// Opens the verdict and takes over what it says.
+    /// Decrypts the verdict and updates the session from it.
     pub(crate) fn accept(&self, live: &mut Live, message: &[u8], answer: &[u8]) -> VerdictBody {
         let verdict = live.keys.open_verdict(&RequestDigest::of(message), answer).expect("a verdict");
         live.seen = live.seen.max(verdict.index);

@@ -1,4 +1,4 @@
-//! How many heartbeats one node's ingress takes to the log and back. Small in every run; large on demand:
+//! Measures the heartbeat throughput of one node's ingress. The default run is small. For a large one:
 //! `MUSTER_BENCH_DEVICES=20000 MUSTER_BENCH_BEATS=20 cargo nextest run -p nodes throughput --no-capture`.
 
 use crate::terminal::{Live, Terminal};

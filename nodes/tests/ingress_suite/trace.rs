@@ -40,7 +40,7 @@ async fn a_heartbeat_is_traced_from_its_sender_to_its_verdict() {
     let traced = Message { trace: Some(SENT.into()), ..Message::new(subject, inbox, message) };
     world.nodes[0].bus.send(traced);
     answered(&mut answers).await;
-    // The message's own span ends when the last that knows it is dropped, just after the answer left.
+    // The message's span ends when its last reference is dropped, just after the reply is sent.
     world.admitted(0).await;
 
     let trace = TraceId::from_hex("4bf92f3577b34da6a3ce929d0e0e4736").unwrap();

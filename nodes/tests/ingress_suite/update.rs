@@ -55,7 +55,7 @@ async fn a_device_and_a_terminal_without_a_key_get_the_signed_offer_of_their_lot
     assert!(asked(&world, &LOT.to_string(), UpdateRequest::of_record(record, LOT, 1)).await.is_empty());
     let offer = roll_out(&mut world);
     let before = world.events().len();
-    // Nothing hangs on whether the device is known: an offer is public.
+    // The device need not be known, because offers are public.
     assert_eq!(asked(&world, &device.to_string(), UpdateRequest::of_device(device, LOT, 1)).await, offer);
     assert_eq!(asked(&world, &LOT.to_string(), UpdateRequest::of_record(record, LOT, 1)).await, offer);
     assert!(asked(&world, &device.to_string(), UpdateRequest::of_device(device, LOT, 2)).await.is_empty());
@@ -75,7 +75,7 @@ async fn an_update_request_in_the_name_of_another_device_is_refused() {
     }
 }
 
-/// More than a source gets for devices that nobody knows.
+/// More than a NATS user's request limit for unknown devices.
 const TERMINALS: u32 = 300;
 const FLOOD: u32 = 400;
 
@@ -84,7 +84,7 @@ async fn the_terminals_of_one_gateway_all_get_the_offer_at_once_and_the_gateway_
     let mut world = World::new().await;
     let terminals: Vec<_> = (0..TERMINALS).map(|_| world.burn()).collect();
     let offer = roll_out(&mut world);
-    // For the offer, and before it is installed.
+    // One request fetches the offer, and another checks it before installation.
     for _ in 0..2 {
         let send = |terminal: &Terminal| {
             let request = UpdateRequest::of_device(terminal.id, LOT, 1).encode();
@@ -95,7 +95,7 @@ async fn the_terminals_of_one_gateway_all_get_the_offer_at_once_and_the_gateway_
             assert_eq!(UpdateAnswer::parse(&answered(inbox).await).unwrap().offer, offer);
         }
     }
-    // A flood of the same gateway in the names of devices that nobody knows is bounded, and ends none of this.
+    // A flood for unknown devices from the same gateway is rate-limited, and does not block known devices.
     let mut refused = 0;
     for number in 0..FLOOD {
         let mut id = [0xee; 16];

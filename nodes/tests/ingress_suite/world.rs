@@ -1,4 +1,4 @@
-//! A cluster of one log, its nodes' ingress on buses in memory, and a factory that burned some terminals.
+//! Test fixture: one shared log, each node's ingress on an in-memory bus, and a factory that provisions terminals.
 
 use crate::terminal::Terminal;
 use bytes::Bytes;
@@ -38,7 +38,7 @@ pub(crate) const HEARTBEAT_MILLIS: u32 = 1_000;
 pub(crate) const LOT: LotId = LotId::from_bytes([1, 2, 3, 4]);
 pub(crate) const STATION: StationId = StationId::from_bytes([9, 9, 9, 9]);
 
-/// Where all sources are that no test puts elsewhere.
+/// The default region of NATS users.
 const REGION: &str = "eu";
 
 pub(crate) fn rng() -> EntropyRng<'static> {
@@ -114,13 +114,13 @@ impl World {
         world
     }
 
-    /// A second node that shares the first one's fold, and so is never behind.
+    /// Adds a second node that shares the first one's projector, and so never lags.
     pub(crate) async fn add_twin(&mut self) {
         let fold = self.nodes[0].fold.clone();
         self.add_node(fold, limits()).await;
     }
 
-    /// As above, under a keyring whose present key of `list` came after all that is wrapped here.
+    /// Like `add_twin`, but the node's current key in `list` is newer than all secrets wrapped so far.
     pub(crate) async fn add_twin_lacking(&mut self, list: KeyList) {
         let mut other = Keyring::from_json(&self.keyring.to_json()).unwrap();
         let (keys, _) = other.key_numbers(list);
@@ -198,7 +198,7 @@ impl World {
         ]);
     }
 
-    /// Commits events beside ingress, as the factory's and the operators' ways do; all of them must be applied.
+    /// Commits events without ingress, as the factory and operator APIs do. All of them must be applied.
     pub(crate) fn commit(&mut self, events: &[Event]) -> Vec<Outcome> {
         self.batches += 1;
         let mut batch = Batch::new(BatchId { node: 99, boot: 1, counter: self.batches });
@@ -210,7 +210,7 @@ impl World {
         outcomes.events
     }
 
-    /// A terminal that was burned and imported.
+    /// Provisions and imports a terminal.
     pub(crate) fn burn(&mut self) -> Terminal {
         self.units += 1;
         let terminal = Terminal::burn(self.units);
@@ -219,7 +219,7 @@ impl World {
         terminal
     }
 
-    /// A terminal that was burned, and whose manifest is not imported.
+    /// Provisions a terminal without importing its manifest.
     pub(crate) fn burn_unknown(&mut self) -> Terminal {
         self.units += 1;
         Terminal::burn(self.units)
@@ -298,7 +298,7 @@ impl World {
         self.ask_node(node, UpKind::Hello, "barrier", &nobody.to_string(), hello).await;
     }
 
-    /// Waits until the projector of a node says so.
+    /// Waits until a node's projector satisfies the predicate.
     pub(crate) async fn until(&self, node: usize, says: impl Fn(&Projector) -> bool) {
         let fold = &self.nodes[node].fold;
         let mut applied = fold.applied();
@@ -310,7 +310,7 @@ impl World {
         timeout(TOO_LONG, wait).await.expect("the fold must come to say so");
     }
 
-    /// Waits until a node's counters say so.
+    /// Waits until a node's counters satisfy the predicate.
     pub(crate) async fn until_counted(&self, node: usize, says: impl Fn(&IngressCounters) -> bool) {
         let wait = async {
             while !says(&self.nodes[node].ingress.counters()) {
@@ -352,7 +352,7 @@ impl World {
     }
 }
 
-/// A source as the log calls it.
+/// The id of a NATS user in the log.
 pub(crate) fn source_id(name: &str) -> SourceId {
     format!("{REGION}.{name}").parse().unwrap()
 }

@@ -1,4 +1,4 @@
-//! Who may do what: tokens by their digests, certificates by their names.
+//! Tests API authorization. Tokens are identified by digest, and certificates by name.
 
 use crate::support::CLUSTER;
 use crate::support::authority::Authority;
@@ -22,7 +22,7 @@ async fn each_role_may_do_its_own_work_and_a_refusal_names_the_role_that_may() {
         assert_eq!(get("/v1/devices").await.unwrap().status().is_success(), reads, "{role}");
         assert_eq!(get("/v1/lots").await.unwrap().status(), StatusCode::OK, "{role}");
         let post = |path: &str| served.http.post(url(path)).bearer_auth(&token).json(&json!({})).send();
-        // Who may is told what is malformed; who may not is told nothing of it.
+        // Only authorized callers see validation errors.
         let refused_for_role = async |path: &str| {
             let response = post(path).await.unwrap();
             let refusal: Refusal = response.json().await.unwrap();

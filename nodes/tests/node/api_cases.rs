@@ -1,4 +1,4 @@
-//! Policies and cases over the API, with a leader that orders what they want.
+//! Tests policies and cases over the API, with a leader that issues the commands that they require.
 
 use crate::support::device::Device;
 use crate::support::in_time;
@@ -19,7 +19,7 @@ fn policies(ladder: &str) -> Value {
     json!({ "text": text, "by": "kim", "reason": "a test" })
 }
 
-/// Adopts a ladder and has a device convicted of being cloned; returns it.
+/// Adopts escalation steps, and returns a device that was flagged as cloned.
 async fn convicted(served: &Served, ladder: &str) -> DeviceId {
     let adopted: Done = served.done("/v1/policies", &policies(ladder)).await;
     assert!(!adopted.duplicate);

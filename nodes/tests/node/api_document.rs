@@ -1,4 +1,4 @@
-//! The OpenAPI document tells the truth: every real answer is one that it describes, and every path of it is served.
+//! Tests that real responses match the OpenAPI document, and that every documented path is served.
 
 use crate::support::device::Device;
 use crate::support::factory::Factory;
@@ -26,7 +26,7 @@ fn schema(document: &Value, path: &str, method: &str, status: u16) -> Value {
     whole
 }
 
-/// Asks, and holds the answer against its schema.
+/// Sends a request and validates the response against its schema.
 async fn check(
     served: &Served,
     document: &Value,
@@ -179,7 +179,7 @@ async fn every_path_of_the_document_is_served_with_its_method_and_no_other() {
         let url = format!("{}{}", served.url, path.replace("{id}", "nobody"));
         for method in [Method::GET, Method::POST, Method::DELETE] {
             let described = methods.get(method.as_str().to_lowercase()).is_some();
-            // A stranger is sent away before a handler does anything, and after the path was found.
+            // Unauthenticated callers are rejected after routing, but before the handler runs.
             let asked =
                 served.http.request(method.clone(), &url).bearer_auth(TOKEN).header("content-length", "0");
             let status = asked.send().await.unwrap().status().as_u16();

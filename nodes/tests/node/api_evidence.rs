@@ -1,4 +1,4 @@
-//! The log as evidence over the API: checkpoints on demand, and proofs that hold with the public key alone.
+//! Tests log evidence over the API: checkpoints on demand, and proofs that verify with only the public key.
 
 use crate::support::members::lot_created;
 use crate::support::served::{Served, TOKEN, served};

@@ -1,4 +1,4 @@
-//! What the factory and the sales desk tell over the API: as it should be, again, contradicting, and as nonsense.
+//! Tests the factory and sales APIs with valid, repeated, conflicting and malformed requests.
 
 use crate::support::factory::Factory;
 use crate::support::served::served;
@@ -92,7 +92,7 @@ async fn a_station_is_registered_for_a_lot_that_is_known_and_what_it_signs_after
     assert!(is_declined(&served.refused("/v1/manifests", &manifest).await));
 }
 
-/// They take no key: what was there before is seen by what it is.
+/// These requests need no idempotency key, because duplicates are detected by content.
 #[tokio::test(flavor = "multi_thread")]
 async fn codes_and_manifests_that_come_again_change_nothing() {
     let served = served().await;
@@ -114,7 +114,7 @@ async fn codes_and_manifests_that_come_again_change_nothing() {
     assert!(is_declined(&served.refused("/v1/codes", &other).await), "one batch, one offer");
 }
 
-/// The projector takes plans of which no license token can be made; whoever activated with such a code had a license in vain.
+/// The projector accepts plans for which no license token can be issued. Their codes would give unusable licenses.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_is_sold_only_if_its_license_token_can_be_made() {
     let served = served().await;

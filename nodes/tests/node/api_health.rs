@@ -1,4 +1,4 @@
-//! Health tells the truth, and metrics tell it in numbers.
+//! Tests that health endpoints and metrics reflect the node's state.
 
 use crate::support::authority::Authority;
 use crate::support::device::Device;
@@ -50,7 +50,7 @@ async fn a_node_that_is_not_in_the_queue_group_is_not_ready_although_it_serves_o
     assert_eq!(api.status(), StatusCode::OK);
     let metrics = served.http.get(format!("{}/metrics", served.url)).bearer_auth(TOKEN).send().await.unwrap();
     assert!(metrics.text().await.unwrap().contains("\nmuster_ingress_joined 0\n"));
-    // Without NATS it cannot join: that says it all.
+    // Without NATS it cannot join the queue group, so only the root cause is reported.
     served.bus.send_replace(BusHealth::Disconnected);
     let judged = ready(&served).await;
     assert_eq!(judged.why_not.iter().map(|why| why.code).collect::<Vec<_>>(), [NotReadyCode::NoBus]);
@@ -114,7 +114,7 @@ async fn a_node_that_is_behind_its_leader_reports_by_how_much() {
     assert_eq!(ready(&served).await.why_not, []);
 }
 
-/// A repair may take hours: whoever ends what does not live must not end it.
+/// A repair may take hours, and a liveness probe must not kill the node meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn before_its_log_is_open_a_node_is_live_and_not_ready() {
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -196,7 +196,7 @@ async fn metrics_are_open_metrics_text_with_every_name_documented_and_no_device_
     }
 }
 
-/// Whoever looks at something that raft tells, and looks again before the first look ended, waits for raft, which waits for them.
+/// Guards against a deadlock: a nested borrow of Raft's metrics waits for Raft, which waits for the outer borrow.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_that_is_scraped_without_a_rest_goes_on_committing() {
     let served = served().await;

@@ -1,4 +1,4 @@
-//! The API as somebody's back office meets it: kept connections, many requests at once, retries, look-ups.
+//! Tests the API as a back-office system uses it: keep-alive connections, concurrent requests, retries and lookups.
 
 use crate::support::device::Device;
 use crate::support::members::lot_created;
@@ -54,7 +54,7 @@ impl Kept {
             body.len()
         );
         self.0.write_all(head.as_bytes()).await.unwrap();
-        // A node that refuses the head need not take the whole body.
+        // A node that rejects the headers may not read the whole body.
         let _ = self.0.write_all(body).await;
         let (mut status, mut closes, mut length) = (0, false, 0);
         loop {

@@ -1,4 +1,4 @@
-//! Bulk changes through the API: dry runs, the number, the second approver, and programs that go on as they are.
+//! Tests bulk changes over the API: dry runs, the device count, second approvers, and programs that work unchanged.
 
 use crate::support::device::burned;
 use crate::support::in_time;

@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 async fn promise_a_body(url: String, authority: String) -> String {
     loop {
         let answer = promise_once(&url, &authority).await;
-        // Somebody else had the place just then.
+        // Another request held the concurrency slot.
         if !answer.starts_with("HTTP/1.1 429") {
             return answer;
         }
@@ -44,7 +44,7 @@ async fn promise_once(url: &str, authority: &str) -> String {
     );
     stream.write_all(head.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
-    // The node may end the connection without the word that TLS asks for.
+    // The node may close the connection without a TLS `close_notify`.
     let _ = stream.read_to_end(&mut answer).await;
     String::from_utf8(answer).unwrap()
 }
@@ -57,7 +57,7 @@ async fn a_client_that_never_ends_its_body_is_timed_out_and_commits_go_on_meanwh
     })
     .await;
     let slow = tokio::spawn(promise_a_body(served.url.clone(), served.authority.certificate().to_owned()));
-    // The only place is taken by the slow one, sooner or later.
+    // The slow client eventually takes the only concurrency slot.
     let busy = in_time("the place to be taken", async {
         loop {
             let ask = served.http.get(format!("{}/v1/status", served.url)).bearer_auth(TOKEN);
@@ -89,7 +89,7 @@ async fn one_token_with_too_many_requests_is_refused_with_advice_and_others_are_
         let ask = served.http.get(format!("{}/v1/status", served.url)).bearer_auth(token);
         ask.send().await.unwrap()
     };
-    // Its two places of eight are taken by the slow ones, sooner or later.
+    // The slow clients eventually take this caller's two of the eight concurrency slots.
     let refused = in_time("the share to be taken", async {
         loop {
             let response = ask(TOKEN).await;
@@ -144,7 +144,8 @@ async fn changes_that_wait_for_the_log_do_not_use_up_their_callers_share_of_requ
 async fn clients_that_connect_and_send_nothing_do_not_block_others() {
     let served = served_with(|api| api.limits.connections = 16).await;
     let address = served.url.strip_prefix("https://").unwrap().replace("localhost", "127.0.0.1");
-    // One address has half of the places. The node takes connections in any order, so each waits for the one that it replaces.
+    // One address may use half of the connection slots. The node accepts in any order, so each new connection waits for
+    // the one that it replaces to close.
     let mut strangers = Vec::new();
     in_time("192 of 200 connections to be closed", async {
         for _ in 0..200 {

@@ -1,4 +1,4 @@
-//! One order for many devices over the API.
+//! Tests sending one command to many devices over the API.
 
 use crate::support::device::burned;
 use crate::support::members::lot_created;

@@ -1,4 +1,4 @@
-//! Pages and conditions.
+//! Tests pagination and filters.
 
 use crate::snapshot::propose_lots;
 use crate::support::factory::Factory;

@@ -1,4 +1,4 @@
-//! People: who may name one, what their jobs allow, who did what, and revoked logins.
+//! Tests personal identities: who may act for a person, role permissions, the audit log, and revoked logins.
 
 use crate::support::device::{Device, burned};
 use crate::support::in_time;

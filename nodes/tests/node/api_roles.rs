@@ -1,11 +1,11 @@
-//! Every operation of the document, asked by each role and by nobody.
+//! Calls every OpenAPI operation with each role, and without credentials.
 
 use crate::support::served::{TOKEN, served, token_of, token_of_job};
 use nodes::config::{AccessRole, Job, Right};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
-/// What `Right::Sales` opens.
+/// The operations that `Right::Sales` permits.
 const FOR_SHOPS: [(&str, &str); 11] = [
     ("get", "/v1/licenses"),
     ("get", "/v1/licenses/{id}"),
@@ -167,7 +167,7 @@ async fn every_operation_of_the_document_is_refused_to_every_role_without_its_ri
             Some(token) => request.bearer_auth(token),
             None => request,
         };
-        // A watcher's answer has no end: its head is enough.
+        // A stream never ends, so read only the status.
         request.send().await.unwrap().status()
     };
     let mut asked = 0;
@@ -216,7 +216,7 @@ async fn only_the_console_records_accounts() {
     }
 }
 
-/// A head that is listed and not looked at would let somebody believe in it.
+/// A header that is documented but ignored would mislead clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_as_it_is() {
     const REPEATED_AS_IT_IS: [&str; 9] = [

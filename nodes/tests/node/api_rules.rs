@@ -1,4 +1,4 @@
-//! Scenarios and policies over the API: what is refused, what an adoption would change, and how often findings were right.
+//! Tests detection rules and policies over the API: validation, adoption previews, and false positive statistics.
 
 use crate::support::device::Device;
 use crate::support::served::{Served, served, served_with};

@@ -19,7 +19,7 @@ async fn at_level_11(served: Served) -> Served {
     served
 }
 
-/// A device that was heard, and the id of its license, whose reference is `order 1`.
+/// A device that has sent a heartbeat, and the id of its license, whose reference is `order 1`.
 pub(crate) async fn customer(served: &Served) -> (DeviceId, String) {
     let device = Device::for_a_year();
     served.members.core(1).proposer().propose_events(&device.life_of_a_clone()[..6]).await.unwrap();

@@ -1,4 +1,4 @@
-//! A device's story over the API: what the node remembers at once, and every line where its log is read for it.
+//! Tests device history over the API: the part kept in memory, and the full history read from the log.
 
 use crate::support::device::Device;
 use crate::support::served::{Served, TOKEN, served, served_with};
@@ -13,7 +13,7 @@ use nodes::api::shapes::{Refusal, RefusalCode, Story};
 /// More than a state keeps of one device.
 const ORDERS: usize = 100;
 
-/// A device that people wanted to be looked at again and again, so many times in one entry of the log.
+/// A device with many notify commands from operators, `at_once` per log entry.
 async fn looked_at_often(served: &Served, at_once: usize) -> DeviceId {
     let device = Device::new();
     let notify = |time: usize| -> Event {

@@ -1,4 +1,4 @@
-//! What the projector wants, the leader orders, unless the members' states differ.
+//! Tests that the leader issues the commands that the projector requests, unless the members' states diverge.
 
 use crate::support::device::Device;
 use crate::support::in_time;
@@ -46,7 +46,7 @@ async fn a_proven_clone_is_restricted_by_an_order_of_the_leader() {
     }
 }
 
-/// A member whose state says something else at every fixed index.
+/// A member that reports a divergent state digest at every comparison index.
 pub(crate) struct Strayed(pub Arc<dyn PeerService>);
 
 impl PeerService for Strayed {
@@ -77,7 +77,7 @@ async fn once_the_members_states_differ_automation_orders_nothing_and_says_why()
     assert_eq!(peer, strayed);
 
     let evidence = propose(&members, &Device::new()).await;
-    // Ticks go on after the evidence, and each of them would have ordered what is wanted.
+    // Ticks continue after the evidence, and each would have issued the pending commands.
     in_time("two ticks", applied.wait_for(|index| *index >= evidence + 2)).await.unwrap();
     let (wanted, ordered) = members
         .core(leader)

@@ -1,4 +1,4 @@
-//! Checkpoints that the cluster makes itself: signed by whoever knows the log, compared by everybody.
+//! Tests the cluster's checkpoints: any member that knows the log can sign one, and all members verify it.
 
 use crate::support::members::{Members, lot_created, timers};
 use crate::support::{PATIENCE, in_time};
@@ -73,7 +73,7 @@ async fn every_member_compares_its_own_root_with_a_checkpoint_that_any_of_them_s
     assert!(members.all().all(|(_, core)| core.automation().is_running()));
 }
 
-/// What it signed would be committed once it is back, and lie far behind by then.
+/// Its checkpoint would be committed only after it returns, and would be stale by then.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_does_not_serve_signs_nothing() {
     let members = Members::start(3).await;

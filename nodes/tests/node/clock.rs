@@ -1,4 +1,4 @@
-//! protocol.md rule 10: whose clock is off neither leads nor stamps.
+//! Tests that a member with a skewed clock neither leads nor timestamps entries (protocol.md rule 10).
 
 use crate::support::members::{Members, lot_created};
 use crate::support::{PATIENCE, in_time};
@@ -29,7 +29,7 @@ async fn rule_10_a_leader_whose_clock_jumps_transfers_the_leadership_and_stamps_
     assert!(stamp.millis_since(before) < 60_000, "no stamp of the year after got in: {stamp}");
 }
 
-/// Sets a member's clock a year ahead and waits until the leader heard the member say so.
+/// Sets a member's clock a year ahead, and waits until the leader receives its report of the skew.
 async fn set_off(members: &Members, leader: NodeId, node: NodeId) {
     members.clocks[&node].set_ahead(365 * 86_400_000);
     let mut reports = members.core(leader).reports();

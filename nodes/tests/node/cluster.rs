@@ -1,4 +1,4 @@
-//! Stories of a cluster that commits.
+//! Tests committing entries in a cluster.
 
 use crate::support::in_time;
 use crate::support::members::{Members, lot, lot_created};

@@ -178,7 +178,7 @@ fn reference() -> Vec<(&'static str, &'static str)> {
     .collect()
 }
 
-/// The fields that the code knows of a table, from what it says of an unknown one.
+/// The valid fields of a table, taken from the error message for an unknown field.
 fn fields_of(table: &str) -> Vec<String> {
     let header = match table {
         "" => return fields_in(&format!("colour = 1\n{GOOD}"), ""),
@@ -413,7 +413,7 @@ fn what_is_no_nats_server_is_refused_with_its_line_and_without_its_password() {
     }
 }
 
-/// A queue is bounded by what one batch takes: a greater number would do nothing, and say nothing of it.
+/// The batch size bounds the queue, so a larger value would be silently ignored.
 #[test]
 fn a_queue_that_no_batch_could_take_is_refused() {
     let text = format!("{GOOD}\n[limits]\nqueue_messages = 16385\n");

@@ -1,4 +1,4 @@
-//! Peers that give other entries than were committed, of the same index and term.
+//! Tests peers that serve forged entries with the index and term of committed ones.
 
 use crate::checkpoints::sign;
 use crate::snapshot::{propose_lots, snapshot_and_purge};
@@ -13,7 +13,7 @@ use nodes::storage::view::LogEntry;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A member that alters what it gives of history, and is honest else.
+/// A member that serves altered history, but otherwise behaves correctly.
 pub(crate) struct Liar(pub(crate) Arc<dyn PeerService>);
 
 impl PeerService for Liar {
@@ -29,7 +29,7 @@ impl PeerService for Liar {
     }
 }
 
-/// The same entry, but that it is of lots of another name.
+/// The same entry with its lots renamed.
 pub(crate) fn altered(entry: CommittedEntry) -> CommittedEntry {
     let CommittedBody::Batch(bytes) = &entry.body else { return entry };
     let mut bytes = bytes.to_vec();
@@ -39,7 +39,7 @@ pub(crate) fn altered(entry: CommittedEntry) -> CommittedEntry {
     CommittedEntry { body: CommittedBody::Batch(bytes.into()), ..entry }
 }
 
-/// Three members, one of which missed what only a snapshot brought it; its history is fetched from others, of whom some lie.
+/// Three members. One caught up by snapshot and backfills its history from the others, some of which forge entries.
 struct Fetched {
     members: Members,
     node: NodeId,

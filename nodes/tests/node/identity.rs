@@ -1,4 +1,4 @@
-//! Who may speak on the peers' wire: real sockets, real TLS.
+//! Tests peer authentication with real sockets and TLS.
 
 use crate::support::authority::Authority;
 use crate::support::members::roster;
@@ -70,7 +70,7 @@ impl Listening {
         self.dir.path()
     }
 
-    /// A caller with a certificate of `issuer` for one name, who says to be (`cluster`, `node`).
+    /// A caller with a certificate from `issuer` for one name, which claims to be (`cluster`, `node`).
     fn caller(
         &self,
         issuer: &Authority,
@@ -118,7 +118,7 @@ async fn a_certificate_of_another_authority_is_refused_in_the_handshake() {
     let node_1 = node_1().await;
     let caller = node_1.caller(&Authority::new(), (CLUSTER, 2), (CLUSTER, 2));
     node_1.is_refused(&caller, &node_1.at).await;
-    // The caller may hear of it before the node has counted it.
+    // The caller may see the refusal before the node has counted it.
     in_time("the count", async {
         while count(&node_1.counters.handshakes_refused) == 0 {
             tokio::task::yield_now().await;
@@ -190,7 +190,7 @@ async fn hundreds_of_half_open_connections_from_a_members_own_address_do_not_kee
     assert!(began.elapsed() < Duration::from_secs(2), "it waited {:?}", began.elapsed());
     assert!(count(&node_1.counters.handshakes_pushed_out) >= 300, "they were bounded, not served in turn");
 
-    // And a member that is through stays, whatever comes after it.
+    // An authenticated member stays connected, however many connections follow.
     for _ in 0..400 {
         half_open.push(tokio::net::TcpStream::connect(&node_1.at.address).await.unwrap());
     }

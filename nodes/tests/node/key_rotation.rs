@@ -165,7 +165,7 @@ async fn a_stolen_disk_is_unreadable_without_the_keyring() {
     let made = members.core(leader).raft().wait(Some(crate::support::PATIENCE));
     made.metrics(|metrics| metrics.snapshot.is_some(), "a snapshot").await.unwrap();
 
-    // Who it is, what it is called, where it was heard, what it sent: as bytes and as text.
+    // The device's identity, name, origin and sent data, as bytes and as text.
     let markers: Vec<Vec<u8>> = vec![
         device.id().as_bytes().to_vec(),
         device.id().to_string().into_bytes(),

@@ -1,4 +1,4 @@
-//! Snapshots that an older version left: its rules were others, so the state is folded again.
+//! Tests that the log is replayed when a snapshot comes from an older version with different rules.
 
 use crate::snapshot::{propose_lots, snapshot_and_purge, snapshot_and_purge_after};
 use crate::support::members::{Members, timers};
@@ -32,7 +32,7 @@ async fn refuse_codes(members: &Members, through: NodeId) {
     members.core(through).proposer().propose_events(&[refused.into()]).await.unwrap();
 }
 
-/// What a member's own log holds, folded up to an index.
+/// Replays a member's own log up to an index.
 fn folded(members: &Members, node: NodeId, mut fold: Projector, through: LogIndex) -> Projector {
     let keys = members.keyring().segment_keys().unwrap();
     let reader = LogReader::open(Arc::new(OsDisk), members.data(node).join("log"), keys).unwrap();
@@ -117,7 +117,7 @@ async fn a_member_whose_own_history_is_not_whole_folds_again_what_its_peers_hold
     in_time("a gap", missing.wait_for(|missing| *missing > 0)).await.unwrap();
     members.kill(lagging).await;
     go_back_to_level_5(&members, lagging, leader);
-    // What it fetched of what the snapshot left out.
+    // Delete the backfilled history that the snapshot skipped.
     std::fs::remove_dir_all(members.data(lagging).join("backfill")).unwrap();
 
     members.board.cut_off(lagging);

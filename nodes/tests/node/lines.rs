@@ -1,4 +1,4 @@
-//! Many calls on one line between members: real sockets, real TLS.
+//! Tests concurrent calls on one peer connection, with real sockets and TLS.
 
 use crate::support::authority::Authority;
 use crate::support::members::roster;
@@ -102,7 +102,7 @@ async fn a_slow_answer_holds_up_no_other_on_its_line() {
     let (pair, (listener, at)) = (Pair::new(), listener().await);
     let service = Patient::new();
     let _server = pair.serve(listener, service.clone());
-    // Both of the same lane: neither is answered before both were heard.
+    // Both calls use the same lane, and neither is answered until both have arrived.
     let (caller, to) = (pair.caller.clone(), at.clone());
     let first =
         tokio::spawn(async move { caller.call(&to, PeerRequest::LogRange { from: 1 }, WITHIN).await });
@@ -127,7 +127,7 @@ async fn clients_of_a_node_that_stops_are_notified_and_reconnect_when_it_is_back
     let server = pair.serve(listener, service.clone());
     let (caller, to) = (pair.caller.clone(), at.clone());
     let waiting = tokio::spawn(async move {
-        // More than the test has: an answer by time would be a failure.
+        // Longer than the test's deadline, so the test cannot pass through this timeout.
         caller.call(&to, PeerRequest::LogRange { from: 1 }, Duration::from_secs(3600)).await
     });
     service.holds_another().await;
@@ -145,7 +145,7 @@ async fn clients_of_a_node_that_stops_are_notified_and_reconnect_when_it_is_back
 async fn a_line_goes_on_being_opened_when_the_call_that_wanted_it_has_no_time_left() {
     let (pair, (listener, real)) = (Pair::new(), listener().await);
     let _server = pair.serve(listener, Patient::new());
-    // On the way, connections are held until they are let through.
+    // A proxy holds connections until the test releases them.
     let way = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = PeerAddress { node: 1, address: way.local_addr().unwrap().to_string() };
     let (came, through) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));

@@ -1,5 +1,5 @@
-//! Three members on three disks that forget: the power of all goes at once, at any step, and then one disk is damaged as
-//! well. What was acknowledged is there, at every member, after it.
+//! Cuts the power of three members at once, at any step, losing unsynced data, and then also damages one disk. Every
+//! member must still have all acknowledged writes.
 //!
 //! `MUSTER_TEST_CASES=200 cargo nextest run -p nodes --test node majority` tries more worlds.
 
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// The power of all members goes; what each disk had not synced is gone, kept, or both in part.
+    /// Cuts the power of all members. Each disk loses all, none or part of its unsynced data.
     fn cut_power(&mut self, left: impl Fn(NodeId) -> Left) {
         self.planned_cuts.clear();
         for node in 1..=3 {
@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// Starts all members; whoever must, repairs its log first. False for a disk that ended its node's life.
+    /// Starts all members, repairing logs first where needed. Returns an error if a disk keeps its node from starting.
     async fn start_again(&mut self) -> Result<(), NodeError> {
         let mut patients = Vec::new();
         for node in 1..=3 {
@@ -137,8 +137,8 @@ impl World {
         self.acknowledged.iter().copied().filter(lacks).collect()
     }
 
-    /// Damages what one member's disk was known to hold: in a file that another follows, or below what a later frame knew
-    /// durable. (Of the end of the last file nobody can tell: see storage/damage.rs.)
+    /// Damages data that is known to be durable on one member: in a segment before the last, or below a later frame's
+    /// durable offset. (Damage at the end of the last segment is undetectable: see storage/damage.rs.)
     fn damage(&mut self, node: NodeId, chance: &mut Chance) -> String {
         let (disk, log) = (&self.disks[&node], self.members.data(node).join("log"));
         let is_segment = |path: &PathBuf| {
@@ -176,7 +176,7 @@ impl World {
     }
 }
 
-/// Up to where a frame of this segment knew it durable.
+/// The highest durable offset that a frame of this segment records.
 fn known_durable(bytes: &[u8]) -> usize {
     let Ok(header) = SealedHeader::parse(bytes) else { return 0 };
     let (identity, mut at, mut known) = (header.claims().identity, HEADER_BYTES as u32, 0);
@@ -204,7 +204,7 @@ async fn survive_power_cuts_and_damage(case: u64) {
     let mut chance = Chance(case + 1);
     let mut world = World::begin(SyncPromise::Kept).await;
     world.live(15).await;
-    // A first cut in peace, so that each log has two files and more.
+    // First cut the power while idle, so that each log has at least two files.
     world.cut_power(|node| Left::Some(case * 7 + node));
     world.start_again().await.unwrap();
     for (node, disk) in &world.disks {

@@ -28,7 +28,7 @@ async fn tell(core: &Core, event: Event) -> Outcome {
     outcomes.events[0].clone()
 }
 
-/// Waits until all that run go by these voters.
+/// Waits until all running members use this voter set.
 async fn all_go_by(members: &Members, voters: &[NodeId]) {
     let voters: BTreeSet<NodeId> = voters.iter().copied().collect();
     for (node, core) in members.all() {
@@ -51,7 +51,7 @@ async fn a_lost_member_is_replaced_and_then_another_may_be_lost() {
     for number in 0..40 {
         assert_eq!(tell(members.core(leader), lot_created(number)).await, Outcome::Accepted);
     }
-    // What was purged here comes as a snapshot there, and its history from the peers.
+    // The new member gets the purged entries as a snapshot, and backfills their history from its peers.
     members.core(leader).raft().trigger().snapshot().await.unwrap();
 
     members.lay_out(4).await;

@@ -1,4 +1,4 @@
-//! Damaged history that is repaired with what peers give, some of whom give other entries than were committed.
+//! Tests repairing damaged history from peers, some of which serve forged entries.
 
 use crate::checkpoints::sign;
 use crate::false_history::Liar;

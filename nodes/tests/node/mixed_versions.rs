@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// The level of the first release.
 const OLD: u16 = 9;
 
-/// What a member says of itself whose program is older: another level, and so another digest of the same state.
+/// Emulates an older member, which reports another feature level and so another digest of the same state.
 struct Older(Arc<dyn PeerService>);
 
 impl PeerService for Older {
@@ -40,7 +40,7 @@ impl PeerService for Older {
     }
 }
 
-/// Waits for a round of reports that says this of `peer`, and for two more: by then the first was judged.
+/// Waits for a matching report about `peer`, then for two more rounds, so that the first has been evaluated.
 async fn heard(core: &Core, peer: NodeId, says: impl Fn(&nodes::peers::PeerStatus) -> bool) {
     let mut reports = core.reports();
     let told = |reports: &Arc<PeerReports>| {
@@ -85,7 +85,7 @@ async fn an_older_member_holds_back_only_the_writes_that_it_cannot_read_and_neve
     assert!(refusal.message.contains("level 10: node 2"), "{refusal:?}");
     assert_eq!(core.projector().read(|fold| fold.bans().count()), 0);
 
-    // Past the API, as a part of a node would that forgot to ask.
+    // Bypass the API, like a node component that forgot to check the feature level.
     let mut batch = Batch::new(BatchId { node: 9, boot: 9, counter: 1 });
     batch.push(&WriteConditioned { subject: WriteSubject::Policies, unchanged_since: 0 }.into()).unwrap();
     let leader = members.core(members.leader().await);
@@ -109,7 +109,7 @@ async fn digests_of_two_levels_are_not_compared_and_those_of_one_level_are_in_th
     heard(core, older, digests).await;
     assert!(core.automation().is_running(), "a rolling upgrade is no difference");
 
-    // The upgrade is done, and this time the state itself is another.
+    // The upgrade is complete, and now the state really diverges.
     members.board.plug_in(older, Arc::new(Strayed(members.core(older).receiver())));
     let mut automation = core.automation().watch();
     let stops = automation.wait_for(|now| *now != nodes::leader::automation::Automation::Running);

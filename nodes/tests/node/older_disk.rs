@@ -29,7 +29,7 @@ async fn take_copy(members: &mut Members, node: NodeId) {
     members.open(node).await;
 }
 
-/// Of a member that does not run.
+/// Restores the older disk copy of a stopped member.
 fn put_copy_back(members: &Members, node: NodeId) {
     std::fs::remove_dir_all(members.data(node)).unwrap();
     copy(&members.data(node).with_extension("copy"), &members.data(node));

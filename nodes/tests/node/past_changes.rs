@@ -1,4 +1,4 @@
-//! What changed before: over a restart, and page by page.
+//! Tests reading past changes, across a restart and with pagination.
 
 use crate::support::device::Device;
 use crate::support::members::{Members, lot_created};
@@ -55,7 +55,7 @@ async fn past_changes_come_in_pages_from_the_log_where_they_are_not_at_hand() {
     feed.stand_at(feed.applied());
     assert_eq!(pages().await, at_hand);
 
-    // What changed after the newest snapshot is folded from there.
+    // Changes after the newest snapshot are replayed from it.
     core.raft().trigger().snapshot().await.unwrap();
     let made = core.raft().wait(Some(PATIENCE));
     let metrics = made.metrics(|metrics| metrics.snapshot.is_some(), "a snapshot").await.unwrap();

@@ -60,7 +60,7 @@ async fn a_leader_whose_disk_is_nearly_full_hands_over_to_the_member_that_has_ro
     }
 }
 
-/// Whoever starts nodes must know it from a disk that failed: this one is well as soon as it is started again.
+/// A supervisor must be able to distinguish this from a disk failure, because a restart repairs it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_check_finds_damage_that_raft_reads_ends_as_one_that_its_next_start_repairs() {
     let mut members = Members::start(1).await;
@@ -79,7 +79,7 @@ async fn a_node_whose_check_finds_damage_that_raft_reads_ends_as_one_that_its_ne
         "{failed}"
     );
 
-    // Nobody is there to repair from, and another start is told what it found, not that a write failed.
+    // There is no peer to repair from. The next start reports the damage, not a write failure.
     drop(core);
     let again = in_time("the folder that the ended life held", async {
         loop {

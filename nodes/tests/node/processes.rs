@@ -24,7 +24,7 @@ const NODE_VARIABLE: &str = "MUSTER_TEST_NODE";
 const DIR_VARIABLE: &str = "MUSTER_TEST_DIR";
 const ADDRESSES_VARIABLE: &str = "MUSTER_TEST_ADDRESSES";
 const CHILD: &str = "processes::the_process_that_is_one_node";
-/// What a child says to its parent begins so; the test harness prints other lines.
+/// The prefix of a child's messages to its parent. The test harness prints other lines.
 const SAYS: &str = "muster says ";
 
 /// Not a test by itself: others start it as a process of its own. It obeys a line at a time: `role`, `used`,
@@ -115,7 +115,7 @@ fn own_config(node: NodeId) -> NodeConfig {
     config
 }
 
-/// Of this process, user and system, from the kernel's accounts (100 ticks a second).
+/// User and system CPU time of this process, from the kernel (100 ticks per second).
 fn cpu_millis() -> u64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();

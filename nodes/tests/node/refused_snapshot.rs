@@ -1,4 +1,4 @@
-//! A disk that refuses a snapshot, and a log on it that goes on or ends with its name.
+//! Tests failed snapshot writes: the node continues if there is no space, and stops with a disk error otherwise.
 
 use crate::snapshot::propose_lots;
 use crate::support::faulty::FaultyDisk;
@@ -40,7 +40,7 @@ async fn a_snapshot_for_which_there_is_no_room_is_skipped_and_made_later_and_not
         let raft = members.core(1).raft();
         let made = async {
             loop {
-                // As each entry does once there are many: refused while it rests.
+                // Retry, as each entry does above the snapshot threshold. Attempts are refused during the backoff.
                 raft.trigger().snapshot().await.unwrap();
                 let wait = raft.wait(Some(Duration::from_millis(200)));
                 let made = wait.metrics(|metrics| metrics.snapshot.is_some(), "a snapshot").await;

@@ -1,4 +1,4 @@
-//! Stories of damaged logs: repaired from the peers before raft starts, and torn tails, which need no repair.
+//! Tests damaged logs, which are repaired from peers before Raft starts, and torn tails, which need no repair.
 
 use crate::false_history::altered;
 use crate::processes::{Process, leader};
@@ -96,7 +96,7 @@ async fn a_member_with_a_damaged_log_gives_no_vote_and_no_acknowledgement_until_
     assert!(after < last && is_kept_as_damaged(&path));
 }
 
-/// A member that claims to know most, and gives one entry that is not what was committed.
+/// A member that claims to have the most complete log, and serves one forged entry.
 struct OneLie {
     honest: Arc<dyn PeerService>,
     about: u64,
@@ -131,7 +131,7 @@ async fn a_peer_that_gives_another_entry_than_is_intact_here_is_asked_last_and_t
     members.kill(patient).await;
     damage(&members.data(patient));
     let liar = members.all().map(|(node, _)| node).find(|node| *node != patient).unwrap();
-    // The last one is intact on the patient's disk.
+    // The last entry is intact on the damaged member's disk.
     let lie = OneLie { honest: members.core(liar).receiver(), about: before };
     members.board.plug_in(liar, Arc::new(lie));
 
@@ -218,7 +218,7 @@ async fn a_convalescent_that_knows_its_vote_lets_another_one_that_needs_every_me
     let (unsure, sure) = (patients[0], patients[1]);
     let before = propose_lots(&members, leading, 0..20).await;
     members.all_applied(before).await;
-    // Of the damage of a first segment the header of the second tells what was voted in it.
+    // If the first segment is damaged, its vote is still recorded in the second segment's header.
     for patient in &patients {
         members.kill(*patient).await;
         members.open(*patient).await;
@@ -227,7 +227,7 @@ async fn a_convalescent_that_knows_its_vote_lets_another_one_that_needs_every_me
     members.all_applied(before).await;
     members.kill(unsure).await;
     members.kill(sure).await;
-    // All that the one said last is gone, and it may have been a vote.
+    // This member loses its latest records, which may have included a vote.
     std::fs::remove_file(segments(&members.data(unsure)).pop().unwrap()).unwrap();
     damage(&members.data(sure));
 
@@ -306,7 +306,7 @@ async fn two_of_three_with_damage_in_old_history_come_back_after_a_power_cut_of_
             }
         })
         .await;
-        // Committed later than it was written, the end may differ.
+        // The tails may differ, because entries are committed some time after they are written.
         assert_eq!(history(&members, node)[..60], history(&members, 3)[..60]);
     }
 }

@@ -1,4 +1,4 @@
-//! A cluster that lost a majority of its disks goes on from older copies of them, in the order that the operator's guide gives.
+//! Tests that a cluster that lost a majority of its disks recovers from older copies, following the operator's guide.
 
 use crate::support::PATIENCE;
 use crate::support::members::{Members, lot, lot_created};
@@ -46,10 +46,10 @@ async fn with_older_copies_of_a_lost_majority_the_node_with_the_longest_log_lead
         copy(&backup.join(node.to_string()), &members.data(node));
     }
 
-    // The one with the longest log, and as many as make a majority: only it can win.
+    // Start the member with the longest log, and just enough others for a majority, so that only it can win.
     members.open(1).await;
     members.open(2).await;
-    // Asked of itself: what the other one says of the leader may be what its old vote says.
+    // Ask node 1 itself: the other node may report a leader from its old vote.
     let wait = members.core(1).raft().wait(Some(PATIENCE));
     wait.metrics(|metrics| matches!(Leadership::of(metrics), Leadership::Here { .. }), "node 1 to lead")
         .await

@@ -1,4 +1,4 @@
-//! Stories of snapshots.
+//! Tests creating, transferring and loading snapshots.
 
 use crate::support::faulty::FaultyDisk;
 use crate::support::members::{Members, lot, lot_created, timers};
@@ -50,7 +50,7 @@ async fn every_member_makes_a_snapshot_by_itself_again_and_again_and_the_log_beh
     let members = Members::start_with(3, RaftTimers { snapshot_entries: 20, ..timers() }).await;
     let leader = members.leader().await;
     let mut before = 0;
-    // The log has to grow by a quarter of a snapshot each time: a lot has about as much in both.
+    // The log must grow by a quarter of the snapshot size each time. A lot takes similar space in both.
     for numbers in [0..40, 40..120] {
         let last = propose_lots(&members, leader, numbers).await;
         for (_, core) in members.all() {
@@ -168,8 +168,8 @@ async fn while_a_snapshot_is_written_entries_are_applied_and_it_holds_none_of_th
     assert_eq!(members.core(1).projector().read(|fold| fold.lots().count()), 9);
 }
 
-/// A member with two snapshots that is down: where they stand. The floor is at the newer one, and its log goes on in a
-/// second segment.
+/// Returns a stopped member and the indices of its two snapshots. The purge floor is at the newer one, and the log
+/// continues in a second segment.
 async fn with_two_snapshots() -> (Members, u64, u64) {
     let mut members = Members::start(1).await;
     members.leader().await;
@@ -301,7 +301,7 @@ impl Sent {
         paths.find(|path| path.extension().is_some_and(|end| end == "part"))
     }
 
-    /// The process of who gets the pieces ends, and another takes its place.
+    /// Restarts the member that receives the chunks.
     async fn restart(&mut self) {
         self.members.kill(self.to).await;
         self.members.open(self.to).await;

@@ -1,4 +1,4 @@
-//! How many batches without effect three members commit, to know what the rest stands on.
+//! Measures the baseline commit throughput of three members, using no-op batches.
 
 use crate::support::PATIENCE;
 use crate::support::faulty::FaultyDisk;

@@ -96,11 +96,11 @@ async fn a_collector_receives_proposal_commit_and_apply_as_children_of_the_sende
     assert!(named["commit"].attributes.iter().any(|attribute| attribute.key == "bytes"));
 
     a_silent_collector_slows_nothing(&members, &silent).await;
-    // Its end would wait for the collector.
+    // Dropping it would wait for the collector.
     std::mem::forget(telemetry);
 }
 
-/// The second half of the one story: a process has one telemetry.
+/// Runs as the second half of the same test, because telemetry is global to the process.
 async fn a_silent_collector_slows_nothing(members: &Members, silent: &watch::Sender<bool>) {
     silent.send_replace(true);
     let proposer = members.core(1).proposer().clone();

@@ -1,4 +1,4 @@
-//! Snapshots that travel long, or turn out damaged on their way.
+//! Tests snapshot transfers that are slow, or that turn out to be damaged.
 
 use crate::snapshot::{heavy_lot, propose_lots, snapshot_and_purge};
 use crate::support::members::Members;
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 struct Slow {
     inner: Arc<dyn PeerService>,
     open: watch::Receiver<bool>,
-    /// Where the snapshots stand that came.
+    /// The log indices of the received snapshots.
     came: Arc<Mutex<BTreeSet<u64>>>,
     asked: Arc<watch::Sender<bool>>,
 }
@@ -56,7 +56,7 @@ async fn what_comes_after_a_snapshot_is_not_purged_before_the_member_that_it_is_
     raft.trigger().snapshot().await.unwrap();
     let is_newer = |metrics: &openraft::RaftMetrics<_>| metrics.snapshot.is_some_and(|at| at.index >= last);
     raft.wait(Some(PATIENCE)).metrics(is_newer, "another snapshot").await.unwrap();
-    // Where nothing is held it is purged within a fifth of a second.
+    // Entries that are not retained would be purged within 200 ms.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let purged = raft.wait(Some(PATIENCE)).metrics(|_| true, "now").await.unwrap().purged;
     assert_eq!(purged.map(|at| at.index), Some(sent), "what the member needs next is there");

@@ -1,4 +1,4 @@
-//! A node that meets an event of a later version halts: to pass over it would be a state that no other node has.
+//! Tests that a node halts at an event from a later version, because skipping it would make its state diverge.
 
 use crate::support::in_time;
 use crate::support::members::{Members, lot, lot_created};

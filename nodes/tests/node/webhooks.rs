@@ -1,4 +1,4 @@
-//! What changed is told to other systems: in order, signed, at least once, by whoever leads; and nobody waits for them.
+//! Tests that the leader delivers webhooks in order, signed and at least once, and that receivers block nothing.
 
 use crate::support::device::Device;
 use crate::support::in_time;
@@ -21,7 +21,7 @@ async fn propose(members: &Members, event: events::vocabulary::Event) -> LogInde
     in_time("a commit", members.core(leader).proposer().propose_events(&[event])).await.unwrap().index
 }
 
-/// Lets people want that the device is looked at, once more.
+/// Commits another notify command from an operator for the device.
 async fn notify(members: &Members, device: DeviceId, reason: &str) -> LogIndex {
     let cause = Cause::Operator { name: "kim".to_owned(), reason: reason.to_owned() };
     let expires = events::time::Timestamp::ZERO;
@@ -125,7 +125,7 @@ async fn the_next_leader_goes_on_where_the_last_one_was() {
         listener.until("the last two", |taken| reasons(taken).ends_with(&["c".into(), "d".into()])).await;
     let mut firsts = reasons(&taken);
     firsts.dedup();
-    // At least once: what the dead leader had no time to tell of may come again, under its id.
+    // At least once: deliveries that the old leader had not yet reported may be repeated, with the same id.
     let ids: BTreeSet<&str> = taken.iter().map(|delivery| delivery.field("id")).collect();
     assert_eq!(ids.len(), 4, "{firsts:?}");
     assert_eq!(firsts[..2], ["a", "b"]);
@@ -207,7 +207,7 @@ async fn kept(members: &Members, node: NodeId, index: LogIndex) {
     let file = members.data(node).join("webhooks.json");
     let cursor = || {
         let cursors =
-            // The line after it proves it.
+            // Parse only the JSON. The line after it is its integrity check.
             serde_json::Deserializer::from_slice(&std::fs::read(&file).ok()?)
                 .into_iter::<BTreeMap<String, LogIndex>>()
                 .next()?
@@ -258,7 +258,7 @@ async fn a_receiver_that_does_not_believe_the_signature_misses_nothing_once_some
     let members = Members::telling(1, vec![listener.webhook("pager", &["device.notified"])]).await;
     let device = a_terminal(&members).await;
     notify(&members, device, "kept").await;
-    // The event, and the test event that tells a doubted signature from a doubted event.
+    // The event, and the test event that distinguishes a rejected signature from a rejected event.
     listener.asked(2).await;
     listener.mood.send_replace(Mood::Verifies(SECRET));
     let taken = listener.until("what was refused with 400", |taken| told_reason(taken, "kept")).await;

@@ -30,7 +30,7 @@ pub struct House {
 }
 
 impl House {
-    /// What believes the nodes' certificates.
+    /// An HTTP client that trusts the nodes' certificates.
     pub fn http(&self) -> reqwest::Client {
         crate::support::served::client(&self.authority, None)
     }

@@ -1,4 +1,4 @@
-//! NATS may refuse a node for as long as it likes: terminals wait, and nobody else.
+//! Tests that only terminals are affected while NATS refuses a node, however long that lasts.
 
 use crate::support::in_time;
 use crate::support::members::lot_created;
@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// A NATS server as far as a login goes.
+/// A mock NATS server that implements only the login.
 struct Doorkeeper {
     address: SocketAddr,
     password: watch::Sender<&'static str>,

@@ -1,4 +1,4 @@
-//! Gaps in a node's history, noted before they come about and filled from a peer, whenever the power goes.
+//! Tests that history gaps are recorded before they occur and backfilled from a peer, with a power cut at any step.
 
 use crate::support::backfill::{BACKFILL_DIR, book, fill, held, place};
 use crate::support::life::lefts;
@@ -169,7 +169,7 @@ fn damage_of_fetched_history_is_found_and_only_what_lies_behind_it_is_fetched_ag
     }
 }
 
-/// What was set aside holds it, or a peer gives it: these are counted.
+/// Reads entries from quarantined files, or else from a peer. Counts the peer fetches.
 fn set_aside_or_fetched(place: &BackfillPlace, from: LogIndex, from_peers: &Cell<usize>) -> Vec<LogEntry> {
     match place.salvage(from).unwrap() {
         none if none.is_empty() => {
@@ -227,7 +227,7 @@ fn whenever_the_power_goes_while_fetched_history_is_mended_it_ends_whole() {
         for left in lefts(1) {
             let disk = whole.copy();
             disk.cut_power_after(survived);
-            // Whether it was told of the cut or not.
+            // The repair may or may not see an error from the power cut.
             let _ = mend(&disk);
             let disk = disk.after_power_cut(left);
             mend(&disk).unwrap();

@@ -1,4 +1,5 @@
-//! An empty log begins with a bootstrap file, once, whenever the power goes; without one it was wiped, and is refused.
+//! Tests that a bootstrap file initializes an empty log once, with a power cut at any step. An empty log without one
+//! counts as wiped, and is refused.
 
 use crate::support::mem_disk::{Faults, Left, MemDisk};
 use crate::support::peer::{committed, repair};
@@ -186,7 +187,7 @@ fn a_segment_of_another_life_of_the_same_node_is_corruption() {
     assert!(error.contains("different bootstrap file"), "{error}");
 }
 
-/// A node that runs since its birth and was never started again: one segment, and all that was ever acknowledged in it.
+/// A node that was never restarted after bootstrap, so one segment holds all acknowledged writes.
 fn young(birth: &BirthFile) -> MemDisk {
     let disk = laid_out(birth);
     let log = open(&disk).unwrap();

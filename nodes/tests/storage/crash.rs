@@ -1,5 +1,5 @@
-//! The power goes, or the disk fails, at every step of a log's life: what was acknowledged is there, and nothing else is
-//! made up. The last tests plant bugs, and the same checks catch them.
+//! Injects a power cut or disk failure at every step of a workload. Acknowledged data must survive, and no spurious
+//! data may appear. The last tests inject bugs to show that the checks catch them.
 
 use crate::support::life::{
     Deed, LIFE, Model, Planted, allowed, found, held, lefts, live, live_watched, open_planted, sensible,
@@ -10,8 +10,7 @@ use crate::support::{LOG_DIR, append, entry, open_with, options, vote, wait};
 use proptest::prelude::*;
 use std::path::Path;
 
-/// Lives on `disk` until it fails, and looks at what each kind of power cut leaves; how many worlds there were, and
-/// what was wrong in which.
+/// Runs the workload until `disk` fails, and checks each kind of power cut. Returns the case count and the failures.
 fn judge(disk: &MemDisk, life: &[Deed], planted: Planted, seeds: u64) -> (usize, Vec<String>) {
     let (acknowledged, under_way) = live(disk, life, planted);
     let allowed = allowed(&acknowledged, under_way);
@@ -25,7 +24,7 @@ fn judge(disk: &MemDisk, life: &[Deed], planted: Planted, seeds: u64) -> (usize,
     (worlds, wrong)
 }
 
-/// What an open finds is allowed, and still there after a power cut that follows the open at once.
+/// Checks that the recovered state is allowed, and survives a power cut right after recovery.
 fn believed_twice(disk: &MemDisk, allowed: &[Model], planted: Planted) -> Result<(), String> {
     let found = open_planted(disk, planted).map(|log| held(&log)).map_err(|error| error.to_string())?;
     if !allowed.contains(&found) {
@@ -56,7 +55,7 @@ fn whenever_the_power_goes_what_was_acknowledged_is_there() {
     assert!(lost.is_empty(), "{}", lost.join("\n"));
 }
 
-/// A fault, anywhere in a life.
+/// A fault at any point of a workload.
 fn fault() -> impl Strategy<Value = fn(usize, usize, usize, usize) -> Faults> {
     prop_oneof![
         Just(
@@ -137,7 +136,7 @@ fn what_an_open_believed_survives_a_power_cut_after_it() {
 fn an_open_that_the_power_cuts_short_can_be_repeated() {
     let mut watched = Vec::new();
     live_watched(&MemDisk::default(), LIFE, Planted::Nothing, &mut watched);
-    // Not closed: what is torn after that is damage.
+    // Use an unclosed log: after a clean close, a torn tail counts as damage.
     let torn = watched.pop().unwrap().1.after_power_cut(Left::Everything);
     let last = torn.files().into_iter().rfind(|path| path.extension().is_some()).unwrap();
     torn.tamper(&last, |bytes| bytes.truncate(bytes.len() - 5));

@@ -1,9 +1,9 @@
-//! What happens to the files of a log at rest: bits flip, files are cut, swapped, rolled back, lost. Whatever was known
-//! durable is there or its loss is named by file and offset, and nothing is changed then; only a torn tail is cut.
+//! Tests damage to log files at rest: bit flips, truncation, swaps, rollbacks and loss. Data known to be durable either
+//! survives, or its loss is reported by file and offset without changing any file. Only a torn tail is truncated.
 //!
-//! What no single disk can tell is written down here too: after an unclean end, the end of the last file cut at a frame's
-//! end, or an older copy of that file with the same header, is an earlier moment of the same log. Nothing is made up, and
-//! no log is ever put together from two moments.
+//! Some damage is undetectable from one disk. After an unclean shutdown, a last file that is truncated at a frame
+//! boundary, or an older copy with the same header, looks like an earlier state of the same log. Recovery never invents
+//! data, or mixes two states.
 
 use crate::support::entry;
 use crate::support::life::{
@@ -44,7 +44,7 @@ fn damage() -> impl Strategy<Value = Damage> {
     ]
 }
 
-/// A life that ended, with all of its moments.
+/// A finished workload, with all of its intermediate states.
 struct Lived {
     disk: MemDisk,
     moments: Vec<(Model, MemDisk)>,
@@ -62,8 +62,8 @@ fn live_on(choices: &[(u8, u64)]) -> Lived {
     Lived { disk: disk.after_power_cut(Left::Everything), moments, end, acknowledged }
 }
 
-/// Whether every log must notice this. It was closed in good order, so that all of it was known durable: by a later file, or by
-/// the one beside the last. What came after the last frame is nobody's.
+/// Whether this damage must be detected. The log was closed cleanly, so a later segment or the file beside the last one
+/// records all of it as durable. Bytes after the last frame do not count.
 fn must_be_noticed(lived: &Lived, damaged: &MemDisk) -> bool {
     // Nothing that was written may pass for torn because it cannot be read.
     if damaged.has_unreadable() {
@@ -124,7 +124,7 @@ fn contents(disk: &MemDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     files.filter(|(_, bytes)| bytes.len() > events::log::segment::HEADER_BYTES).collect()
 }
 
-/// Whether `found` is the log as it stood at some moment, or between two of them: a group that was written in part.
+/// Whether `found` is a past state of the log, or is between two states because a group was partly written.
 fn is_a_moment(lived: &Lived, found: &Model) -> bool {
     let moments = [Model::default()].into_iter().chain(lived.moments.iter().map(|(model, _)| model.clone()));
     moments.collect::<Vec<_>>().windows(2).any(|pair| {

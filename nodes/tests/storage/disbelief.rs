@@ -1,4 +1,4 @@
-//! History that was fetched and turned out to be false, whenever the power goes while it is set aside.
+//! Tests quarantining backfilled history that turns out to be forged, with a power cut at any step.
 
 use crate::support::backfill::{BACKFILL_DIR, book, fill, held, place, try_book};
 use crate::support::entry;
@@ -30,12 +30,12 @@ fn all_true() -> Vec<LogEntry> {
     [truth(0..20), truth(40..60)].concat()
 }
 
-/// A tree of so many entries; which ones, nobody here asks.
+/// A tree of `size` entries, whose content does not matter here.
 fn tree(size: u64) -> Frontier {
     (0..size).map(|_| [7; 32]).collect()
 }
 
-/// The first gap is filled and proven, the second filled with lies.
+/// The first gap is filled and verified. The second is filled with forged entries.
 fn half_false() -> MemDisk {
     let disk = MemDisk::default();
     book(&disk).note(FIRST).unwrap();
@@ -46,7 +46,7 @@ fn half_false() -> MemDisk {
     disk
 }
 
-/// What a node does once a checkpoint told: it sets aside, and fetches from somebody honest; the number of fetches.
+/// Quarantines history and refetches from a correct peer, as after a checkpoint mismatch. Returns the fetch count.
 fn mend(disk: &MemDisk) -> Result<u32, StorageError> {
     let fetches = Cell::new(0);
     let honest = |from| {
@@ -54,7 +54,7 @@ fn mend(disk: &MemDisk) -> Result<u32, StorageError> {
         truth(from..from + 5)
     };
     fill(disk, &honest)?;
-    // Looked at apart, so that what fails is not this look.
+    // Inspect a copy, so that this read does not trigger the injected fault.
     if held(&disk.copy()) != all_true() {
         place(disk).disbelieve(&try_book(disk)?)?;
         fill(disk, &honest)?;
@@ -112,7 +112,7 @@ fn false_history_is_used_no_more_and_is_kept_once_however_often_it_comes() {
             .filter(|path| path.to_string_lossy().contains("segment-"))
             .map(|path| disk.bytes(&path).len());
         let bytes: usize = bytes.sum();
-        // The first round lies about more than the beginning did.
+        // The first round forges more entries than the initial setup did.
         match time {
             0 | 1 => kept = bytes,
             _ => assert!(bytes <= kept + 600, "{bytes} bytes after {kept}"),
@@ -132,7 +132,7 @@ fn whenever_the_power_goes_or_an_operation_fails_while_false_history_is_set_asid
         for left in lefts(1) {
             let disk = whole.copy();
             disk.cut_power_after(survived);
-            // Whether it was told of the cut or not.
+            // The repair may or may not see an error from the power cut.
             let _ = mend(&disk);
             let disk = disk.after_power_cut(left);
             mend(&disk).unwrap();

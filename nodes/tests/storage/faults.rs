@@ -1,4 +1,4 @@
-//! A disk that fails: the log says so once and for all, and never acknowledges what is not durable.
+//! Tests that a disk failure permanently poisons the log, which never acknowledges data that is not durable.
 
 use crate::support::mem_disk::{Faults, Left, MemDisk, SyncPromise};
 use crate::support::{all, append, append_range, at, entry, open, vote, wait, waiter};

@@ -35,7 +35,7 @@ fn the_process_that_is_killed() {
         if next.is_multiple_of(7) {
             log.save_committed(at(1, next - 1)).unwrap();
         }
-        // What is under way stays bounded, and votes lie between the entries.
+        // Bounds the writes in flight, and interleaves votes with entries.
         if next.is_multiple_of(11) {
             wait(|done| log.save_vote(vote(term, 1), done)).unwrap();
         }

@@ -1,5 +1,4 @@
-//! The small files beside a log: what they say is believed only as it was written, and the loss of the log's last file is
-//! seen by one of them.
+//! Tests a log's metadata files: they are trusted only if unmodified, and one detects the loss of the last segment.
 
 use crate::support::life::{held, lefts, segments, small};
 use crate::support::mem_disk::{Faults, MemDisk};
@@ -100,7 +99,7 @@ fn a_folder_of_a_version_that_named_no_newest_segment_opens_as_before() {
     assert_eq!(all(&log).len(), 27);
 }
 
-/// Opens that write nothing take the empty segment of the one before away.
+/// Opening the log without writing removes the empty segment that the previous open left.
 #[test]
 fn whenever_the_power_goes_while_segments_come_and_go_there_is_no_false_alarm() {
     let live = |disk: &MemDisk| -> Result<(), StorageError> {
@@ -239,7 +238,7 @@ fn no_flip_in_what_was_retired_removes_a_segment_or_keeps_the_log_from_opening()
     }
     drop(opened(&disk).unwrap());
 
-    // An older file of the same name, genuine: what follows what it names begins elsewhere.
+    // An authentic but older version of the file: the remaining segments do not start where it says.
     let older = disk.copy();
     let retention = |disk: &MemDisk| {
         let dirs = (PathBuf::from(LOG_DIR), PathBuf::from("/archive"));
@@ -264,7 +263,7 @@ fn a_reader_beside_a_node_that_starts_again_takes_its_new_segment_without_a_fram
     let last = segments(&disk).pop().unwrap();
     assert_eq!(disk.bytes(&last).len(), HEADER_BYTES);
     assert!(read(begun_before).all(|item| item.is_ok()));
-    // It is the loss of that file that is said, be it without a frame.
+    // The loss of that file is reported even though it has no frames.
     let begun_before = {
         disk.lose(&last);
         reader()

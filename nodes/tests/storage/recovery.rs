@@ -1,4 +1,4 @@
-//! What an open makes of what it finds: a torn tail is cut, all other damage is refused by file and offset.
+//! Tests recovery on open: a torn tail is truncated, and any other damage is an error with file and offset.
 
 use crate::support::mem_disk::{Left, MemDisk};
 use crate::support::{

@@ -1,5 +1,5 @@
-//! A log that lost what was known durable: noted for good, repaired from a peer whenever the power goes, and opened by
-//! nobody before that.
+//! Tests a log that lost durable data, with a power cut at any step. The loss is recorded persistently, and the log
+//! cannot be opened until it is repaired from a peer.
 
 use crate::support::life::{Planted, lefts, open_planted, small};
 use crate::support::mem_disk::{Faults, MemDisk, Op};
@@ -81,7 +81,7 @@ fn a_repaired_log_holds_what_the_peer_held_goes_on_and_keeps_the_damaged_files()
 
 #[test]
 fn a_vote_that_may_be_lost_is_named_so() {
-    // The last vote lies in the last segment with frames, and nothing after it says it again.
+    // The last vote is in the last segment that has frames, and no later record repeats it.
     let disk = MemDisk::default();
     let log = open_with(&disk.as_disk(), small()).unwrap();
     append_range(&log, 1, 0..2);
@@ -116,7 +116,7 @@ fn whenever_the_power_goes_in_a_repair_the_next_one_ends_it() {
         let _ = try_repair(&disk, &peer, Some(4));
         for left in lefts(2) {
             let disk = disk.after_power_cut(left);
-            // Whatever opens, opens whole.
+            // If the log opens, it must be complete.
             if let Ok(log) = open_with(&disk.as_disk(), small()) {
                 assert_eq!(all(&log), expected, "{power_fails_at}, {left:?}");
             }
@@ -208,7 +208,7 @@ fn an_archive_gives_ranges_in_order_beside_the_writer_and_past_damage() {
     append_range(&log, 4, 31..32);
     assert_eq!(whole.range(30, usize::MAX).unwrap(), [entry(4, 30)]);
 
-    // Each flip hides some entries; what is given is right, and most is given.
+    // Each bit flip hides some entries. Most are still returned, and those are correct.
     let disk = whole_log();
     for at in 192..disk.bytes(&segment(2)).len() {
         let disk = disk.copy();
@@ -284,7 +284,7 @@ fn a_place_that_cannot_be_read_is_damage_there_and_repaired_and_all_else_is_salv
                 panic!("{number}, {from}: it was read");
             };
             assert_eq!((&damage.path, &damage.what), (&segment(number), &CorruptionKind::Unreadable));
-            // By sectors: what the device gives back around it is not a part of the hole.
+            // Damage is located by sector, and excludes the readable sectors around it.
             assert!(damage.offset / 512 == from as u64 / 512, "{number}, {from}: {damage}");
             repair(&disk, &peer, Some(4));
             let log = open_planted(&disk, Planted::Nothing).unwrap();
@@ -292,7 +292,7 @@ fn a_place_that_cannot_be_read_is_damage_there_and_repaired_and_all_else_is_salv
             assert_eq!(log.standing().vote.map(|vote| vote.term >= 4), Some(true));
         }
     }
-    // A reader beside it, who looks for what is intact, gets the rest.
+    // A separate reader that skips damage gets the remaining entries.
     let disk = whole.copy();
     disk.make_unreadable(&segment(2), 512, 700);
     let archive = NodeHistory::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR)], keys());

@@ -1,5 +1,5 @@
-//! A check beside the writer finds what an open does not read, by file and offset. It is history: it is kept in mind and
-//! keeps nobody from opening.
+//! Tests that a background scrub reports damage, by file and offset, in history that opening the log does not read. The
+//! damage is recorded, and does not prevent opening.
 
 use crate::support::life::{frames, lefts, small};
 use crate::support::mem_disk::{Faults, MemDisk};
@@ -15,7 +15,7 @@ use nodes::storage::segment_repair::{RepairedSegment, SegmentRepair};
 use nodes::storage::view::LogEntry;
 use std::path::Path;
 
-/// Entries 0 to 99, of which raft sees those above 79; no end of it was closed.
+/// Entries 0 to 99, of which Raft sees those above 79. The log was never closed cleanly.
 fn purged_log() -> MemDisk {
     log_with(|_, _| {})
 }
@@ -196,7 +196,7 @@ fn a_mend_that_meets_a_full_disk_leaves_nothing_behind_however_often_it_is_tried
         }
         assert_eq!(disk.files(), whole.files(), "with {room} bytes left");
     }
-    // Nor is what was damaged kept twice, where only what comes after fails.
+    // The damaged data is not saved twice if only a later step fails.
     let counted = whole.copy();
     mend(&counted, &peer).unwrap();
     for faults in counted.single_faults() {

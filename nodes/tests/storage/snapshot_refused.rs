@@ -26,7 +26,7 @@ const DIR: &str = "/data/snapshots";
 enum End {
     Made,
     Skipped,
-    /// The log ended with it, so the process ends for the disk.
+    /// The log failed too, so the process exits with a disk error.
     DiskFailed,
     /// Raft would end, and nobody would know that it was the disk.
     RaftFailed,

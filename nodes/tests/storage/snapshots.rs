@@ -1,4 +1,4 @@
-//! Snapshots on disk: whole or not there, the last two kept, damage passed over by name.
+//! Tests snapshot files: writes are atomic, the last two are kept, and damaged ones are reported and skipped.
 
 use crate::support::mem_disk::{Faults, Left, MemDisk};
 use crate::support::{CLUSTER, NODE, keys};
@@ -167,7 +167,7 @@ fn no_plain_text_of_a_state_reaches_the_disk() {
     assert!(!disk.bytes(&path(1)).windows(6).any(|window| window == b"secret"));
 }
 
-/// A disk on which so much is left besides what lies on it, and a log that is to keep 1,000 bytes of it.
+/// A disk with `room` free bytes, of which 1,000 are reserved for the log.
 fn with_room(disk: &MemDisk, room: usize) -> (MemDisk, SnapshotFiles) {
     let used: usize = disk.files().iter().map(|path| disk.bytes(path).len()).sum();
     let disk = disk.copy_with(Faults { capacity: Some(used + room), ..Faults::default() });
@@ -219,7 +219,7 @@ fn a_damaged_snapshot_is_never_sent_and_removed_when_there_is_a_newer_one() {
         let disk = whole.copy();
         disk.tamper(&path(2), |bytes| bytes[500 + part * PART_BYTES] ^= 1);
         let files = files(&disk);
-        // Nobody read it before it is sent. What a transfer finds the next one is not offered again.
+        // A snapshot is not read before it is sent. Once a transfer finds damage, it is not offered again.
         let (sent, _) = files.open_newest().unwrap().unwrap();
         let in_order =
             (0..3).try_for_each(|number| sent.piece(number * PART_BYTES as u64, PART_BYTES).map(drop));
@@ -227,7 +227,7 @@ fn a_damaged_snapshot_is_never_sent_and_removed_when_there_is_a_newer_one() {
         assert_eq!(files.open_newest().unwrap().unwrap().0.index(), 1);
         let aside = path(2).with_extension("snap.damaged");
         assert_eq!(disk.files(), [path(1), aside]);
-        // Another one of the same state is not taken for it by who still reads the old file.
+        // A reader of the old file does not mistake a new snapshot of the same state for the damaged one.
         files.save(2, b"meta", &state(2, 100)).unwrap();
         assert_eq!(sent.piece(0, 3 * PART_BYTES).is_err(), part > 0);
         assert_eq!(disk.files(), [path(1), path(2)]);

@@ -79,7 +79,7 @@ document.addEventListener("submit", (event) => {
 });
 addEventListener("pageshow", () => [...document.forms].forEach((form) => delete form.sentAt));
 
-// What a bar stands for is said above it, in the place of the newest value.
+// Show the hovered bar's value above the chart, in place of the newest value.
 document.addEventListener("pointerover", (event) => {
   const slot = event.target.closest?.(".slot");
   for (const output of document.querySelectorAll(".chart output")) {

@@ -111,7 +111,7 @@ pub(crate) struct SupersededEpoch {
 }
 
 impl SupersededEpoch {
-    /// The last epoch that its holder shares with the branch that goes on.
+    /// The last epoch that its holder shares with the surviving branch.
     pub(crate) fn left_at(&self) -> Epoch {
         if self.confirmed { self.link.epoch } else { self.link.parent }
     }

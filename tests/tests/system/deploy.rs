@@ -143,7 +143,7 @@ impl Compose {
         self.0.path().join(name)
     }
 
-    /// Whether it succeeded, and what it said.
+    /// Runs the script, and returns whether it succeeded and its stderr.
     fn prepare(&self) -> (bool, String) {
         let path = format!("{}:{}", self.at("bin").display(), std::env::var("PATH").unwrap());
         let mut command = std::process::Command::new("bash");

@@ -1,4 +1,4 @@
-//! A customer reads a number out, and support finds the box and says why it does not work.
+//! Tests that support can find a terminal from a number that the customer quotes, and explain why it does not work.
 
 use crate::support::{muster, muster_json};
 use std::path::Path;

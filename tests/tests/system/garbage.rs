@@ -100,7 +100,7 @@ async fn invalid_messages_on_every_subject_do_no_harm_and_do_not_grow_the_log() 
         }
     }
     attacker.nats.flush().await.unwrap();
-    // 17 terminals beat once a second; all of them go on during the attack and after it.
+    // 17 terminals each send one heartbeat per second. All must keep working during and after the attack.
     let seconds = started.elapsed().as_secs();
     let during = stage.crowd.counters().heartbeats_acknowledged - before;
     assert!(

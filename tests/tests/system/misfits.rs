@@ -1,4 +1,4 @@
-//! Files that are valid by themselves, and do not belong to this node: `node --check` and the start name cause and next step.
+//! Tests valid files that do not belong to this node. `node --check` and startup report the cause and the next step.
 
 use crate::support::{muster, muster_json};
 use std::net::TcpListener;
@@ -35,7 +35,7 @@ async fn run_once(dir: &Path) -> String {
     said()
 }
 
-/// Returns what the start said.
+/// Checks that both `node --check` and startup fail, and returns the startup error.
 fn is_refused(dir: &Path, cause: &str, next_step: &str) -> String {
     let check = muster(dir, &["node", "--check", "--config", CONFIG]);
     assert!(

@@ -114,7 +114,7 @@ impl Terminal {
         fs::read_to_string(self.dir.join(name)).unwrap_or_default()
     }
 
-    /// How often its agent said that it came so far with this rollout.
+    /// How many times the agent logged this step of the rollout.
     fn said(&self, step: &str, rollout: &str) -> usize {
         let (step, rollout) = (format!("\"step\":\"{step}\""), format!("\"{rollout}\""));
         self.text("events.jsonl")

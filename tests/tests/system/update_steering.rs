@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use testbed::agents::AgentHome;
 use tests::wait::until;
 
-/// Fails while `full` lies beside the agent's configuration, and asks for another time while `sale` does.
+/// Installs a hook that fails while a file `full` exists next to the agent's config, and defers while `sale` exists.
 fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {
     let folder = home.config().parent().unwrap().to_owned();
     prepare_terminal(&home.config(), public_key);

@@ -1,4 +1,4 @@
-//! Certificates as `muster cluster init` makes them, and as somebody else would.
+//! Creates certificates like those of `muster cluster init`, and foreign ones.
 
 use events::ids::{ClusterId, NodeId};
 use nodes::config::PeersConfig;
@@ -31,7 +31,7 @@ impl Authority {
         (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
     }
 
-    /// The peers' files of a member, as its configuration names them; `trusts` is whose members it believes.
+    /// A member's peer TLS files, as named in its configuration. `trusts` is the CA that it trusts.
     pub fn member_files(
         &self,
         dir: &Path,

@@ -18,7 +18,7 @@ const CODE: CodeDigest = CodeDigest::from_bytes([3; 16]);
 
 pub struct Device {
     public_key: PublicKey,
-    /// What its plan grants; 0 is without end.
+    /// The license term of its plan; 0 means unlimited.
     term_seconds: u64,
 }
 
@@ -40,7 +40,7 @@ impl Device {
         self.public_key.device_id()
     }
 
-    /// Burned, sold, activated.
+    /// The events that provision, sell and activate the device.
     pub fn life(&self) -> Vec<Event> {
         vec![
             super::members::lot_created(1),
@@ -51,14 +51,14 @@ impl Device {
         ]
     }
 
-    /// The same, heard; and then one sequence comes twice with other content.
+    /// Like `life`, followed by two heartbeats with the same sequence number and different content.
     pub fn life_of_a_clone(&self) -> Vec<Event> {
         let mut life = self.life();
         life.extend([self.heartbeat(0xaaaa), self.heartbeat(0xbbbb)]);
         life
     }
 
-    /// It resumes from its first session, and is heard in the new one.
+    /// Resumes from the first session, and sends a heartbeat in the new one.
     pub fn resume(&self) -> [Event; 2] {
         let resumed = events::vocabulary::SessionResumed {
             device: self.id(),

@@ -16,7 +16,7 @@ pub struct FaultyDisk {
     snapshots_refused: Arc<Mutex<Option<ErrorKind>>>,
 }
 
-/// Before a half-written file is begun.
+/// Blocks writers before they create a temporary file.
 #[derive(Default)]
 struct Gate {
     shut: Mutex<bool>,

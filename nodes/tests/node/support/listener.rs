@@ -1,4 +1,4 @@
-//! The other end of a webhook: takes, refuses, fails or hangs, and keeps what it took.
+//! A mock webhook receiver that accepts, rejects, fails or hangs, and records accepted deliveries.
 
 use super::{PATIENCE, in_time};
 use axum::Router;
@@ -81,7 +81,7 @@ impl Listener {
         self.taken().iter().map(|delivery| delivery.field("type").to_owned()).collect()
     }
 
-    /// Waits until what was taken is enough.
+    /// Waits until the accepted deliveries satisfy `enough`.
     pub async fn until(&self, what: &str, enough: impl Fn(&[Delivery]) -> bool) -> Vec<Delivery> {
         let mut taken = self.taken.subscribe();
         let found = tokio::time::timeout(PATIENCE, taken.wait_for(|taken| enough(taken))).await;

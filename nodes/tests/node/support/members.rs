@@ -42,7 +42,7 @@ pub struct Members {
     front: Front,
 }
 
-/// What stands between a member and its peers.
+/// A wrapper that intercepts peer requests to a member.
 type Front = fn(Arc<dyn PeerService>) -> Arc<dyn PeerService>;
 
 /// For tests that count on one leader: a pause of a busy machine causes no election.
@@ -81,12 +81,12 @@ impl Members {
         Members::begin(timers(), on_one_disk(count, disk), vec![], identity).await
     }
 
-    /// Members that tell others what changed.
+    /// Starts members with these webhooks.
     pub async fn telling(count: NodeId, webhooks: Vec<WebhookConfig>) -> Self {
         Members::begin(timers(), on_one_disk(count, OsDisk), webhooks, identity).await
     }
 
-    /// Whoever is opened from now on tells these.
+    /// Sets the webhooks for members that are opened from now on.
     pub fn tell(&mut self, webhooks: Vec<WebhookConfig>) {
         self.webhooks = webhooks;
     }
@@ -142,7 +142,7 @@ impl Members {
         in_time("the disk that its last life held", async {
             loop {
                 match self.try_open(node).await {
-                    // An abandoned life lets go of its folder when the last of its tasks ends.
+                    // An abandoned instance unlocks its directory when its last task ends.
                     Err(NodeError::Storage(StorageError::InUse { .. })) => tokio::task::yield_now().await,
                     opened => return opened.unwrap(),
                 }
@@ -163,7 +163,7 @@ impl Members {
         Ok(())
     }
 
-    /// A node that was laid out later: its configuration names itself too, those of the others do not.
+    /// Sets up a node that joins later. It is listed in its own configuration, but not in the others'.
     pub async fn lay_out(&mut self, node: NodeId) {
         self.clocks.insert(node, Arc::default());
         self.disks.insert(node, Arc::new(OsDisk));
@@ -190,7 +190,7 @@ impl Members {
         }
     }
 
-    /// What a member counts, over all its lives.
+    /// A member's metrics, accumulated across restarts.
     pub fn measures(&self, node: NodeId) -> &Measures {
         &self.measures[&node]
     }
@@ -212,7 +212,7 @@ impl Members {
         self.running.remove(&node);
     }
 
-    /// From its next life on a member has this disk.
+    /// Sets the disk that a member uses from its next start.
     pub fn give_disk(&mut self, node: NodeId, disk: Arc<dyn Disk>) {
         self.disks.insert(node, disk);
     }
@@ -221,7 +221,7 @@ impl Members {
         &self.keyring
     }
 
-    /// What members get that are opened from now on.
+    /// Sets the keyring for members that are opened from now on.
     pub fn give_keyring(&mut self, keyring: Keyring) {
         self.keyring = Arc::new(keyring);
     }
@@ -287,7 +287,7 @@ impl Members {
     }
 }
 
-/// Hears nobody that the log says is gone, as the wire with sockets does.
+/// Rejects requests from removed members, as the socket transport does.
 struct Gated {
     roster: Arc<Roster>,
     service: Arc<dyn PeerService>,
@@ -307,7 +307,7 @@ fn on_one_disk(count: NodeId, disk: impl Disk) -> BTreeMap<NodeId, Arc<dyn Disk>
     (1..=count).map(|node| (node, disk.clone())).collect()
 }
 
-/// Lays a node's birth into its data directory, as `muster cluster init` does.
+/// Writes a node's bootstrap file into its data directory, as `muster cluster init` does.
 pub fn give_birth(data: &Path, node: NodeId) {
     give_birth_on(&OsDisk, data, node);
 }
@@ -320,7 +320,7 @@ pub fn lot(number: u32) -> LotId {
     LotId::from_bytes(number.to_be_bytes())
 }
 
-/// A lot with this number came to be.
+/// The event that creates the lot with this number.
 pub fn lot_created(number: u32) -> Event {
     LotCreated {
         lot: lot(number),
@@ -333,7 +333,7 @@ pub fn lot_created(number: u32) -> Event {
     .into()
 }
 
-/// Who the members are, for a wire without a node behind it.
+/// A member list for testing the transport without a node.
 pub fn roster(dir: &Path, node: NodeId, count: NodeId) -> Arc<Roster> {
     Arc::new(Roster::open(&config(dir, node, count, timers()), Arc::new(OsDisk)))
 }

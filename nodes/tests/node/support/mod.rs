@@ -1,4 +1,4 @@
-//! What the stories are told with: members on temporary disks, wired in memory or over TLS.
+//! Test fixtures: members on temporary disks, connected in memory or over TLS.
 
 pub mod authority;
 pub mod device;

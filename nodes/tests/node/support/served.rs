@@ -125,7 +125,7 @@ pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -
     Served { members, server, http, url, bus, joined, authority }
 }
 
-/// Ingress that refused one message of each kind: what never occurred is not told.
+/// Ingress counters with one refusal per reason, because reasons that never occurred are not exported.
 fn one_of_each() -> IngressCounters {
     let refused = RejectionReason::ALL.iter().map(|reason| (reason.as_str(), 1)).collect();
     IngressCounters { refused, ..IngressCounters::default() }
@@ -139,7 +139,7 @@ pub fn certify(api: &mut ApiConfig, authority: &Authority, dir: &Path) {
     std::fs::write(&api.key, key).unwrap();
 }
 
-/// A client that believes the authority, and shows a certificate for `name` if there is one.
+/// A client that trusts the CA, and presents a certificate for `name` if given.
 pub fn client(authority: &Authority, name: Option<&str>) -> reqwest::Client {
     // reqwest asks for a process-wide provider; the nodes name theirs.
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -1,4 +1,4 @@
-//! A wire in memory between members: what is said is encoded and decoded as on the real one; it can be cut.
+//! An in-memory peer transport that uses the real message encoding and can simulate partitions.
 
 use events::ids::NodeId;
 use nodes::peers::message::{decode, encode};
@@ -15,7 +15,7 @@ pub struct Switchboard {
     withheld: Mutex<BTreeSet<NodeId>>,
     /// Where in a snapshot each piece began that was sent.
     pieces: Mutex<Vec<u64>>,
-    /// The line to who gets pieces is cut at this one.
+    /// The number of the snapshot chunk at which the receiver is disconnected.
     cut_at_piece: Mutex<Option<usize>>,
 }
 
@@ -38,7 +38,7 @@ impl Switchboard {
         self.withheld.lock().insert(node);
     }
 
-    /// Cuts whoever is sent a snapshot off before the piece of this number, once, counted from the first ever.
+    /// Disconnects a snapshot's receiver once, before the chunk with this number, counted across all transfers.
     pub fn cut_at_piece(&self, number: usize) {
         *self.cut_at_piece.lock() = Some(number);
     }

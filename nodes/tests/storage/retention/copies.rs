@@ -115,7 +115,7 @@ fn a_reader_refuses_an_archive_whose_file_is_not_the_one_that_its_line_names() {
     let disk = long_log();
     retention(&disk).archive().unwrap();
     let (before, _) = history_in(&disk, ARCHIVE_DIR).unwrap();
-    // Sound in itself, and another one: as an older copy that somebody put back.
+    // A valid but different file, like an older copy that was restored.
     let other = long_log();
     retention(&other).archive().unwrap();
     disk.tamper(&archived(2), |bytes| *bytes = other.bytes(&archived(2)));

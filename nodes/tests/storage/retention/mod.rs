@@ -1,5 +1,5 @@
-//! Sealed segments are archived and removed where somebody wants that: history is whole in log and archive together,
-//! whenever the power goes and whatever fails, and raft's part of the log is never touched.
+//! Tests optional archiving and removal of sealed segments. After any power cut or fault, the log and the archive
+//! together hold the full history, and entries that Raft needs are untouched.
 
 mod copies;
 mod restores;
@@ -58,7 +58,7 @@ fn long_log() -> MemDisk {
     }
     wait(|done| log.purge(at(2, 44), done)).unwrap();
     log.close().unwrap();
-    // The floor stands in the header of a segment that is begun after it.
+    // The purge floor is recorded in the header of the next segment.
     let log = open_with(&disk.as_disk(), small()).unwrap();
     for index in 60..70 {
         append(&log, &[stamped(2, index)]).unwrap();
@@ -176,7 +176,7 @@ fn nothing_is_retired_that_is_not_archived_or_that_an_open_would_read() {
     assert_eq!(all(&log).first().map(|entry| entry.at.index), Some(45));
     drop(log);
 
-    // A copy that is lost from the middle of the manifest keeps what comes after it.
+    // A copy missing from the middle of the manifest prevents the removal of later segments.
     let disk = long_log();
     retention(&disk).archive().unwrap();
     disk.tamper(&Path::new(ARCHIVE_DIR).join(MANIFEST_FILE), |bytes| {
@@ -210,7 +210,7 @@ fn whenever_the_power_goes_or_the_disk_fails_history_is_whole_and_the_next_attem
     for faults in cuts.chain(counted.single_faults()) {
         let disk = whole.copy_with(faults);
         let _ = archive_and_retire(&disk);
-        // What is not synced is all the same where the power stays.
+        // Without a power cut, it does not matter which data is unsynced.
         for left in lefts(if faults.power_fails_at.is_some() { 2 } else { 0 }) {
             let disk = disk.after_power_cut(left);
             let log = open_with(&disk.as_disk(), small());
@@ -265,7 +265,7 @@ fn no_copy_is_made_of_what_the_log_of_the_same_disk_needs() {
     assert!(holdings.unfinished.as_ref().unwrap().contains("free up space"), "{holdings:?}");
     let left = capacity - disk.used();
     assert!((2_000..4_500).contains(&left), "{left}");
-    // As far as there was room. What may go now makes room for what comes after it.
+    // Archiving stopped when the disk was full. Removing archived segments makes room for more.
     let first = last_shelved(&holdings);
     retention.retire(first).unwrap();
     assert!(last_shelved(&retention.archive().unwrap()) > first);

@@ -3,7 +3,7 @@
 use super::*;
 use nodes::history::HistoryReader;
 
-/// Adds entries whose text names the life, lets raft forget them, and closes the log. Each life has another length.
+/// Appends entries labeled with `life`, purges them, and closes the log. Each label has a different length.
 fn live(disk: &MemDisk, life: &str, entries: u64) {
     for round in 0..2 {
         let log = open_with(&disk.as_disk(), small()).unwrap();

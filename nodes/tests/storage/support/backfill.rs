@@ -1,4 +1,4 @@
-//! What a node fetched to fill the gaps of its history, and how it does that.
+//! Helpers that backfill history gaps as a node does, and read the result.
 
 use super::mem_disk::MemDisk;
 use super::{LOG_DIR, keys, options};
@@ -28,7 +28,7 @@ pub fn place(disk: &MemDisk) -> BackfillPlace {
     BackfillPlace::new(disk.as_disk(), Arc::new(OsEntropy), &own, BACKFILL_DIR.into())
 }
 
-/// Fills the open gaps as a node does, from somebody who has all there is.
+/// Fills the open gaps as a node does, from a peer with the full history.
 pub fn fill(disk: &MemDisk, peer: &dyn Fn(u64) -> Vec<LogEntry>) -> Result<(), StorageError> {
     let book = try_book(disk)?;
     while book.first().is_some() {

@@ -1,4 +1,4 @@
-//! A log's life, deed by deed, beside a model of what must be there afterwards; and bugs that can be planted into it.
+//! Runs a sequence of log operations alongside a model of the expected state, optionally with an injected bug.
 
 use super::mem_disk::{Faults, Left, MemDisk, SyncPromise};
 use super::{LOG_DIR, all, append, at, entry, open_with, options, vote, wait};
@@ -28,7 +28,7 @@ pub enum Deed {
     Commit(u64),
     Truncate(u64),
     Purge(u64),
-    /// A snapshot came that stands so many entries past the end of the log.
+    /// Installs a snapshot whose index is this many entries past the end of the log.
     PurgePast(u64),
     Reopen,
 }
@@ -99,7 +99,7 @@ impl Model {
     }
 }
 
-/// Deeds that make sense one after the other, from any numbers.
+/// Builds a valid sequence of operations from arbitrary numbers.
 pub fn sensible(choices: &[(u8, u64)]) -> Vec<Deed> {
     let (mut model, mut committed, mut deeds) = (Model::default(), None, Vec::new());
     for (kind, number) in choices {
@@ -186,7 +186,7 @@ pub fn segments(disk: &MemDisk) -> Vec<std::path::PathBuf> {
     disk.files().into_iter().filter(|path| path.extension().is_some_and(|end| end == "log")).collect()
 }
 
-/// Where a frame lies.
+/// The position of a frame in its segment.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameAt {
     pub start: u32,
@@ -237,14 +237,14 @@ impl Living {
     }
 }
 
-/// Lives until the disk fails; returns what was acknowledged, and what was under way.
+/// Runs the operations until the disk fails. Returns the acknowledged state and the unfinished operation.
 pub fn live(disk: &MemDisk, life: &[Deed], planted: Planted) -> (Model, Option<Deed>) {
     let mut watched = Vec::new();
     let (model, unfinished) = live_watched(disk, life, planted, &mut watched);
     (model, unfinished)
 }
 
-/// As [`live`], and what was acknowledged and what lay on the disk after each deed.
+/// Like [`live`], but also records the acknowledged state and the disk after each operation.
 pub fn live_watched(
     disk: &MemDisk,
     life: &[Deed],
@@ -274,7 +274,7 @@ pub fn found(disk: &MemDisk) -> Model {
     held(&open_with(&disk.as_disk(), small()).unwrap())
 }
 
-/// What may be there after a life that ended with `under_way` unfinished.
+/// The states that are allowed after a crash during `under_way`.
 pub fn allowed(acknowledged: &Model, under_way: Option<Deed>) -> Vec<Model> {
     under_way.map_or(vec![acknowledged.clone()], |deed| acknowledged.may_become(deed))
 }

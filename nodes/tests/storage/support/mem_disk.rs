@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const SECTOR: usize = 512;
-/// What a kernel says of a device that failed.
+/// The errno of a device I/O failure.
 const EIO: i32 = 5;
 
 #[derive(Clone, Default)]
@@ -36,7 +36,7 @@ struct Content {
     /// Sectors that a sync has to write. A failed sync forgets them, as kernels do: what they hold is still read, and
     /// no later sync writes it.
     dirty: BTreeSet<usize>,
-    /// What the device does not give back any more, however often it is asked: in bytes from the start of the file.
+    /// A permanently unreadable range, in bytes from the start of the file.
     unreadable: Option<(usize, usize)>,
 }
 
@@ -317,7 +317,7 @@ impl State {
         self.contents[id].sync();
     }
 
-    /// What has no name any more takes no room.
+    /// Bytes in use, excluding unlinked files.
     fn used(&self) -> usize {
         self.names.values().map(|&id| self.contents[id].now.len()).sum()
     }

@@ -57,7 +57,7 @@ pub fn entry(term: u64, index: u64) -> LogEntry {
     }
 }
 
-/// A callback, and where its word arrives.
+/// A completion callback, and the receiver for its result.
 pub fn waiter() -> (Completion, Receiver<Result<(), PoisonError>>) {
     let (sender, receiver) = channel();
     (

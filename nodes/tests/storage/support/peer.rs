@@ -20,7 +20,7 @@ pub fn committed(disk: &MemDisk) -> Vec<LogEntry> {
         .collect()
 }
 
-/// As [`committed`], of a log that got snapshots: what it lacks is what others have there, in the terms that this tells.
+/// Like [`committed`], but fills gaps left by snapshots with the entries that peers have, in terms from `term_of`.
 pub fn committed_and_gaps(disk: &MemDisk, term_of: impl Fn(u64) -> u64) -> Vec<LogEntry> {
     let mut entries: Vec<LogEntry> = Vec::new();
     for item in reader(&disk.as_disk()) {

@@ -1,4 +1,4 @@
-//! The programs of a release beside today's. `MUSTER_RELEASED` names their folder; without it these tests do nothing.
+//! Tests released programs with current ones. `MUSTER_RELEASED` names their folder; without it the tests do nothing.
 
 use super::{recorded, releases_with, text_of};
 use crate::support::ran;

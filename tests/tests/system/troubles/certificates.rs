@@ -1,4 +1,4 @@
-//! Every certificate of `cluster init` and `enrol` comes near its end, and is renewed as the guide says.
+//! Tests renewing every certificate from `cluster init` and `enrol` shortly before it expires, following the guide.
 
 use super::observer::Observer;
 use crate::support::{muster, muster_json};
