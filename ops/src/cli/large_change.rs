@@ -36,7 +36,12 @@ pub(crate) enum LargeChangeCommand {
     /// Reject a pending change without applying it
     Reject(DecisionArguments),
     /// Undo a change, except where a later change has replaced its effect
-    Undo(DecisionArguments),
+    Undo {
+        #[command(flatten)]
+        decision: DecisionArguments,
+        #[command(flatten)]
+        consent: Consent,
+    },
 }
 
 #[derive(Args)]
@@ -60,7 +65,7 @@ pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<
         }
         LargeChangeCommand::Confirm { decision, .. } => ("confirm", decision),
         LargeChangeCommand::Reject(decision) => ("reject", decision),
-        LargeChangeCommand::Undo(decision) => ("undo", decision),
+        LargeChangeCommand::Undo { decision, .. } => ("undo", decision),
     };
     let decision = LargeChangeDecision { by: Some(by), reason };
     let done: LargeChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
@@ -86,7 +91,7 @@ fn in_lines(change: &LargeChangeView) -> String {
     if !impact.devices.is_empty() {
         lines.push(format!("  first devices: {}", joined(impact.devices.iter().take(3), ", ")));
     }
-    lines.push(step("asked", &change.asked));
+    lines.push(step("requested", &change.asked));
     lines.extend(change.confirmed.iter().map(|confirmed| step("confirmed", confirmed)));
     lines.extend(change.ended.iter().map(|ended| step(&standing, ended)));
     lines.extend(change.rules.clone());
@@ -101,9 +106,9 @@ fn in_lines(change: &LargeChangeView) -> String {
 
 const COLUMNS: &[Column<LargeChangeView>] = &[
     ("change", |change| change.id.to_string()),
-    ("asked", |change| change.asked.at.to_string()),
-    ("standing", |change| name_of(&change.standing)),
-    ("what", |change| change.what.clone()),
-    ("hits", |change| change.impact.count.to_string()),
-    ("why", |change| format!("{}: {}", change.asked.by, change.asked.reason)),
+    ("requested", |change| change.asked.at.to_string()),
+    ("status", |change| name_of(&change.standing)),
+    ("action", |change| change.what.clone()),
+    ("affected", |change| change.impact.count.to_string()),
+    ("reason", |change| format!("{}: {}", change.asked.by, change.asked.reason)),
 ];

@@ -228,7 +228,10 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     let renewed = desk.license(&["change", "--batch", all, "--action", "renew", "--ends", "2099-12-31"]);
     assert_eq!(renewed.as_array().unwrap().len(), 8);
     let large = desk.done(&words("large-change list"))[0]["id"].to_string();
-    desk.done(&["large-change", "undo", &large, "--reason", "the wrong year"]);
+    let undo = |flag| desk.done(&["large-change", "undo", &large, "--reason", "the wrong year", flag]);
+    assert_eq!(undo("--dry-run")["count"], 8);
+    assert_ne!(days(desk.done(&["license", "show", id])), 45, "a dry run changes nothing");
+    undo("--yes");
     assert_eq!(days(desk.done(&["license", "show", id])), 45);
 
     desk.done(&["device", "mark-stolen", device, "--reason", "gone"]);
