@@ -182,7 +182,7 @@ async fn answer(console: &Console, guard: &Guard, request: Request, next: Next) 
         return (StatusCode::SEE_OTHER, [(LOCATION, "/".to_owned()), (SET_COOKIE, cookie)]).into_response();
     }
     if !guard.knows(request.headers()) {
-        let why = "open the URL that `muster console` printed";
+        let why = "open the URL that `muster console` printed. It works only once; restart `muster console` to get a new one";
         return refused(StatusCode::UNAUTHORIZED, why);
     }
     next.run(request).await

@@ -139,12 +139,13 @@ impl Console {
             .route("/find", post(pages::find::show))
             .route("/act/{what}", post(actions::act))
             .route("/live", get(live::changes))
-            .merge(files())
             .fallback(pages::nothing_here)
             .layer(from_fn_with_state(self.clone(), large_change_actions::ask_first))
             .layer(axum::middleware::map_request(form::refuse_too_large))
             .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
             .layer(from_fn_with_state(self.clone(), guard::admit))
+            // The page that refuses a visitor needs its stylesheet too.
+            .merge(files().layer(axum::middleware::map_response(async |file| guard::protected(file))))
             .with_state(self)
     }
 }

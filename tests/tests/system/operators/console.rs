@@ -31,6 +31,8 @@ impl Browser {
         let address = text(&said().unwrap()["address"]);
         let tunnel = Link::to(between(&address, "http://", '/').to_owned()).await;
         let mut browser = Browser { tunnel, cookie: String::new(), _console: console };
+        assert!(browser.get("/").starts_with("HTTP/1.1 401"));
+        assert!(browser.get("/console.css").starts_with("HTTP/1.1 200"), "the error page needs it");
         let entered = browser.get(&format!("/enter?{}", between(&address, "?", ' ')));
         browser.cookie = between(&entered, "set-cookie: ", ';').to_owned();
         browser
