@@ -225,7 +225,7 @@ pub fn plausible(end: Timestamp, now: Timestamp, far_off: bool) -> Result<Timest
 pub fn far_off_warning(end: Timestamp, now: Timestamp) -> Option<String> {
     let (years, text) = (end.millis_since(now) / (365 * DAY_MILLIS + DAY_MILLIS / 4), end.to_string());
     (years >= PLAUSIBLE_YEARS)
-        .then(|| format!("this ends on {}, {years} years from now", text.get(..10).unwrap_or(&text)))
+        .then(|| format!("the end date {} is {years} years from now", text.get(..10).unwrap_or(&text)))
 }
 
 /// A span in seconds: a number in `unit`, or a span with its own units, such as `90s`, `2h` or `3d`.

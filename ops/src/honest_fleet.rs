@@ -83,7 +83,11 @@ impl HonestFleet {
             (self.rows(is_wanted), Table::with_head(&["rule", "flags", "legitimate terminals", "response"]));
         let is_empty = rows.is_empty();
         rows.into_iter().for_each(|row| table.row(row));
-        let table = if is_empty { String::new() } else { format!("{table}\n") };
+        let table = if is_empty {
+            String::new()
+        } else {
+            format!("false positives in a simulated fleet:\n{table}\n")
+        };
         format!("{table}{}\n", joined(self.limit().into_iter().chain([self.verdict()]), "\n"))
     }
 }
@@ -103,7 +107,11 @@ const fn situation(life: Life) -> &'static str {
 }
 
 fn what_follows(hits: &RuleHits) -> String {
-    let mut steps: Vec<_> = hits.steps.iter().map(|(step, count)| format!("{step} for {count}")).collect();
+    let mut steps: Vec<_> = hits
+        .steps
+        .iter()
+        .map(|(step, count)| format!("{step} for {}", control::output::counted(*count, "terminal")))
+        .collect();
     steps.extend((hits.held > 0).then(|| format!("the circuit breaker holds {} more", hits.held)));
     steps.extend((hits.asked > 0).then(|| format!("approval requested in {}", counted(hits.asked, "case"))));
     match (steps.is_empty(), hits.stable) {

@@ -279,7 +279,10 @@ mod tests {
         let analytic = &event["finding_info"]["analytic"];
         assert_eq!((&analytic["name"], &analytic["version"]), (&json!("card-farm"), &json!("3")));
         assert_eq!(event["message"], "2 terminals behind eu.shop-7");
-        assert_eq!(event["finding_info"]["desc"], "2 terminals behind eu.shop-7. This may also be: a hotel");
+        assert_eq!(
+            event["finding_info"]["desc"],
+            "2 terminals behind eu.shop-7. Possible legitimate causes: a hotel"
+        );
         let resources = event["resources"].as_array().unwrap();
         let who: Vec<_> = resources.iter().map(|one| (&one["type"], &one["role"])).collect();
         assert_eq!(who, [(&json!("source"), &json!("Target")), (&json!("device"), &json!("Related"))]);

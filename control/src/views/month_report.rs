@@ -13,10 +13,10 @@ pub type Figure = (&'static str, fn(&FindingCounts) -> String);
 pub const FIGURES: [Figure; 15] = [
     ("found", |counts| thousands(counts.found)),
     ("confirmed", |counts| thousands(counts.confirmed)),
-    ("wrong", |counts| thousands(counts.wrong)),
+    ("false positives", |counts| thousands(counts.wrong)),
     ("undecided", |counts| thousands(counts.undecided)),
     ("terminals affected", |counts| thousands(counts.hit)),
-    ("paying, affected, undecided", |counts| thousands(counts.hit_undecided)),
+    ("licensed, affected, not yet reviewed", |counts| thousands(counts.hit_undecided)),
     ("legitimate, affected", |counts| thousands(counts.honest_hit)),
     ("legitimate, still affected", |counts| thousands(counts.honest_hit_now)),
     ("legitimate, total time affected", honest_time),
@@ -31,7 +31,7 @@ pub const FIGURES: [Figure; 15] = [
 /// The columns that follow a row's flag counts for this month and the previous one.
 pub const COLUMNS: [Figure; 5] = [
     ("confirmed", |counts| thousands(counts.confirmed)),
-    ("wrong", |counts| thousands(counts.wrong)),
+    ("false positives", |counts| thousands(counts.wrong)),
     ("legitimate affected", |counts| thousands(counts.honest_hit)),
     ("time affected", honest_time),
     ("to decision", median_to_decision),
@@ -74,7 +74,7 @@ fn if_hit(counts: &FindingCounts, millis: u64) -> String {
 }
 
 fn delays(delays: Option<Delays>) -> String {
-    let words = |delays: Delays| format!("{} (9 in 10: {})", lasted(delays.median_ms), lasted(delays.p90_ms));
+    let words = |delays: Delays| format!("{} (p90: {})", lasted(delays.median_ms), lasted(delays.p90_ms));
     delays.map_or_else(|| "-".to_owned(), words)
 }
 

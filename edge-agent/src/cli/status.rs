@@ -96,7 +96,7 @@ fn describe(status: &Status) -> String {
     let epoch = match (state.epoch, state.epoch_proven) {
         (None, _) => "none: not activated".to_owned(),
         (Some(epoch), true) => format!("{epoch}, confirmed by a verdict"),
-        (Some(epoch), false) => format!("{epoch}, granted"),
+        (Some(epoch), false) => format!("{epoch}, not yet confirmed by a verdict"),
     };
     text += &format!("device      {}\nboots       {}\nepoch       {epoch}\n", state.device, state.boot_count);
     text += &format!("legitimacy  {}\n", state.legitimacy);

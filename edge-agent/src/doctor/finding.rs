@@ -53,7 +53,9 @@ findings! {
     LotFirmwareInvalid = "LOT_FIRMWARE_INVALID", Problem, "install the unmodified lot.firmware.json that `muster lot create` wrote for this terminal's lot, and make it readable by the agent's group (mode 0640, root:muster)";
     StationsMissing = "STATIONS_MISSING", Problem, "certify the lot's stations first, then rebuild the firmware";
     OtpFound = "OTP_FOUND", Fine, "";
-    OtpIsFile = "OTP_IS_A_FILE", Warning, "anyone who copies this storage gets the terminal's identity, which is acceptable only for boards that were sold without an OTP record; otherwise set [otp] to the nvmem node, even for an MTD OTP region, because /dev/mtdN reads ordinary flash";
+    OtpIsFile = "OTP_IS_A_FILE", Warning, "anyone who copies this storage gets the terminal's identity, so use it only on boards that were sold \
+         without an OTP record. Otherwise, set [otp] to the nvmem node. Do this for an MTD OTP region too, because \
+         /dev/mtdN reads ordinary flash";
     OtpUnreadable = "OTP_UNREADABLE", Problem, "set [otp] record to the nvmem node (/sys/bus/nvmem/devices/*/nvmem), load its driver, and make it readable by the agent's user";
     OtpBlank = "OTP_BLANK", Problem, "no OTP record was written at this location; check [otp] offset, or return the unit to its factory station";
     FuseSecretUnreadable = "FUSE_SECRET_UNREADABLE", Problem, "set [otp] fuse_secret to the nvmem node of the fuses and fuse_offset to the first byte of the secret, and make its 32 bytes readable by the agent's user";

@@ -104,7 +104,7 @@ impl RawWrite {
         let RawWrite { caller, key, target, bytes, large: _ } = self;
         // Usage reports are too frequent to log.
         if !target.ends_with("/v1/authorizer/usage") {
-            tracing::info!(%caller, %target, "a write");
+            tracing::info!(%caller, %target, "API write request");
         }
         let Some(key) = key else { return Ok(None) };
         let meaning =

@@ -46,7 +46,8 @@ pub(super) fn human_ladder(ladder: &LadderView) -> String {
         .map(|step| if step.is_here { format!("[{}]", step.kind) } else { step.kind.to_string() })
         .collect();
     format!(
-        "policy        {policy}, for {kind} {flag}: {}\n  now         {now}\n  next        {next}\n",
+        "policy        {policy}, triggered by {kind} flag {flag}; steps: {}\n  now         {now}\n  next        \
+         {next}\n",
         steps.join(" → ")
     )
 }

@@ -17,7 +17,7 @@ use testbed::programs::Fetch;
 /// With --once, it attacks the fleet and the demo service and then exits. An OTP record is copied to other hardware, a
 /// terminal is cloned, heartbeats are replayed, codes are guessed and the leader is killed. Terminals flood the service,
 /// copies share one identity, one machine simulates many identities, and a device is revoked. With fewer than 26
-/// terminals, the flood or the many identities may be skipped. It then checks the nodes' states and logs, prints a
+/// terminals, the flood and simulator attacks may be skipped. It then checks the nodes' states and logs, prints a
 /// report, and exits with status 0 only if every check passed.
 #[derive(Args)]
 pub(crate) struct DevArguments {
@@ -27,7 +27,7 @@ pub(crate) struct DevArguments {
     /// Add labels, orders and attacks, so that the console shows flags and an open case
     #[arg(long, conflicts_with = "once")]
     demo: bool,
-    /// Number of terminals to provision; three of them run as real agents
+    /// Number of terminals to provision, from 10 to 5000; three of them run as real agents
     #[arg(long, visible_alias = "terminals", value_name = "N", default_value_t = 200)]
     devices: u32,
     /// Number of nodes

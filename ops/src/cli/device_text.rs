@@ -152,7 +152,7 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
         say(
             "terminal",
             format!(
-                "at {source}, agent start {}, firmware {}; epoch {} since {}, last seen {}{now}",
+                "at {source}, boot count {}, firmware {}; epoch {} since {}, last seen {}{now}",
                 holder.boot_count, holder.firmware, holder.epoch, holder.since, holder.last_heard
             ),
         );

@@ -50,8 +50,9 @@ pub(super) fn run(global: &Global, arguments: &EnrolArguments) -> Result<()> {
     let context = enrol(dir, *role, name, until, out, this_year())?;
     let check = if *role == AccessRole::Authorizer { "authorizer --check" } else { "cluster status" };
     let text = format!(
-        "{name} has the role {role} until {until}, on any node with client_authority = \"…/ca.pem\" in \
-         its [api]\nGive the directory to the user, who can then run:\n  muster {check} --context {}",
+        "{name} has the role {role} until {until}. A node accepts this certificate if the [api] section of its \
+         node.toml sets client_authority = \"…/ca.pem\"\nGive the directory to the user, who can then run:\n  \
+         muster {check} --context {}",
         context.display()
     );
     global.answer(fields! { name, role, until, context }, &text)

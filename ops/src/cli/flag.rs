@@ -185,7 +185,7 @@ fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
             flag.raised_at.to_string(),
             flag.count.to_string(),
             first_evidence(&flag.evidence),
-            flag.says().unwrap_or_default(),
+            flag.says().unwrap_or_else(|| flag.reason().to_owned()),
         ]);
     }
     let cleared: Vec<_> = flags.filter(|flag| flag.cleared.is_some()).map(human_flag).collect();
@@ -231,7 +231,7 @@ fn human_detail(detail: &FlagDetail) -> String {
             if !found.tell_customer.is_empty() {
                 line("for customers", found.tell_customer.clone());
             }
-            found.honest.iter().for_each(|honest| line("benign cause", honest.clone()));
+            found.honest.iter().for_each(|honest| line("might also be", honest.clone()));
         }
     }
     for member in members.iter().take(MEMBERS_SHOWN) {
@@ -242,7 +242,7 @@ fn human_detail(detail: &FlagDetail) -> String {
     }
     let paying = devices.iter().filter(|device| device.license.is_some()).count();
     if !devices.is_empty() {
-        line("devices", format!("{} involved, of which {paying} have a license", devices.len()));
+        line("devices", format!("{} involved, {paying} with a license", devices.len()));
     }
     for device in devices.iter().take(DEVICES_SHOWN) {
         line("", human_device(device));

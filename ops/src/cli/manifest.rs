@@ -80,7 +80,7 @@ fn human(report: &ImportReport) -> String {
         .map(|unit| format!("  unit {} ({}): {}", unit.unit, unit.device, unit.why))
         .collect();
     format!(
-        "{} of {} provisioned at {} imported, {} already known, {} refused\n{}",
+        "imported {} of {} from {}; {} already known, {} refused\n{}",
         counted(report.imported, "unit"),
         report.lot,
         report.station,

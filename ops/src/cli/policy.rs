@@ -155,7 +155,7 @@ fn human_policies(policies: &[Policy]) -> String {
 
 fn human_policy(policy: &Policy) -> String {
     let simulated = if policy.simulate { " (simulated: it only counts what it would do)" } else { "" };
-    let mut text = format!("{}{simulated}: when {}", policy.name, human_when(policy));
+    let mut text = format!("{}{simulated}: applies to {}", policy.name, human_when(policy));
     for (at, step) in policy.describe_steps().enumerate() {
         text.push_str(&format!("\n  {}. {step}", at + 1));
     }
@@ -165,11 +165,11 @@ fn human_policy(policy: &Policy) -> String {
 /// Which flags a policy responds to.
 fn human_when(policy: &Policy) -> String {
     let mut text = match policy.flags.len() == FlagKind::ALL.len() {
-        true => "anything".to_owned(),
-        false => joined(&policy.flags, ", "),
+        true => "all flags".to_owned(),
+        false => format!("{} flags", joined(&policy.flags, ", ")),
     };
     if let Some(scenarios) = &policy.scenarios {
-        text.push_str(&format!(" was found by {}", scenarios.join(", ")));
+        text.push_str(&format!(" raised by {}", scenarios.join(", ")));
     }
     if let Some(lots) = &policy.lots {
         text.push_str(&format!(" in {}", joined(lots, ", ")));

@@ -270,7 +270,7 @@ fn human(report: &ReplayReport) -> String {
         text.push_str(&format!("; from the replay snapshot at {index}"));
     }
     if let Some(uncommitted) = report.uncommitted.filter(|uncommitted| *uncommitted > 0) {
-        text.push_str(&format!("; whether {uncommitted} more entries are committed is unknown"));
+        text.push_str(&format!("; {uncommitted} later entries may not be committed yet"));
     }
     if let Some(EventCounts { first, events, heartbeats }) = &report.since {
         let named: Vec<_> = events.iter().map(|(name, count)| format!("{count} {name}")).collect();

@@ -80,7 +80,7 @@ fn a_long_outage_is_one_line_although_it_comes_in_many_heartbeats() {
     let brought = |story: &serde_json::Value| -> Vec<_> {
         let lines = story["lines"].as_array().unwrap().iter();
         let lines = lines.map(|line| (line["index"].as_u64().unwrap(), line["what"].as_str().unwrap()));
-        lines.filter_map(|(at, what)| Some((at, what.strip_prefix("brought ")?[..2].to_owned()))).collect()
+        lines.filter_map(|(at, what)| Some((at, what.strip_prefix("delivered ")?[..2].to_owned()))).collect()
     };
     let whole = muster_json(&["device", "explain", &device, data, folder, keyring, file]);
     let told = brought(&whole);

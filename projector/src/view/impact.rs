@@ -64,15 +64,10 @@ const WORDS: [Words; 16] = [
         Harm::LosesServiceLater,
         "loses_service_later",
         "{} lose their service earlier than agreed",
-        "{} got an earlier end of their service",
+        "{} had their license shortened",
     ),
     words(Harm::LosesEntitlements, "loses_entitlements", "{} lose entitlements", "{} lost entitlements"),
-    words(
-        Harm::Extended,
-        "extended",
-        "{} get a later end of their license",
-        "{} got a later end of their license",
-    ),
+    words(Harm::Extended, "extended", "{} have their license extended", "{} had their license extended"),
     words(Harm::Resumed, "resumed", "{} get their license resumed", "{} had their license resumed"),
     words(
         Harm::Upgraded,

@@ -100,7 +100,7 @@ impl Projector {
             });
             line.what.push_str(&reason.unwrap_or_default());
             if let Some(change) = change {
-                line.what.push_str(&format!(" (large change {})", change.id));
+                line.what.push_str(&format!(" (bulk change {})", change.id));
                 line.large_change = Some(change.id);
             }
         }

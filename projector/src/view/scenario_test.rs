@@ -95,7 +95,7 @@ impl Case {
         let passed = if raises == NOTHING { flags.is_empty() } else { flags.iter().any(wanted) };
         let on = on.map_or_else(String::new, |on| format!(" on {}", on.written));
         let scenario = self.scenario.as_ref().map_or_else(String::new, |name| format!(" by {name}"));
-        let mut why = format!("wanted {raises}{on}{scenario}, raised {came}");
+        let mut why = format!("expected {raises}{on}{scenario}, but the test raised {came}");
         if !passed && flags.is_empty() {
             let signals = self.signals.iter().map(|series| u64::from(series.times)).sum();
             for one in set.iter().filter(|one| is_meant(one)) {

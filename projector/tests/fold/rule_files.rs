@@ -112,7 +112,7 @@ fn a_value_out_of_range_is_told_with_the_range() {
 
 #[test]
 fn what_contradicts_itself_or_selects_nothing_is_refused() {
-    refused(&with("\"replay\"", "\"clone\""), 6, &["proven by the protocol", "simulator"]);
+    refused(&with("\"replay\"", "\"clone\""), 6, &["only protocol checks", "simulator"]);
     refused(&with("capacity = 3", "capacity = 3\ndistinct = \"source\""), 5, &["only one source"]);
     refused(&with("= \"source\"", "= \"device\""), 3, &["no field `device`", "source, region"]);
     refused(&format!("{GOOD}where = {{}}"), 7, &["selects nothing"]);

@@ -107,7 +107,7 @@ impl Attackers<'_> {
 
     async fn boot_copy(&self, copy: AgentHome) -> Result<(RunningAgent, Vec<Check>)> {
         let (device, agent) = (copy.device, copy.run()?);
-        (self.say)(&format!("{device} is copied completely; the copy connects as NATS user {}", copy.source));
+        (self.say)(&format!("{device} is cloned; the clone connects as NATS user {}", copy.source));
         let found = self.until_flagged(FlagKind::Clone, FlagSubject::Device(device), async || Ok(())).await?;
         let evidence = found.map_or(0, |flag| flag.evidence.len());
         let restricted = poll(self.patience, PAUSE, async || {
@@ -125,7 +125,11 @@ impl Attackers<'_> {
     }
 
     async fn guess(&self, line: &Connection, mut owned: Vec<ScriptedTerminal>) -> Result<Vec<Check>> {
-        (self.say)(&format!("{} guesses codes with {} terminals of its own", sources::GUESSER, owned.len()));
+        (self.say)(&format!(
+            "an attacker (NATS user {}) guesses activation codes from {} terminals",
+            sources::GUESSER,
+            owned.len()
+        ));
         let mut granted = 0;
         let guess = async || {
             granted +=
@@ -142,7 +146,10 @@ impl Attackers<'_> {
     }
 
     async fn replay(&self, line: &Connection, victim: DeviceId) -> Result<Vec<Check>> {
-        (self.say)(&format!("heartbeats of {victim} are captured, and replayed by {}", sources::REPLAYER));
+        (self.say)(&format!(
+            "heartbeats of {victim} are captured, and replayed by an attacker (NATS user {})",
+            sources::REPLAYER
+        ));
         let replay = async || {
             let captured = self.tap.answered_of(victim);
             line.replay(&captured[captured.len().saturating_sub(REPLAYED_AT_ONCE)..], REPLAYED_AT_ONCE).await

@@ -41,15 +41,15 @@ impl Stage {
             if went_on.elapsed() > patience {
                 let causes = self.causes(&statuses, &counters)?;
                 bail!(
-                    "{legitimate} of {wanted} terminals are legitimate, and there was no progress for {patience:?}:\n  {}\nThe logs are \
-                     in {}{}",
+                    "{legitimate} of {wanted} terminals are activated, and there was no progress for \
+                     {patience:?}:\n  {}\nThe logs are in {}{}",
                     causes.join("\n  "),
                     self.dir.display(),
                     wait::load_note()
                 );
             }
             if told.elapsed() > TELL_EVERY {
-                say(&format!("{legitimate} of {wanted} terminals are legitimate"));
+                say(&format!("{legitimate} of {wanted} terminals are activated"));
                 told = Instant::now();
             }
             tokio::time::sleep(LOOK_AGAIN).await;

@@ -139,9 +139,9 @@ impl fmt::Display for Report {
         )?;
         writeln!(
             f,
-            "cluster      {} nodes, leader killed {} time(s), next verdict after {} ms, state digests {}",
+            "cluster      {} nodes, leader killed {}, next verdict after {} ms, state digests {}",
             self.nodes,
-            self.leader_kills,
+            control::output::counted(self.leader_kills, "time"),
             self.failover_ms,
             if self.state_digests_equal { "equal" } else { "DIFFERENT" }
         )?;

@@ -60,7 +60,11 @@ pub(super) async fn set_up_with_sockets(
 ) -> Result<Stage> {
     let roles = Roles::draw(plan.seed, usize::try_from(plan.devices).context("too many terminals")?);
 
-    say(&format!("starting a nats-server and {} nodes in {}", plan.nodes, dir.display()));
+    say(&format!(
+        "starting a nats-server and {} in {}",
+        control::output::counted(plan.nodes, "node"),
+        dir.display()
+    ));
     let usual = LocalPlan::new(&programs.muster, &programs.nats_server, dir, plan.nodes);
     let local = LocalCluster::start(LocalPlan { otlp: plan.otlp.as_deref(), ..usual }).await?;
 

@@ -43,7 +43,7 @@ pub(crate) struct RestoreArguments {
     /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
-    /// Directory of one backup, or the directory that contains all backups to use the newest one
+    /// A backup directory. If it contains several backups, the newest is used
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
     /// Point-in-time recovery: `latest`, a time or a log index. Entries newer than the backup are also read
@@ -300,7 +300,7 @@ impl std::fmt::Display for Preview {
             )?;
             changes.iter().try_for_each(|(name, count)| write!(f, "\n{count:>16} {name}"))?;
         }
-        write!(f, "\nmembers: {}", joined(voters, ", "))?;
+        write!(f, "\nmembers: node IDs {}", joined(voters, ", "))?;
         notes.iter().try_for_each(|note| write!(f, "\nnote:    {note}"))
     }
 }

@@ -124,7 +124,7 @@ fn human_nodes(reached: &[&Status]) -> Table {
             |at| format!("{:.12}@{}", at.digest.to_string(), at.index),
         );
         let clock = match status.clock {
-            ClockView::Unjudged => "unjudged".to_owned(),
+            ClockView::Unjudged => "not checked".to_owned(),
             ClockView::Agrees => "agrees".to_owned(),
             ClockView::Off { by_millis } => {
                 // If the other clocks are ahead (a positive difference), this clock is behind.

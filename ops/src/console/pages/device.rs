@@ -226,7 +226,7 @@ fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp)
         details.technical {
             summary { "Technical details" }
             dl {
-                dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
+                dt { "Session" } dd { "epoch " (summary.epoch) ", boot count " (summary.boot_count) }
                 dt { "Provisioned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
                 dt { "Station" } dd { (summary.station) }
                 @if let Some(key) = key { dt { "Public hardware key" } dd { code.whole { (key.key) } } }

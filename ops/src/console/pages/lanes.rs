@@ -24,7 +24,7 @@ pub(super) fn lanes(holders: &[HolderView]) -> Markup {
                 @let (from, to) = (place(begins(holder)), place(holder.last_heard));
                 p {
                     strong { (letter(lane)) " " @match &holder.source { Some(source) => (source), None => "unknown source" } }
-                    span { "agent start " (holder.boot_count) ", firmware " (holder.firmware) }
+                    span { "boot count " (holder.boot_count) ", firmware " (holder.firmware) }
                     @match holder.legitimacy {
                         Some(state) => {
                             (standing(state))

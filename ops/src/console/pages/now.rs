@@ -149,7 +149,7 @@ fn service(now: &Overview) -> Markup {
             section.tile #service {
                 h2 { "May play" }
                 p.big { a href="/device?may_play=true" { (thousands(counts.get(PLAYS).copied().unwrap_or(0))) } }
-                @if dark().next().is_none() { p.quiet { "All devices may play." } } @else { p.quiet { "other devices, by reason" } }
+                @if dark().next().is_none() { p.quiet { "All devices may play." } } @else { p.quiet { "Devices without service:" } }
                 table {
                     @for (reason, &count) in dark() {
                         tr {
@@ -176,7 +176,7 @@ fn heartbeats(now: &Overview) -> Markup {
                     None => "…",
                 }
             }
-            p.quiet { "this hour, by region" }
+            p.quiet { "Total this hour, by region:" }
             table {
                 @for (region, counted) in hour.iter().flat_map(|hour| &hour.regions) {
                     tr { th scope="row" { (region_name(region)) } td.number { (thousands(counted.heartbeats)) } }

@@ -25,7 +25,7 @@ type ChartPart = (&'static str, usize, fn(&FindingCounts) -> u32);
 
 const VERDICTS: [ChartPart; 3] = [
     ("confirmed", 1, |counts| counts.confirmed),
-    ("wrong", 2, |counts| counts.wrong),
+    ("false positives", 2, |counts| counts.wrong),
     ("undecided", 4, |counts| counts.undecided),
 ];
 const HITS: [ChartPart; 2] = [

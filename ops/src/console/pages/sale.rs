@@ -132,6 +132,7 @@ async fn list(
             tr {
                 td { @if may_change { input type="checkbox" name="license" value=(id) checked[fields.has("license", &id)] aria-label={ "Select " (id) }; } }
                 (cells(code))
+                td.minor { @if let Some(reference) = &code.reference { a href={ "/sale/" (id) } { bdi { (reference) } } } }
             }
         }
     });
@@ -139,7 +140,7 @@ async fn list(
         if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Device or code", "Status", "Service", "Plan.minor", "Expires"], rows))
+            (table(&["Select", "Device or code", "Status", "Service", "Plan.minor", "Expires", "Order.minor"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))

@@ -186,7 +186,7 @@ fn row(scenario: &ScenarioStanding, status: &str, charts: &Charts) -> Markup {
 
 /// A flag's message template, with generic words in place of names and numbers.
 fn in_general(says: &str) -> String {
-    let places = [("{count}", "N"), ("{address}", "an address")];
+    let places = [("{count}", "N"), ("address {address}", "address ADDRESS"), ("{address}", "an address")];
     let text = places.iter().fold(says.to_owned(), |text, (place, word)| text.replace(place, word));
     text.replace('{', "a ").replace('}', "")
 }

@@ -241,10 +241,8 @@ impl Reader<'_> {
         let counted = |kind: &FlagKind| *kind != FlagKind::Clone;
         let kinds: Vec<_> = FlagKind::ALL.iter().copied().filter(counted).map(FlagKind::as_str).collect();
         if item.get_ref().as_str() == Some(FlagKind::Clone.as_str()) {
-            let what = format!(
-                "`clone` is proven by the protocol, never counted; `raises` is one of {}",
-                kinds.join(", ")
-            );
+            let what =
+                format!("only protocol checks can raise `clone`; `raises` is one of {}", kinds.join(", "));
             return self.refuse(&item.span(), what);
         }
         self.word(item, "raises", |text| text.parse::<FlagKind>().ok().filter(counted), &kinds)

@@ -43,7 +43,7 @@ impl DeviceView<'_> {
         }
         let heard = match self.last_heard() {
             Timestamp::ZERO => "sent no heartbeat yet".to_owned(),
-            at => format!("was heard {at}"),
+            at => format!("was last seen at {at}"),
         };
         match self.state.license_at(self.slot).map(|license| license.expires) {
             Some(Timestamp::ZERO) | None => (format!("legitimate, and {heard}"), None),

@@ -138,14 +138,15 @@ impl fmt::Display for ServiceReport {
         let skipped = format!("skipped: too few terminals; use --devices {DEVICES_FOR_ALL} or more");
         writeln!(
             f,
-            "players      {} uninvolved, {} requests, {} lost; {} served while the leader was down",
+            "players      {} legitimate, {} requests, {} failed; {} served while the leader was down",
             uninvolved.players, uninvolved.requests, uninvolved.lost, uninvolved.served_while_leader_down
         )?;
         match &self.flood {
             None => writeln!(f, "flood        {skipped}")?,
             Some(flood) => writeln!(
                 f,
-                "flood        {} of {} requests reached the service (limit {} x {}); {} flagged, {} restricted and refused",
+                "flood        {} of {} requests reached the service ({} terminals, limit {} each); {} flagged, {} \
+                 restricted and refused",
                 flood.reached_service,
                 flood.requests,
                 flood.terminals,
@@ -156,7 +157,7 @@ impl fmt::Display for ServiceReport {
         }
         writeln!(
             f,
-            "sharing      {}flagged, code {}typed, {} of {} copies refused, owner {}served",
+            "sharing      {}flagged, activation code {}entered, {} of {} copies refused, owner {}served",
             not(shared.flagged),
             not(shared.code_typed),
             shared.copies_refused,

@@ -238,7 +238,7 @@ impl Subscriptions {
         desk.find("hotel adler");
         says(&desk.press("Apply", &renew(&far_off)), "73 years from now");
         terminal.plays_for(72).await;
-        says(&desk.open("Overview"), "28 of 32 terminals got a later end of their license");
+        says(&desk.open("Overview"), "28 of 32 terminals had their license extended");
         says(&desk.press("Undo", &[("reason", "the wrong year")]), "Type 28 to continue");
         says(&desk.press("Apply the change", &[("number", "28")]), "The change was undone");
         terminal.plays_for(22).await;

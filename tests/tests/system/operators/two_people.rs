@@ -101,7 +101,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
             && !now.contains("heck NATS")
     });
     let device = staged.stage.devices().last().unwrap();
-    assert!(kim.run(&format!("device explain {device}")).stdout.contains(&format!("(large change {id})")));
+    assert!(kim.run(&format!("device explain {device}")).stdout.contains(&format!("(bulk change {id})")));
     assert!(at_kims.get("/orders").contains("value=\"undo\""));
     at_kims.send("POST", path, "do=undo&reason=wrong");
     assert_eq!(
