@@ -79,7 +79,7 @@ fn spooled_bodies_count_and_nothing_else_follows_from_them() {
     assert_eq!((world.legitimacy(terminal.id), world.flags()), (Legitimacy::Legitimate, vec![]));
     let story = world.fold.story(&terminal.id);
     let told = story.last().unwrap().what.clone();
-    assert!(told.starts_with("brought 20 heartbeats of an outage"), "{told}");
+    assert!(told.starts_with("delivered 20 heartbeats buffered during an outage"), "{told}");
     assert!(told.ends_with("; its boot check was restricted at that time"), "{told}");
 }
 
@@ -97,7 +97,7 @@ fn a_spool_that_comes_in_parts_is_one_line_of_the_story() {
     }
     assert_eq!(lines(&world), before + 1);
     let told = world.fold.story(&terminal.id).pop().unwrap().what;
-    assert!(told.starts_with("brought 50 heartbeats"), "{told}");
+    assert!(told.starts_with("delivered 50 heartbeats"), "{told}");
 }
 
 #[test]
