@@ -151,7 +151,7 @@ mod tests {
         let page = screen(&report).into_string();
         for part in [
             "Detections in December 2026",
-            "31 Dec: 3 flags (wrong 1, undecided 2)",
+            "31 Dec: 3 flags (false positives 1, undecided 2)",
             "&lt;b&gt;Büro",
             "/report?month=2027-01",
         ] {
