@@ -185,7 +185,11 @@ fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
             flag.raised_at.to_string(),
             flag.count.to_string(),
             first_evidence(&flag.evidence),
-            flag.says().unwrap_or_else(|| flag.reason().to_owned()),
+            flag.says().unwrap_or_else(|| match flag.kind {
+                FlagKind::Tamper => "a boot check found altered hardware or an altered record".to_owned(),
+                FlagKind::Clone => "two terminals use this identity".to_owned(),
+                _ => String::new(),
+            }),
         ]);
     }
     let cleared: Vec<_> = flags.filter(|flag| flag.cleared.is_some()).map(human_flag).collect();
