@@ -90,7 +90,7 @@ fn no_guide_gives_the_operators_token_to_a_node() {
     assert!(!compose.contains("operator.token"));
     for guide in ["docs/operating.md", "ops/deploy/systemd/muster-node.service"] {
         for line in text(guide).lines().filter(|line| line.contains("operator.token")) {
-            assert!(line.contains("Keep off all nodes"), "{guide}: {line}");
+            assert!(line.contains("Do not store these files on any node"), "{guide}: {line}");
         }
     }
 }
