@@ -64,7 +64,7 @@ pub const fn reason(kind: FlagKind) -> &'static str {
         FlagKind::Clone => "Another terminal uses the identity of this one.",
         FlagKind::Replay => "Someone recorded and resent this terminal's messages.",
         FlagKind::Forgery => "Someone sent forged messages in this terminal's name.",
-        FlagKind::Flood => "This terminal sent far more messages than normal.",
+        FlagKind::Flood => "Far more messages than normal were sent.",
         FlagKind::Zombie => "This terminal ignores the operator's commands.",
         FlagKind::Simulator => "This terminal appears to be simulated.",
         FlagKind::LotLeak => "The secrets of this production lot have leaked.",

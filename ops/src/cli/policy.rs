@@ -134,7 +134,7 @@ fn human_list(policies: &Policies) -> String {
     let state = match (breaker.open, breaker.tripped) {
         (_, true) => "OPEN, an operator stopped automation".to_owned(),
         (true, false) => format!("OPEN, automation is stopped at the limit for {}", breaker.period),
-        (false, false) => "closed (automation is running)".to_owned(),
+        (false, false) => "closed (not tripped)".to_owned(),
     };
     text.push_str(&format!("circuit breaker {state}: {}\n", breaker.counts()));
     for PartView { part, open, restricted, limit, period, .. } in parts {

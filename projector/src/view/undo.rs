@@ -87,10 +87,10 @@ impl Projector {
                     end(before)
                 )),
                 (LicenseMove::Renewed { expires }, None) if *expires == now.expires => {
-                    Some(format!("{license} stays renewed, because an undo never reduces service"))
+                    Some(format!("{license} stays renewed, because this undo only restores service"))
                 }
                 (LicenseMove::Resumed, _) if now.state == LicenseState::Active => {
-                    Some(format!("{license} stays resumed, because an undo never reduces service"))
+                    Some(format!("{license} stays resumed, because this undo only restores service"))
                 }
                 (LicenseMove::Suspended, _) if now.state != LicenseState::Active => {
                     Some(format!("{license} was suspended again, or has ended"))
