@@ -173,7 +173,7 @@ impl LicenseMoveView {
             (Some(LicenseOperation::ToppedUp), _) => format!("topped up, ends {end}"),
             (Some(LicenseOperation::TopUpRefunded), _) => format!("top-up refunded, ends {end}"),
             (Some(LicenseOperation::PauseEnded), _) => "pause ended".to_owned(),
-            (Some(LicenseOperation::MovedByPause), _) => format!("end moved by the pause to {end}"),
+            (Some(LicenseOperation::MovedByPause), _) => format!("end date moved to {end} for the pause"),
             (Some(LicenseOperation::Refunded), _) => format!("refunded and cancelled as of {end}"),
             (Some(LicenseOperation::ConvertedToCode), _) => {
                 "ended, and its remaining time became a new code".to_owned()

@@ -3,9 +3,12 @@
 
 use super::shapes::FlagView;
 use super::story::{ReasonIn, StoryLine};
+use crate::apply::changes::LicenseMoveView;
 use crate::apply::projector::Projector;
 use crate::rules::signal::SignalKind;
 use crate::state::flag::Flag;
+use crate::state::license::LicenseChange;
+use crate::vocabulary::LicenseMove;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_notice;
 use events::ids::{DeviceId, LicenseId, LogIndex};
@@ -97,6 +100,12 @@ impl Projector {
                 }
                 ReasonIn::Order(kind) => self.cause_of(device, line.index, kind),
                 ReasonIn::License(license) => self.who_changed(license, line.index),
+                ReasonIn::LicenseChange(license, what) => {
+                    if let Some(operation) = self.describe_operation(license, line.index, what) {
+                        line.what = format!("license {license}: {operation}");
+                    }
+                    self.who_changed(license, line.index)
+                }
             });
             line.what.push_str(&reason.unwrap_or_default());
             if let Some(change) = change {
@@ -113,10 +122,19 @@ impl Projector {
     }
 
     fn who_changed(&self, license: LicenseId, index: LogIndex) -> Option<String> {
-        let moves = self.state.index.moves_of.get(&license)?;
-        let mut moves = moves.iter().filter_map(|at| self.state.moves.get(*at));
-        let done = moves.find(|done| done.index == index)?;
+        let done = self.changes_at(license, index).next()?;
         Some(format!(" by {}: {}", done.by, done.reason))
+    }
+
+    /// Describes a pause or a top-up, which the stored history records as a plain suspension or renewal.
+    fn describe_operation(&self, license: LicenseId, index: LogIndex, what: LicenseMove) -> Option<String> {
+        let change = LicenseMoveView::from(self.changes_at(license, index).find(|done| done.what == what)?);
+        change.operation.map(|_| change.summary())
+    }
+
+    fn changes_at(&self, license: LicenseId, index: LogIndex) -> impl Iterator<Item = &LicenseChange> {
+        let moves = self.state.index.moves_of.get(&license).into_iter().flatten();
+        moves.filter_map(|at| self.state.moves.get(*at)).filter(move |done| done.index == index)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::state::packed_list::PackedList;
 use crate::state::story::{HistoryEvent, SpoolSummary, StoredHistoryLine, Story};
+use crate::vocabulary::LicenseMove;
 use events::ids::{FlagId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
@@ -37,6 +38,8 @@ pub(crate) enum ReasonIn {
     Order(OperationKind),
     /// What the line's entry did to this license.
     License(LicenseId),
+    /// One change of this license. An entry may make several: a pause suspends the license and moves its end.
+    LicenseChange(LicenseId, LicenseMove),
     /// The bulk change that the line's entry applied.
     LargeChange,
 }
@@ -47,11 +50,17 @@ impl HistoryEvent {
             HistoryEvent::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
             HistoryEvent::Ordered { kind, .. } => Some(ReasonIn::Order(kind)),
             HistoryEvent::SourceBanned { .. } => Some(ReasonIn::LargeChange),
-            HistoryEvent::LicenseSuspended { license }
-            | HistoryEvent::LicenseResumed { license }
-            | HistoryEvent::LicenseGone { license, .. }
+            HistoryEvent::LicenseSuspended { license } => {
+                Some(ReasonIn::LicenseChange(license, LicenseMove::Suspended))
+            }
+            HistoryEvent::LicenseResumed { license } => {
+                Some(ReasonIn::LicenseChange(license, LicenseMove::Resumed))
+            }
+            HistoryEvent::LicenseRenewed { license, expires } => {
+                Some(ReasonIn::LicenseChange(license, LicenseMove::Renewed { expires }))
+            }
+            HistoryEvent::LicenseGone { license, .. }
             | HistoryEvent::LicenseCame { license, .. }
-            | HistoryEvent::LicenseRenewed { license, .. }
             | HistoryEvent::LicenseCancelled { license, .. }
             | HistoryEvent::PlanChanged { license }
             | HistoryEvent::LicenseReissued { license } => Some(ReasonIn::License(license)),

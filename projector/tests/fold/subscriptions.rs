@@ -146,6 +146,20 @@ fn a_pause_costs_no_paid_time_however_it_ends() {
 }
 
 #[test]
+fn the_device_history_shows_a_pause_as_a_pause() {
+    let (mut world, terminal) = customer();
+    let until = world.now().plus_millis(DAY);
+    world.accept(signed!(LicensePaused { license: id(), until }));
+    world.wait(2 * DAY);
+    let history = Vec::from_iter(world.fold.story(&terminal.id).into_iter().map(|line| line.what)).join("\n");
+    let moved = format!("end date moved to {} for the pause", license(&world).expires);
+    for change in [&format!("paused until {until}"), &moved, "pause ended"] {
+        assert!(history.contains(&format!("license {}: {change} by ", id())), "{change}\n{history}");
+    }
+    assert!(!history.contains("suspended") && !history.contains("renewed"), "{history}");
+}
+
+#[test]
 fn a_pause_cannot_end_a_suspension() {
     let (mut world, _) = customer();
     world.accept(signed!(LicenseSuspended { license: id() }));
