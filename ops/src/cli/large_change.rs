@@ -109,6 +109,6 @@ const COLUMNS: &[Column<LargeChangeView>] = &[
     ("requested", |change| change.asked.at.to_string()),
     ("status", |change| name_of(&change.standing)),
     ("action", |change| change.what.clone()),
-    ("affected", |change| change.impact.count.to_string()),
+    ("affected", |change| change.impact.total().to_string()),
     ("reason", |change| format!("{}: {}", change.asked.by, change.asked.reason)),
 ];

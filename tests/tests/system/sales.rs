@@ -228,6 +228,8 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     let renewed = desk.license(&["change", "--batch", all, "--action", "renew", "--ends", "2099-12-31"]);
     assert_eq!(renewed.as_array().unwrap().len(), 8);
     let large = desk.done(&words("large-change list"))[0]["id"].to_string();
+    let table = desk.ran(&words("large-change list")).stdout;
+    assert!(table.lines().nth(1).unwrap().split("  ").any(|cell| cell.trim() == "8"), "{table}");
     let undo = |flag| desk.done(&["large-change", "undo", &large, "--reason", "the wrong year", flag]);
     assert_eq!(undo("--dry-run")["count"], 8);
     assert_ne!(days(desk.done(&["license", "show", id])), 45, "a dry run changes nothing");
