@@ -149,6 +149,16 @@ pub fn in_words(seconds: u64) -> String {
     if parts.is_empty() { "0 seconds".to_owned() } else { parts.join(" ") }
 }
 
+/// Like [`in_words`], for milliseconds: `1 minute 500 ms`.
+#[must_use]
+pub fn millis_in_words(millis: u64) -> String {
+    match (millis / 1_000, millis % 1_000) {
+        (seconds, 0) => in_words(seconds),
+        (0, rest) => format!("{rest} ms"),
+        (seconds, rest) => format!("{} {rest} ms", in_words(seconds)),
+    }
+}
+
 /// For `deserialize_with`: a number of milliseconds, or a span as text.
 pub fn millis<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
     field(from, |text| count(text, Unit::Millis, Unit::Millis))
@@ -257,6 +267,8 @@ mod tests {
         #[test]
         fn what_is_printed_is_read_back(seconds in prop_oneof![0..200_000_u64, 0..1_u64 << 40]) {
             prop_assert_eq!(seconds_of(&in_words(seconds), Unit::Days), Ok(seconds));
+            // The same number as milliseconds.
+            prop_assert_eq!(read(&millis_in_words(seconds)), Ok(Duration::from_millis(seconds)));
         }
 
         #[test]

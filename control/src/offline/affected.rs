@@ -10,7 +10,8 @@ use nodes::storage::log_reader::HistoryEntry;
 use projector::Projector;
 use projector::view::FlagSubject;
 
-/// The devices that an event concerns, with their slots in the projector.
+/// The devices that an event concerns, including the events that terminals cause. [`Projector::devices_of`] covers only
+/// operators' writes, and cannot be extended because the audit log stores its results.
 pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> {
     let owner = |license: &LicenseId| projector.license(license).map(|license| license.device);
     match event {

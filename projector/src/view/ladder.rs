@@ -41,7 +41,7 @@ pub struct LadderView {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LadderStep {
     pub kind: OperationKind,
-    /// The duration, as text.
+    /// The duration, such as `1h` or `2days`. It is `good` for a revocation, which has no end.
     pub lasts: String,
     /// The number of approvals that the step needs.
     pub approvals: u8,
@@ -225,7 +225,8 @@ impl WorkingState {
         let next = later.find(|(_, rung)| self.fits(&key.0, rung));
         let next = next.map(|(at, rung)| (rung, if at == from { repeats } else { 0 }));
         let after = |(rung, repeats): (&Rung, u8)| match rung.approvals {
-            0 => format!("`{}` for {}", rung.kind, lasts(rung, repeats)),
+            0 if rung.kind == OperationKind::Revoke => format!("`{}`", rung.kind),
+            0 => format!("`{}` for {}", rung.kind, events::span::millis_in_words(rung.lasts_at(repeats))),
             people => format!("`{}`, if {people} approve it", rung.kind),
         };
         let again = match next {

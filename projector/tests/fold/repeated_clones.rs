@@ -40,14 +40,14 @@ fn people_see_that_the_terminals_are_asked_again_and_what_follows() {
     world.wait(DAY);
     let (now, next) = ladder(&world, &honest).remove(0);
     assert_eq!(now, "`restrict` is over");
-    assert!(next.starts_with("if it happens again: `challenge`, then `restrict` for 2days;"), "{next}");
+    assert!(next.starts_with("if it happens again: `challenge`, then `restrict` for 2 days;"), "{next}");
 
     honest.entropy += 1_000_000;
     be_cloned(&mut world, &mut honest);
     world.obey_wants();
     let (now, next) = ladder(&world, &honest).remove(0);
     assert_eq!(now, "under `challenge`");
-    assert!(next.starts_with("`restrict` for 2days"), "{next}");
+    assert!(next.starts_with("`restrict` for 2 days"), "{next}");
 }
 
 #[test]

@@ -167,9 +167,9 @@ fn human_archive(status: &Status) -> String {
 /// The newest backup, and the progress after a recent restore.
 fn human_recovery(reached: &[&Status]) -> String {
     let backups = reached.iter().filter_map(|status| Some((status.backup_age_seconds?, &status.name)));
-    let backup = backups.min().map(|(age, name)| {
-        format!("last backup: {} ago ({name})\n", humantime::format_duration(Duration::from_secs(age)))
-    });
+    let backup = backups
+        .min()
+        .map(|(age, name)| format!("last backup: {} ago ({name})\n", events::span::in_words(age)));
     let newest = reached.iter().max_by_key(|status| status.applied);
     let restore = newest.and_then(|status| status.restore.as_ref()).map(|restore| {
         let RestoreProgress { restored_at, recovery_point, returned, not_returned, awaiting_code, .. } =

@@ -296,7 +296,7 @@ mod tests {
         let now = policy::read(&CLONE.replace("24h", "48h")).unwrap();
         let text = human_plan(&planned(&before, now, &ScenarioSet::default(), AdoptionPreview::default()));
         for says in [
-            "changed  clone\n         step 1 restrict for 1day → restrict for 2days\n",
+            "changed  clone\n         step 1 restrict for 1 day → restrict for 2 days\n",
             "removed  noise\n",
             "no policy would respond any longer to these flags: replay, flood\n",
             "no device would lose service immediately",

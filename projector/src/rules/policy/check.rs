@@ -1,6 +1,7 @@
 //! Validates policies, individually and as a set.
 
 use super::{INTERVAL_MS_MAX, Policy, Rung, takes};
+use events::span::millis_in_words;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
 /// An error in a single policy includes the number of the invalid step.
@@ -29,11 +30,11 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
         }
         if let Some(next) = later.first().filter(|next| eases(rung, next)) {
             let what = format!(
-                "the steps must escalate, but {} `{}` is followed by {} `{}` for a repeat offense",
-                span(rung.most()),
+                "the steps must escalate, but `{}` for {} is followed by `{}` for {} on a repeat offense",
                 rung.kind,
-                span(next.lasts_ms),
-                next.kind
+                millis_in_words(rung.most()),
+                next.kind,
+                millis_in_words(next.lasts_ms)
             );
             return Err((at + 1, what));
         }
@@ -51,8 +52,8 @@ pub(crate) fn limits(policy: &Policy) -> CheckResult {
             let what = format!(
                 "`interval` must be a time from 1 minute to {}, because a terminal receives no commands between \
                  heartbeats; got {}",
-                span(longest(rung)),
-                span(rung.interval_ms.into())
+                millis_in_words(longest(rung)),
+                millis_in_words(rung.interval_ms.into())
             );
             Err((at, what))
         }
@@ -68,10 +69,6 @@ impl Rung {
     fn most(&self) -> u64 {
         if self.doubles { self.most_ms } else { self.lasts_ms }
     }
-}
-
-pub(super) fn span(millis: u64) -> humantime::FormattedDuration {
-    humantime::format_duration(std::time::Duration::from_millis(millis))
 }
 
 /// Finds a conflict between policies: a flag may match only one policy, not counting simulated ones. Each policy comes

@@ -13,11 +13,11 @@ pub(crate) mod select;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use check::span;
 pub use read::{read, read_adopted};
 pub use select::{FindingType, PROVEN, PolicyTargets};
 
 use events::ids::LotId;
+use events::span::millis_in_words;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
 
@@ -157,7 +157,7 @@ impl Policy {
                 true => format!(
                     "{}; the next step follows after {} if the flag is still open",
                     rung.describe(),
-                    span(rung.lasts_ms)
+                    millis_in_words(rung.lasts_ms)
                 ),
                 false => rung.describe(),
             }
@@ -166,17 +166,17 @@ impl Policy {
 }
 
 impl Rung {
-    /// For example, `restrict for 1day; each repetition lasts twice as long, up to 30days`.
+    /// For example, `restrict for 1 day; each repetition lasts twice as long, up to 30 days`.
     fn describe(&self) -> String {
         let duration = match self.kind {
             OperationKind::Notify | OperationKind::Revoke => String::new(),
             OperationKind::Challenge => {
-                format!(" ({}), within {}", self.factors.join(", "), span(self.lasts_ms))
+                format!(" ({}), within {}", self.factors.join(", "), millis_in_words(self.lasts_ms))
             }
-            _ => format!(" for {}", span(self.lasts_ms)),
+            _ => format!(" for {}", millis_in_words(self.lasts_ms)),
         };
         let repetitions = match self.doubles {
-            true => format!("; each repetition lasts twice as long, up to {}", span(self.most_ms)),
+            true => format!("; each repetition lasts twice as long, up to {}", millis_in_words(self.most_ms)),
             false => String::new(),
         };
         let approvals = match self.approvals {
@@ -193,7 +193,7 @@ impl std::fmt::Display for Rung {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.describe())?;
         match self.kind {
-            OperationKind::Notify => write!(f, " (wait {})", span(self.lasts_ms)),
+            OperationKind::Notify => write!(f, " (wait {})", millis_in_words(self.lasts_ms)),
             _ => Ok(()),
         }
     }

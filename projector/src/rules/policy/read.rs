@@ -5,6 +5,7 @@ use crate::rules::file::{Item, Mistakes, Name, Read, Reader, RuleError};
 use crate::rules::scenario::limits::NAME_CHARS_MAX as SCENARIO_CHARS_MAX;
 use crate::text::{excerpt, near};
 use events::ids::LotId;
+use events::time::{DAY_MILLIS, MINUTE_MILLIS};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use toml::Spanned;
 use toml::de::DeTable;
@@ -26,17 +27,15 @@ const STEPS: [(&str, OperationKind, &[&str]); 7] = [
 /// The factors that a challenge can ask a terminal to prove.
 const FACTORS: [&str; 4] = ["otp", "hardware", "signature", "code"];
 
-const MINUTE: u64 = 60_000;
-const DAY: u64 = 86_400_000;
 /// The shortest restriction, since a terminal learns of it only with a heartbeat.
-const LASTS_MS_MIN: u64 = MINUTE;
+const LASTS_MS_MIN: u64 = MINUTE_MILLIS;
 /// The longest automated restriction; a longer one needs an operator's decision.
-const LASTS_MS_MAX: u64 = 366 * DAY;
-const QUIET_MS: u64 = 30 * DAY;
-const MOST_MS: u64 = 30 * DAY;
-const WAIT_MS: u64 = DAY;
+const LASTS_MS_MAX: u64 = 366 * DAY_MILLIS;
+const QUIET_MS: u64 = 30 * DAY_MILLIS;
+const MOST_MS: u64 = 30 * DAY_MILLIS;
+const WAIT_MS: u64 = DAY_MILLIS;
 /// How long an approval request stays open.
-const ASK_MS: u64 = 7 * DAY;
+const ASK_MS: u64 = 7 * DAY_MILLIS;
 const NAME_CHARS_MAX: usize = 48;
 const APPROVALS_MAX: i64 = 2;
 
@@ -234,7 +233,7 @@ impl Reader<'_> {
             OperationKind::Challenge => {
                 let factor = |text: &str| one_of(text, &FACTORS).map(str::to_owned);
                 rung.factors = self.list(value, name, factor)?;
-                rung.lasts_ms = time("within", 15 * MINUTE)?;
+                rung.lasts_ms = time("within", 15 * MINUTE_MILLIS)?;
             }
             OperationKind::Revoke => {
                 if value.get_ref().as_str() != Some("ask") {

@@ -57,8 +57,8 @@ fn what_is_wrong_names_its_line_and_what_is_allowed() {
         ("{ challenge = [\"hardwear\"] }", "did you mean `hardware`"),
         ("{ notify = false }", "To skip the step"),
         ("{ challenge = [] }", "selects nothing"),
-        ("{ throttle = \"1d\", interval = \"1h\" }", "from 1 minute to 15m, because"),
-        ("{ throttle = \"5m\", interval = \"10m\" }", "from 1 minute to 5m"),
+        ("{ throttle = \"1d\", interval = \"1h\" }", "from 1 minute to 15 minutes, because"),
+        ("{ throttle = \"5m\", interval = \"10m\" }", "from 1 minute to 5 minutes"),
         ("{ notify = \"ops\" }", "true or false"),
         ("7", "a table"),
     ] {
@@ -171,6 +171,6 @@ fn a_notification_mentions_a_next_step_only_if_there_is_one() {
     assert_eq!(steps("{ notify = true }"), ["notify"]);
     assert_eq!(
         steps("{ notify = true, wait = \"10m\" }, { restrict = \"1h\" }"),
-        ["notify; the next step follows after 10m if the flag is still open", "restrict for 1h"]
+        ["notify; the next step follows after 10 minutes if the flag is still open", "restrict for 1 hour"]
     );
 }
