@@ -155,7 +155,7 @@ fn state<'a>(now: &'a Overview, trouble: Option<&'a str>) -> Vec<Line<'a>> {
         lines.push(Line::from(vec![open, Span::from("  → muster flag list")]));
     }
     if lines.is_empty() {
-        lines.push(Line::from("● all is well").green());
+        lines.push(Line::from("● no issues").green());
     }
     lines
 }
@@ -324,16 +324,16 @@ mod tests {
             .chain(&["eu", "no answer"])
             .for_each(|words| assert!(found.contains(words), "{words}: {found}"));
         let well = drawn(&Overview { flags: [].into(), ..now() }, 120, 30);
-        assert!(well.contains("all is well") && !found.contains("all is well"), "{well}");
+        assert!(well.contains("no issues") && !found.contains("no issues"), "{well}");
         let trouble = nodes::troubles::NO_ROOM.found().into();
         let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 80, 30);
-        assert!(ill.contains("NO_ROOM: the disk is nearly full") && !ill.contains("all is well"), "{ill}");
+        assert!(ill.contains("NO_ROOM: the disk is nearly full") && !ill.contains("no issues"), "{ill}");
         assert!(
             ill.contains("automatically") && ill.contains("1 open flag"),
             "the next step is shown to its end: {ill}"
         );
         let busy = drawn(&Overview { undecided: 2, ..now() }, 120, 30);
-        assert!(busy.contains("2 cases need a decision") && !busy.contains("all is well"), "{busy}");
+        assert!(busy.contains("2 cases need a decision") && !busy.contains("no issues"), "{busy}");
     }
 
     #[test]

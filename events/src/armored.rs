@@ -19,9 +19,9 @@ pub enum ArmoredError {
     Text(#[from] TextError),
     #[error("it is empty")]
     Empty,
-    #[error("it is a `{got}`, expected a `{expected}`: give the right file")]
+    #[error("it is a `{got}`, expected a `{expected}`: check that this is the right file")]
     OtherKind { expected: &'static str, got: String },
-    #[error("its first line is not `{expected}`: give the right file, and all of it")]
+    #[error("its first line is not `{expected}`: check that this is the right file, and that it is complete")]
     UnknownKind { expected: &'static str },
     #[error("its BEGIN line is missing: restore the file from its copy")]
     NoBegin,

@@ -77,7 +77,7 @@ pub struct HeartbeatRow {
 pub enum BatchError {
     #[error("a batch of {got} bytes is larger than the {max} allowed")]
     TooLarge { got: usize, max: usize },
-    #[error("{got} {what} in one batch are more than the {max} allowed")]
+    #[error("the batch has {got} {what}, more than the {max} allowed")]
     TooMany { what: &'static str, got: usize, max: usize },
     #[error("heartbeat columns differ in length")]
     Ragged,

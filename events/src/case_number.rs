@@ -31,7 +31,7 @@ pub struct CaseNumber(u32);
 /// An error from parsing a case number.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CaseNumberError {
-    #[error("a case has a number such as 100-072, got `{0}`")]
+    #[error("expected a case number such as 100-072, got `{0}`")]
     Form(String),
     #[error("`{0}` has a wrong digit: its check digit does not match")]
     CheckDigit(String),

@@ -28,7 +28,9 @@ pub enum IdError {
     Prefix { expected: &'static str, got: String },
     #[error("expected {expected} base32 characters after `{prefix}`, got {got}")]
     Length { prefix: &'static str, expected: usize, got: usize },
-    #[error("`{got}` is not an id: a character is wrong, maybe the last one (0-9, a-z without i, l, o, u)")]
+    #[error(
+        "`{got}` is not an id: a character is invalid, possibly the last one (ids use 0-9 and a-z except i, l, o, u)"
+    )]
     Alphabet { got: String },
     #[error("a name is 1 to {max} characters of a-z, 0-9 and `-`, got `{got}`")]
     Name { max: usize, got: String },

@@ -11,7 +11,7 @@ pub enum JsonError {
     Empty,
     #[error("it is cut off: its text ends unexpectedly at line {line}")]
     Cut { line: usize },
-    #[error("it contains no JSON: give the right file")]
+    #[error("it contains no JSON: check that this is the right file")]
     NoJson,
     #[error("{0}")]
     Wrong(String),

@@ -69,7 +69,7 @@ pub struct WrongLength {
 pub(crate) fn derive(salt: &[u8], secret: &[u8], info: &[&[u8]], output: &mut [u8]) {
     let hkdf = Hkdf::<Sha384>::new(Some(salt), secret);
     #[allow(clippy::expect_used, reason = "every caller asks for a constant length far below 12,240 bytes")]
-    hkdf.expand_multi_info(info, output).expect("the output is short");
+    hkdf.expand_multi_info(info, output).expect("the output is within the HKDF size limit");
 }
 
 /// Ciphers, hashes and keys of other crates are wiped only with their `zeroize` feature. This does not compile if one

@@ -21,7 +21,7 @@ pub enum TextError {
     DamagedUtf16 { line: usize },
     #[error("it is UTF-32: save the file as UTF-8")]
     Utf32,
-    #[error("it contains no text: give the right file")]
+    #[error("it contains no text: check that this is the right file")]
     NoText,
 }
 
@@ -31,8 +31,10 @@ pub enum TextError {
 /// The bytes may be secret: they are wiped when dropped, and no other copy is left.
 pub fn read_whole(reader: &mut dyn Read, size: u64, most: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     let too_large = || {
-        let why =
-            format!("it is larger than {} MiB, the limit for such a file: give the right file", most >> 20);
+        let why = format!(
+            "it is larger than {} MiB, the limit for such a file: check that this is the right file",
+            most >> 20
+        );
         io::Error::new(ErrorKind::FileTooLarge, why)
     };
     let size = usize::try_from(size).ok().filter(|size| *size <= most).ok_or_else(too_large)?;

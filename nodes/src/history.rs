@@ -38,7 +38,7 @@ pub enum HistoryError {
     #[error("entries {} to {} of the log are not on this node: {absent}", absent.from, absent.through)]
     MovedAway { absent: MissingSegments },
     #[error(
-        "the cluster has {0} devices, and this node replays its log for a query only up to \
+        "the cluster has {0} devices, too many to replay the log for a query; this node's limit is \
          `api.whole_story_devices_max`"
     )]
     TooManyDevices(usize),

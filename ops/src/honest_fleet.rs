@@ -61,7 +61,7 @@ impl HonestFleet {
     pub(crate) fn limit(&self) -> Option<String> {
         let names = joined(&self.not_judged, ", ");
         (!names.is_empty())
-            .then(|| format!("the simulation does not fully cover {names}: the simulated fleet lacks the lots, devices or locations named there"))
+            .then(|| format!("the simulation does not fully cover {names}: the simulated fleet lacks the lots, devices or locations that these rules refer to"))
     }
 
     /// One row per rule with its name, flags, terminals and steps. Includes every stable rule that raised a flag, and

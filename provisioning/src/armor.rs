@@ -159,7 +159,7 @@ mod tests {
         let refused = signing_key(Kind::StationKey, Path::new("k"), text.as_bytes()).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "k: it is a `muster factory key v1`, expected a `muster station key v1`: give the right file"
+            "k: it is a `muster factory key v1`, expected a `muster station key v1`: check that this is the right file"
         );
     }
 

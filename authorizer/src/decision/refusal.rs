@@ -102,7 +102,7 @@ impl Refusal {
                 ServiceReason::HardwareKey => (
                     403,
                     "hardware_key",
-                    "the device is bound to a hardware key, and the request has no valid proof by it; if the chip has failed, \
+                    "the device is bound to a hardware key, and the request has no valid proof from that key; if the chip has failed, \
                      support must unbind the device",
                 ),
                 ServiceReason::Other => {

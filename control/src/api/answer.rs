@@ -37,11 +37,11 @@ impl NodeResponse {
             StatusCode::GATEWAY_TIMEOUT => NodeResponse::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
             // Another node may support the route. Keep the error code, for callers that have a fallback.
             StatusCode::NOT_FOUND if why.contains("there is no such path") => NodeResponse::Unavailable(
-                "UNAVAILABLE: this node runs an older version, which does not know this request; upgrade all members".to_owned(),
+                "UNAVAILABLE: this node runs an older version, which does not support this request; upgrade all members".to_owned(),
                 code,
             ),
             StatusCode::UNPROCESSABLE_ENTITY if why.contains("unknown field") => NodeResponse::Refused(
-                format!("{why}. This node may run an older version, which does not know an option; upgrade all members"),
+                format!("{why}. This node may run an older version, which does not support one of the options; upgrade all members"),
                 code,
             ),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => NodeResponse::Unavailable(why, code),

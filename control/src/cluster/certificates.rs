@@ -67,9 +67,9 @@ impl Authority {
 
     fn load_named(name: String, own: CertificateWithKey, this_year: i32) -> Result<Self> {
         use rustls::pki_types::pem::PemObject as _;
-        let key = KeyPair::from_pem(&own.key).context("reading the key of the cluster's authority")?;
+        let key = KeyPair::from_pem(&own.key).context("reading the cluster's CA key")?;
         let certificate = rustls::pki_types::CertificateDer::from_pem_slice(own.certificate.as_bytes())
-            .context("reading the certificate of the cluster's authority")?;
+            .context("reading the cluster's CA certificate")?;
         ensure!(
             holds(&certificate, key.public_key_raw()),
             "the key does not match the certificate in the same directory"

@@ -108,7 +108,7 @@ fn authority_in(dir: &Path, name: &str, this_year: i32) -> Result<(Context, Auth
     };
     let load = if name == OF_NATS { Authority::load_for_nats } else { Authority::load };
     let authority = load(context.cluster, own, this_year)
-        .with_context(|| format!("the authority in {}", dir.display()))
+        .with_context(|| format!("loading the CA from {}", dir.display()))
         .map_err(usage)?;
     Ok((context, authority))
 }

@@ -134,7 +134,9 @@ impl ClusterDescription {
         if self.new_region.is_none() {
             return Ok(None);
         }
-        let lacks = |error: anyhow::Error| usage(format!("a new region's nats-servers: {error:#}"));
+        let lacks = |error: anyhow::Error| {
+            usage(format!("cannot configure the new region's NATS servers: {error:#}"))
+        };
         let read = |file| read_text(&dir.join(file)).map(Zeroizing::new).map_err(lacks);
         let own =
             CertificateWithKey { certificate: read("nats-ca.pem")?.to_string(), key: read("nats-ca.key")? };

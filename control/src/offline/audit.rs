@@ -152,7 +152,7 @@ impl Audit {
         let altered = (own.is_some() && !holds).then(|| (self.good.min(size), size.saturating_sub(1)));
         let why = match own {
             Some(own) if own != root => Some(format!(
-                "the root of these entries is {}, and {} was signed",
+                "the Merkle root of these entries is {}, but {} was signed",
                 BASE64.encode(&own),
                 BASE64.encode(&root)
             )),
@@ -161,7 +161,7 @@ impl Audit {
                 "there are only {} entries before it, but a checkpoint can cover only earlier entries",
                 self.tree.size()
             )),
-            None => Some("it is too far before the entry that contains it to be checked".to_owned()),
+            None => Some("it cannot be checked, because the entries that it covers end too far before the entry that contains it".to_owned()),
         };
         let unknown = own.is_none() && size <= self.tree.size();
         if holds {

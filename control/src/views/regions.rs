@@ -75,7 +75,7 @@ pub fn human_regions(regions: &[RegionStatus]) -> String {
         return String::new();
     }
     let mut table =
-        Table::with_head(&["region", "nodes", "NATS", "terminals", "from the leader", "if it failed now"]);
+        Table::with_head(&["region", "nodes", "NATS", "terminals", "RTT to leader", "if it failed now"]);
     for region in regions {
         let distance = match region.from_leader_ms {
             _ if region.leads => "leads".to_owned(),

@@ -101,10 +101,11 @@ fn describe(status: &Status) -> String {
     text += &format!("device      {}\nboots       {}\nepoch       {epoch}\n", state.device, state.boot_count);
     text += &format!("legitimacy  {}\n", state.legitimacy);
     let license = describe_license(state, status.token.as_ref());
-    text += &format!("license     {license}\ntime floor  {}\n", state.time_floor);
+    text +=
+        &format!("license     {license}\ntime floor  {} (latest stored cluster time)\n", state.time_floor);
     if let Some(ShownService { reason, action, resumes_at }) = state.service {
         let until = resumes_at.map(|until| format!(" until {until}")).unwrap_or_default();
-        text += &format!("service     does not play: {reason}{until}; next step: {action}\n");
+        text += &format!("service     unavailable: {reason}{until}; next step: {action}\n");
         if reason == ServiceReason::HardwareKey {
             text += "            `muster-agent doctor` tests the chip; if it has failed, support must unbind the device\n";
         }

@@ -55,7 +55,7 @@ pub(super) fn show(config: &Config, output: Output) -> Result<(), Failure> {
         };
         let failure = shown.last_failure.map_or("none", UpdateFailure::as_str);
         format!(
-            "running       {}\nfloor         {}\nin progress   {way}\nlast failure  {failure}",
+            "running       {}\nfloor         {} (minimum version)\nin progress   {way}\nlast failure  {failure}",
             shown.running, shown.floor
         )
     });

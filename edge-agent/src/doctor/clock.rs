@@ -12,7 +12,7 @@ const EARLIEST: Timestamp = Timestamp::from_millis(1_735_689_600_000);
 pub fn examine(state: Option<&StateSummary>, report: &mut Report) {
     let wall = Clock::start().now().wall;
     let floor = state.map_or(Timestamp::ZERO, |state| state.time_floor);
-    let about = format!("clock {wall}, floor {floor}");
+    let about = format!("clock {wall}, latest stored cluster time {floor}");
     if wall.plus_millis(CLOCK_SLACK_MILLIS) < floor {
         report.add(ClockBehind, about);
     } else if wall < EARLIEST {

@@ -313,7 +313,7 @@ impl Beating {
         if self.stale_hints < core.settings.stale_hints_before_resume {
             return Phase::Beating(self);
         }
-        self.leave(Purpose::Resume, "several hints that the epoch is stale", core, world)
+        self.leave(Purpose::Resume, "several replies suggest that the epoch is stale", core, world)
     }
 }
 

@@ -83,7 +83,7 @@ impl HomeSearch {
             let why = if unheard {
                 "no node responds through the current server"
             } else {
-                "it is in this terminal's region"
+                "the new server is in this terminal's region"
             };
             tracing::info!(
                 server = self.servers[other].as_url_str(),

@@ -40,7 +40,7 @@ impl Cipher {
             }
         };
         #[allow(clippy::expect_used, reason = "both ciphers fail only far above the size of any message")]
-        tag.expect("a message is short").into()
+        tag.expect("the message is within the cipher's size limit").into()
     }
 
     /// Decrypts `sealed` (ciphertext ‖ tag).

@@ -60,7 +60,9 @@ pub enum FingerprintError {
 /// An invalid component policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyError {
-    #[error("a lot needs at least one required component: a record would open on any board")]
+    #[error(
+        "a lot needs at least one required component: otherwise its records could be decrypted on any board"
+    )]
     NothingRequired,
     #[error("component `{0}` is named twice")]
     Twice(ComponentKind),

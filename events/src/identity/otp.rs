@@ -97,7 +97,7 @@ pub struct SealParams<'a> {
 pub enum SealError {
     #[error("the lot requires component `{0}`, which this terminal does not report")]
     ComponentMissing(ComponentKind),
-    #[error("a fuse secret belongs to the `seed` profile, and only to it")]
+    #[error("the `seed` profile requires a fuse secret, and no other profile accepts one")]
     FuseSecret,
 }
 
@@ -106,11 +106,11 @@ pub enum SealError {
 pub enum OtpError {
     #[error("the OTP memory is blank: this terminal was never provisioned")]
     Blank,
-    #[error("an OTP record has 240 bytes, in a slot of at most 256 whose rest is blank; got {0}")]
+    #[error("expected an OTP record of 240 bytes, or up to 256 with blank padding; got {0}")]
     Length(usize),
     #[error("the bytes after the record are not blank")]
     Padding,
-    #[error("no OTP record of a known version begins there, the first byte is {0}: check the offset")]
+    #[error("no OTP record of a known version was found (the first byte is {0}): check the offset")]
     Version(u8),
     #[error("the header of the OTP record is malformed")]
     Header,
@@ -122,7 +122,9 @@ pub enum OtpError {
     Signature,
     #[error("the record was created with a component policy that differs from its lot's")]
     Policy,
-    #[error("a record of the `seed` profile needs the fuse secret, and one of the `full` profile has none")]
+    #[error(
+        "a `seed` profile record needs the fuse secret, and a `full` profile record must be read without one"
+    )]
     FuseSecret,
     #[error("REQUIRED_HARDWARE: the record cannot be decrypted with the required components of this board")]
     RequiredHardware,

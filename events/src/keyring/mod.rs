@@ -89,7 +89,7 @@ pub enum Purpose {
 pub enum UnwrapError {
     #[error("key-encryption key {0} is not in this keyring; give this node the keyring that wrapped it")]
     UnknownKey(u32),
-    #[error("the wrapped secret does not belong here, or was altered")]
+    #[error("the wrapped secret was encrypted with another key or for another purpose, or was altered")]
     Refused,
 }
 
@@ -158,7 +158,7 @@ impl Keyring {
         #[allow(clippy::expect_used, reason = "AES-GCM fails only above 64 GiB")]
         let sealed = wrap_cipher(newest, &salt)
             .encrypt(&Default::default(), Payload { msg: secret, aad: &aad })
-            .expect("a secret is short");
+            .expect("the secret is within the AES-GCM size limit");
         Wrapped { key: newest.id, salt, sealed }
     }
 

@@ -26,7 +26,7 @@ pub enum KeyList {
 /// Why a rotation step was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RotationError {
-    #[error("key {0} is staged already: promote it first")]
+    #[error("key {0} is already staged: promote it first")]
     Staged(u32),
     #[error("no key is staged")]
     NothingStaged,
@@ -36,7 +36,7 @@ pub enum RotationError {
     InUse(u32),
     #[error("key {0} encrypts log history, which would become unreadable")]
     History(u32),
-    #[error("the list has no free number left")]
+    #[error("the list has run out of key ids")]
     Exhausted,
 }
 

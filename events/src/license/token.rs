@@ -50,7 +50,7 @@ pub enum TokenError {
     TooLong(usize),
     #[error("not a license token: {0}")]
     Malformed(&'static str),
-    #[error("the header of a license token is `{HEADER}` and nothing else")]
+    #[error("the header of a license token must be exactly `{HEADER}`")]
     Header,
     #[error("the signature on the license token is invalid")]
     Signature,
@@ -154,7 +154,7 @@ fn read_claims(payload: &str) -> Result<Claims, TokenError> {
     let json = BASE64URL_NOPAD.decode(payload.as_bytes());
     let json = json.map_err(|_| TokenError::Malformed("its payload is not base64url"))?;
     let text: ClaimsText = serde_json::from_slice(&json)
-        .map_err(|_| TokenError::Malformed("its claims are not those of a license"))?;
+        .map_err(|_| TokenError::Malformed("its payload does not contain valid license claims"))?;
     text.try_into()
 }
 

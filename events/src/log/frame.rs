@@ -72,7 +72,7 @@ pub enum FrameDamage {
     Short,
     #[error("no frame begins here")]
     Magic,
-    #[error("a frame of {0} bytes is impossible")]
+    #[error("invalid frame length of {0} bytes")]
     Length(u32),
     #[error("the frame's checksum does not match")]
     Checksum,

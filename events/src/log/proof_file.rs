@@ -62,7 +62,7 @@ pub enum ProofError {
     NotInTheLog,
     #[error("this item is not in the batch of that entry")]
     NotInTheBatch,
-    #[error("the item is in the log, and cannot be read: {0}")]
+    #[error("the item is in the log, but cannot be read: {0}")]
     Item(#[from] ItemError),
     #[error("it is a consistency proof: give the older checkpoint")]
     NoOlder,

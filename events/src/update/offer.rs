@@ -58,17 +58,17 @@ pub enum OfferError {
     Version(u8),
     #[error("the update offer is malformed")]
     Malformed,
-    #[error("an offer is for 1 to 16 lots, or for a SKU of 1 to 64 bytes")]
+    #[error("an offer must target 1 to 16 lots, or a SKU of 1 to 64 bytes")]
     Scope,
-    #[error("the floor is above the firmware version that is offered")]
+    #[error("the anti-rollback floor is higher than the offered firmware version")]
     Floor,
-    #[error("an artifact has at least one byte")]
+    #[error("the artifact must not be empty")]
     Size,
-    #[error("a kind is 1 to {UPDATE_KIND_BYTES_MAX} characters of a-z, 0-9 and `-`")]
+    #[error("the kind must be 1 to {UPDATE_KIND_BYTES_MAX} characters of a-z, 0-9 and `-`")]
     Kind,
     #[error(
-        "an offer has 1 to {UPDATE_URLS_MAX} URLs of at most {UPDATE_URL_BYTES_MAX} visible ASCII characters, each \
-         with http:// or https:// before it"
+        "an offer must have 1 to {UPDATE_URLS_MAX} URLs of at most {UPDATE_URL_BYTES_MAX} visible ASCII characters, each \
+         starting with http:// or https://"
     )]
     Urls,
     #[error("the update key's signature on the offer is invalid")]

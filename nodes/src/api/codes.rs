@@ -227,7 +227,7 @@ pub(super) fn digest(
     place: Option<usize>,
 ) -> Result<CodeDigest, Refused> {
     let code: ActivationCode = code.0.parse().map_err(|e| {
-        let number = place.map_or_else(String::new, |n| format!(" number {n}, counted from 0"));
+        let number = place.map_or_else(String::new, |n| format!(" at index {n}"));
         Refused::malformed(format!("the code{number} is not a valid activation code: {e}"))
             .because("not_a_code")
             .in_rows(place)

@@ -122,8 +122,10 @@ pub(super) async fn undo(
     if left.is_empty() && !is_undone {
         let mut refused = Refused::declined(Decline::NothingToUndo);
         if let Some(first) = left_alone.first() {
-            refused.0.what_to_do =
-                format!("undo later changes first. {} left unchanged, the first: {first}", left_alone.len());
+            refused.0.what_to_do = format!(
+                "undo later changes first. Items left unchanged: {}; for example, {first}",
+                left_alone.len()
+            );
         }
         return Err(refused);
     }

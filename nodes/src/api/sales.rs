@@ -117,14 +117,14 @@ fn refund_warning(
 ) -> Option<String> {
     let ended = foreign.first().map(|(license, code)| {
         format!(
-            "top-ups from other orders end with these licenses ({}, the first is {code} on {license}); \
+            "top-ups from other orders are lost when these licenses end ({} in total, such as {code} on {license}); \
              refund those orders too, or give the customer new cards with `muster code issue --top-up`",
             foreign.len()
         )
     });
     let kept = converted.first().map(|(license, code)| {
         format!(
-            "the time from {} was not removed, because it was converted to a new code (the first: {license} \
+            "the time from {} was not removed, because it was converted to a new code (for example, {license} \
              became {code}); void that code, or cancel its license on an earlier date",
             if converted.len() == 1 { "1 top-up".to_owned() } else { format!("{} top-ups", converted.len()) }
         )

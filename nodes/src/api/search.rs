@@ -169,7 +169,7 @@ fn difference(typed: &str, code: &ActivationCode) -> String {
     let differ = (1..).zip(groups.split('-')).filter(|(_, group)| !typed.contains(group));
     match differ.map(|(at, group)| format!("group {at} is {group}")).take(2).collect::<Vec<_>>() {
         groups if !groups.is_empty() => groups.join(", and "),
-        _ => format!("it has four groups of five characters, and then only {check}"),
+        _ => format!("it should have four groups of five characters, followed only by {check}"),
     }
 }
 

@@ -93,8 +93,8 @@ fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
     };
     let known = state.read(|fold| fold.rollouts().rev().find(runs))?;
     Some(format!(
-        "this is the same file as firmware {0} ({1}), so terminals roll back to it as firmware {2}; if the \
-         file contains its version, they report {0} and count as failed, so rebuild it as {2} in that case",
+        "this is the same file as firmware {0} ({1}), so terminals roll back to it as firmware {2}. If the \
+         version is embedded in the file, they will report {0} and count as failed; in that case, rebuild it as {2}",
         known.firmware, known.rollout, offer.firmware
     ))
 }
@@ -113,7 +113,11 @@ fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refuse
     };
     let Some((device, lot)) = state.read(outside) else { return refused };
     let why = format!("{device} in the first phase belongs to {lot}, but the offer is for {}", offer.scope);
-    Refused::conflict("outside_of_offer", why, "choose first devices that the offer applies to")
+    Refused::conflict(
+        "outside_of_offer",
+        why,
+        "for the first phase, choose devices that the offer applies to",
+    )
 }
 
 fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {

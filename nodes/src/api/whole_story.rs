@@ -37,7 +37,7 @@ pub(super) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<()
     let devices = state.read(|fold| fold.counts().burned as usize);
     if devices > state.deps.config.api.limits.whole_story_devices {
         let why = format!(
-            "the cluster has {devices} devices, and this node replays its log for a query only up to \
+            "the cluster has {devices} devices, too many to replay the log for a query; this node's limit is \
              `api.whole_story_devices_max`"
         );
         return Err(Refused::conflict("too_many_devices", why, what_to_do));

@@ -164,7 +164,8 @@ impl ServerBox {
 
     fn seal(&self, plain: &[u8], random: [u8; NONCE_BYTES]) -> Vec<u8> {
         #[allow(clippy::expect_used, reason = "the cipher fails only above 256 GiB")]
-        let sealed = self.cipher.encrypt(&random.into(), plain).expect("a grant is short");
+        let sealed =
+            self.cipher.encrypt(&random.into(), plain).expect("the response is within the size limit");
         [VERSION, &random, &sealed].concat()
     }
 }

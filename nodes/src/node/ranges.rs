@@ -32,7 +32,7 @@ pub(super) async fn fetch<'a>(
                 tracing::warn!(peer = peer.node, from, why, "a peer returned no history")
             }
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, from, "not a range of the log"),
+            Err(error) => tracing::debug!(%error, from, "cannot fetch log entries from a peer"),
         }
     }
     None

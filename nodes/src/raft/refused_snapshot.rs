@@ -63,7 +63,7 @@ impl RefusedSnapshots {
     /// Stops the log after a disk failure during snapshot I/O, so that the process exits with that cause.
     pub(super) fn end_log(&self, error: Error) -> Error {
         if is_of_the_disk(&error) {
-            self.log.fail(&format!("a snapshot: {error}"));
+            self.log.fail(&format!("snapshot I/O failed: {error}"));
         }
         error
     }

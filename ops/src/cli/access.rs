@@ -100,8 +100,8 @@ async fn switch(global: &Global, login: LoginArguments, verb: &str, result: &str
     let done: Done = global.api()?.post(&format!("/v1/logins/{verb}"), &request).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| match done.duplicate {
-        true => format!("{} {result} already; nothing changed", request.name),
-        false => format!("{} {result}, since log index {}", request.name, done.index),
+        true => format!("{} {result}; this was already the case, so nothing changed", request.name),
+        false => format!("{} {result} as of log index {}", request.name, done.index),
     })
 }
 

@@ -233,7 +233,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())
         && let Some(unsent) = UnsentNote::read(out)?
     {
-        bail!("{} exists already: {}", out.display(), unsent.what_to_do);
+        bail!("{} already exists: {}", out.display(), unsent.what_to_do);
     }
     let (codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
@@ -263,7 +263,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         format!("\neach adds {} to the license of its terminal", sales::term_text(&codes.sold.plan))
     });
     let valid =
-        format!("valid since log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
+        format!("valid as of log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
     let text = format!("{} (batch {batch}) in {}; {valid}", counted(count, "code"), file.display());
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
 }
@@ -421,7 +421,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     }));
     global.print(&results, |results| human_voided(results))?;
     let left = results.iter().filter(|line| line.refused.is_some()).count();
-    let what_to_do = "correct refused lines, and run the command again";
+    let what_to_do = "correct the refused lines, and run the command again";
     match left {
         0 => Ok(()),
         _ => Err(answered(code, format!("{left} of {} codes are not void; {what_to_do}", results.len()))),

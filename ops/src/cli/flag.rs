@@ -128,7 +128,7 @@ async fn judge(
     global.print(&said, |said| {
         let what = match said.duplicate {
             true => format!("{flag} {before}, so nothing changed"),
-            false => format!("{flag} is {done} since log index {}", said.index),
+            false => format!("{flag} is {done} as of log index {}", said.index),
         };
         what + &goes_on.unwrap_or_default()
     })

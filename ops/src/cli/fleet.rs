@@ -173,7 +173,7 @@ fn human(report: &FleetReport) -> String {
     let refusals: Vec<_> =
         counters.refusals.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
     format!(
-        "terminals    {} ({} booted full, {} restricted)\n\
+        "terminals    {} ({} booted normally, {} restricted)\n\
          sessions     {} activations ({} refused), {} resumes, {} re-keys\n\
          heartbeats   {} sent, {} acknowledged, {} requests retried\n\
          refusals     {}",

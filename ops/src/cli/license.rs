@@ -254,7 +254,7 @@ fn owner_before(license: &LicenseView, to: DeviceId) -> Option<DeviceId> {
 async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Result<()> {
     let CancelArguments { license, on, keep_code, signature, .. } = arguments;
     if let Some(out) = keep_code {
-        let what = format!("{license} has ended, and the code in {} has its remaining time", out.display());
+        let what = format!("{license} has ended; its remaining time is now the code in {}", out.display());
         return with_new_code(
             global,
             api,

@@ -42,7 +42,9 @@ pub(crate) async fn run(global: &Global, command: ManifestCommand) -> Result<()>
         let imported = reports.len();
         reports.push(match files.len() {
             1 => report?,
-            _ => report.with_context(|| format!("{}, after {imported} were imported", file.display()))?,
+            _ => report.with_context(|| {
+                format!("importing {} (manifests imported before it: {imported})", file.display())
+            })?,
         });
     }
     match reports.as_slice() {

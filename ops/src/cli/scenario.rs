@@ -130,7 +130,7 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
         ScenarioCommand::Check { path } => {
             let set = scenarios::read(&path)?;
             global.print(&set, |set| match set.len() {
-                1 => "1 scenario, and it is valid".to_owned(),
+                1 => "1 scenario, valid".to_owned(),
                 some => format!("{some} scenarios, all valid"),
             })
         }

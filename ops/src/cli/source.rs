@@ -360,7 +360,7 @@ fn list(global: &Global, dir: &Path) -> Result<()> {
             let hears = match source.hears {
                 Inbox::Device(device) => device.to_string(),
                 Inbox::Lot(lot) => format!("{lot} (tamper reports only)"),
-                Inbox::Token(token) => format!("many, by token {token}"),
+                Inbox::Token(token) => format!("all that use token {token}"),
             };
             let by = if source.by_gate { "the nodes" } else { "the server" };
             table.row([source.source.to_string(), hears, by.to_owned()]);

@@ -168,7 +168,7 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
         StationCommand::Revoke { station, reason, .. } => {
             let path = format!("/v1/stations/{station}/revoke");
             let done: Done = global.api()?.post(&path, &Reason { reason }).await?;
-            global.print(&done, |done| format!("{station} is revoked since log index {}", done.index))
+            global.print(&done, |done| format!("{station} is revoked as of log index {}", done.index))
         }
     }
 }
@@ -257,7 +257,7 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
         let burned = station.burn_bound_unit(terminal, key, consent, &mut EntropyRng(&OsEntropy), now());
         burned.map_err(|error| match &error {
             BurnError::Seal(SealError::ComponentMissing(kind)) => {
-                usage(format!("{error}: give --component {kind}=FILE"))
+                usage(format!("{error}: pass --component {kind}=FILE"))
             }
             _ => error.into(),
         })
@@ -303,8 +303,11 @@ fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result
     let (file, was_exported) = (out.display(), exported.at < at);
     let more = if left > 0 { format!("; {left} did not fit; run the export again") } else { String::new() };
     let is_last = again.is_none() && was_exported;
-    let same =
-        if is_last { "no unit was provisioned since the last export, so this repeats it: " } else { "" };
+    let same = if is_last {
+        "no unit was provisioned since the last export, so this repeats that export: "
+    } else {
+        ""
+    };
     // The station does not know where the operator keeps the factory's public key.
     let next = format!(
         "Next: muster manifest import {} --factory-key FACTORY_DIR/factory.pub\n\
@@ -319,7 +322,7 @@ fn give_up(global: &Global, dir: &Path) -> Result<()> {
     let unit = open(dir)?.give_up(now())?;
     global.print(&unit, |unit| match unit {
         Some(unit) => format!("unit {unit} is voided; scrap its terminal if it is found later"),
-        None => "no unit is unfinished".to_owned(),
+        None => "there is no unfinished unit".to_owned(),
     })
 }
 

@@ -257,7 +257,7 @@ fn human(view: &RolloutView) -> String {
         format!("{}  firmware {} for {}", view.rollout, view.firmware, view.scope),
         format!("status     {}{}", progress(view), waiting(view)),
         format!(
-            "offer      {} of {} bytes, floor {}, expires {}",
+            "offer      {} of {} bytes, version floor {}, expires {}",
             view.kind,
             view.size,
             view.floor,

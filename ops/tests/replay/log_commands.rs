@@ -104,7 +104,7 @@ fn a_gap_is_shown_at_its_place_in_text_and_json() {
     let stat = muster_json(&["log", "stat", data, folder, keyring, file]);
     assert_eq!(stat["gaps"], serde_json::json!([[gap.from, gap.through]]));
     let human = muster(&["log", "stat", data, folder, keyring, file]).stdout;
-    assert!(human.contains(&format!("NOT HERE    entries {} to {}", gap.from, gap.through)), "{human}");
+    assert!(human.contains(&format!("MISSING     entries {} to {}", gap.from, gap.through)), "{human}");
 
     late.fill(gap, &first);
     let stat = muster_json(&["log", "stat", data, folder, keyring, file]);

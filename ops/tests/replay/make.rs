@@ -128,7 +128,7 @@ fn what_is_there_is_never_written_over() {
     let few = ["log", "make", "--devices", "1", "--heartbeats", "1", "--out", path(&out)];
     let ran = muster(&few);
     assert_eq!(ran.code, 2, "{}", ran.stderr);
-    assert!(ran.stderr.contains("exists already"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("already exists"), "{}", ran.stderr);
     std::fs::remove_dir(&out).unwrap();
     let keyring = dir.path().join("fleet.keyring.json");
     std::fs::write(&keyring, "mine").unwrap();

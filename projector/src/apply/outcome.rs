@@ -56,13 +56,13 @@ pub enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum Decline {
-    #[error("the log has no cluster yet: `ClusterCreated` comes first")]
+    #[error("the cluster has not been created yet: the log has no `ClusterCreated` event")]
     NoCluster,
-    #[error("another cluster, or a generation that is not newer")]
+    #[error("the event belongs to a different cluster or generation")]
     WrongCluster,
     #[error("the lot is unknown")]
     UnknownLot,
-    #[error("the lot exists with other properties")]
+    #[error("the lot already exists with different properties")]
     LotConflict,
     #[error("the station is unknown")]
     UnknownStation,
@@ -76,7 +76,7 @@ pub enum Decline {
     CertificateEnded,
     #[error("the device id is not the digest of the public key")]
     DeviceIdMismatch,
-    #[error("the device was imported with other properties")]
+    #[error("the device was already imported with different properties")]
     DeviceConflict,
     #[error("the OTP record belongs to another device")]
     RecordConflict,
@@ -106,7 +106,7 @@ pub enum Decline {
     CoolingDown,
     #[error("automation stopped: too many devices were restricted")]
     BreakerOpen,
-    #[error("too long, or otherwise malformed")]
+    #[error("a value is too long, or otherwise malformed")]
     Malformed,
     #[error("the license is unknown")]
     UnknownLicense,
@@ -114,7 +114,7 @@ pub enum Decline {
     LicenseElsewhere,
     #[error("the license ended")]
     LicenseEnded,
-    #[error("the license ends later already")]
+    #[error("the license already ends later than the requested date")]
     EndsLater,
     #[error("the device has another license")]
     DeviceLicensed,
@@ -122,15 +122,15 @@ pub enum Decline {
     UnknownUpdate,
     #[error("the rollout ended")]
     UpdateEnded,
-    #[error("a rollout of this id has another offer")]
+    #[error("a rollout with this id already exists with a different offer")]
     UpdateConflict,
-    #[error("the same or a newer version is under way for one of these lots; abort it first")]
+    #[error("a rollout of the same or a newer version is in progress for one of these lots; abort it first")]
     UpdateUnderWay,
     #[error("the idempotency key was used for another request")]
     KeyReused,
     #[error("a member with this id was removed, and ids are never reused: set up the node with a new id")]
     MemberGone,
-    #[error("a member of this id is known with another name, region or address")]
+    #[error("a member with this id already exists with a different name, region or address")]
     MemberConflict,
     #[error("the case is unknown")]
     UnknownCase,
@@ -161,7 +161,7 @@ pub enum Decline {
     NothingToUndo,
     #[error("it was changed after it was read")]
     ChangedMeanwhile,
-    #[error("the license ends earlier already")]
+    #[error("the license already ends earlier than the requested date")]
     EndsEarlier,
     #[error("the code is void")]
     CodeVoid,
@@ -185,9 +185,9 @@ pub enum Decline {
     NoProvenKey,
     #[error("the device has another hardware key")]
     OtherHardwareKey,
-    #[error("another terminal may use this identity, so the key may be that of a copy")]
+    #[error("another terminal may be using this identity, so the key may belong to a copy")]
     MayBeCloned,
-    #[error("a license or an unused code has a lease that is shorter than two such intervals")]
+    #[error("a license or an unused code has a lease that is shorter than twice the new heartbeat interval")]
     LeaseTooShort,
 }
 

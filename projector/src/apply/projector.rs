@@ -23,7 +23,7 @@ pub struct Projector {
 /// Why an entry was not applied. The state is as it was; a node that cannot go on must halt.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    #[error("entry {got} comes after entry {applied}, which is applied already")]
+    #[error("entry {got} is out of order: entry {applied} has already been applied")]
     OutOfOrder { applied: LogIndex, got: LogIndex },
     #[error(
         "entry {got} does not follow entry {applied}: the entries between them are missing. Replay the whole log, \

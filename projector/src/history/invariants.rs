@@ -33,21 +33,23 @@ pub enum Violation {
     License { license: u32, rule: &'static str },
     #[error("code {code}: {rule}")]
     Code { code: u32, rule: &'static str },
-    #[error("a unit or a code that is not there has a name, or a name is empty")]
+    #[error("a name refers to a unit or code that does not exist, or is empty")]
     Names,
-    #[error("what is derived from the state differs from the state")]
+    #[error("the derived indexes do not match the state")]
     Index,
     #[error("devices, records, units, codes or sources are not unique")]
     NotUnique,
-    #[error("a station imported more than its quota, or a count differs from what it counts")]
+    #[error("a station imported more than its quota, or a stored count is wrong")]
     Factory,
-    #[error("checkpoints are more than are kept, out of order, or of entries after their own")]
+    #[error(
+        "checkpoints exceed the retention limit, are out of order, or cover entries after their own index"
+    )]
     Checkpoints,
-    #[error("keys of requests are more than are kept, or out of order")]
+    #[error("idempotency keys exceed the retention limit or are out of order")]
     Requests,
     #[error("rollout {rollout}: {rule}")]
     Rollout { rollout: u32, rule: &'static str },
-    #[error("the scenarios in force cannot be read, or hold more than they may")]
+    #[error("the active scenarios cannot be parsed, or their state exceeds its limits")]
     Scenarios,
     #[error("code batch {batch}: its counts differ from its codes")]
     CodeBatch { batch: u32 },

@@ -117,7 +117,7 @@ fn leaves_out_no_number(scenario: &Scenario) -> Option<Doubt> {
     };
     let (field, _) = scenario.conditions.iter().find(takes_all)?;
     let what = format!(
-        "[scenario.{}] takes every number as `{field}`, since the values of a list are alternatives. A range from 61 to 119 is \
+        "[scenario.{}] matches every value of `{field}`, because a list matches if any of its items does. For a range from 61 to 119, write \
          where = {{ {field} = \">60\" }} and except = {{ {field} = \">119\" }}",
         scenario.name
     );

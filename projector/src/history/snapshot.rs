@@ -38,7 +38,7 @@ pub enum SnapshotError {
     #[error("not a snapshot of a projector")]
     NotASnapshot,
     #[error(
-        "a snapshot of level {0}, whose rules are not those of level {VERSION}: the state must be rebuilt from the log"
+        "the snapshot has feature level {0}, whose rules differ from those of level {VERSION}: the state must be rebuilt from the log"
     )]
     OtherLevel(u16),
     #[error("the snapshot's body does not match its checksum")]

@@ -114,7 +114,7 @@ fn line_of(text: &str, part: &Range<usize>) -> usize {
     text.bytes().take(part.start).filter(|byte| *byte == b'\n').count() + 1
 }
 
-/// A hint that lists the units for which the number is in range: `; which unit? "15m" and "15h" have one`.
+/// A hint that lists the units for which the number is in range: `; add a unit, as in "15m" or "15h"`.
 fn with_units(number: &str, allowed: &RangeInclusive<u64>) -> String {
     let is_allowed = |time: &String| {
         humantime::parse_duration(time).is_ok_and(|time| allowed.contains(&(time.as_millis() as u64)))
@@ -124,8 +124,8 @@ fn with_units(number: &str, allowed: &RangeInclusive<u64>) -> String {
     let times: Vec<_> = times.iter().map(|time| format!("\"{time}\"")).collect();
     match times.split_last() {
         None => String::new(),
-        Some((last, [])) => format!("; which unit? {last} has one"),
-        Some((last, others)) => format!("; which unit? {} and {last} have one", others.join(", ")),
+        Some((last, [])) => format!("; add a unit, as in {last}"),
+        Some((last, others)) => format!("; add a unit, as in {} or {last}", others.join(", ")),
     }
 }
 

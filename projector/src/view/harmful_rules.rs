@@ -21,8 +21,8 @@ impl Projector {
         let policies = self.state.index.reactions.policies.iter().flat_map(|policies| policies.iter());
         let policies = policies.filter(|policy| bans_for_guesses(policy)).map(|policy| {
             format!(
-                "policy {} cuts off a whole connection for refused codes, so that valid codes fail there too. Take \
-                 `code_bruteforce` out of it, as `muster policy show --shipped` does",
+                "policy {} cuts off a whole connection for refused codes, so valid codes fail there too. Remove \
+                 `code_bruteforce` from the policy; compare with `muster policy show --shipped`",
                 policy.name
             )
         });

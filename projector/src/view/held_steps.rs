@@ -56,7 +56,7 @@ impl Projector {
         let last = self.state.index.moves_of.get(&license)?.iter().next_back()?;
         let last = self.state.moves.get(*last).filter(|last| last.index > after)?;
         let what = match last.what {
-            _ if matches!(last.detail, ChangeDetail::Plan { .. }) => "given another plan",
+            _ if matches!(last.detail, ChangeDetail::Plan { .. }) => "moved to a different plan",
             _ if matches!(last.detail, ChangeDetail::Pause { .. } | ChangeDetail::PauseShift) => {
                 "paused or resumed"
             }

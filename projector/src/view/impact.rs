@@ -72,13 +72,13 @@ const WORDS: [Words; 16] = [
     words(
         Harm::Upgraded,
         "upgraded",
-        "{} get another plan and lose nothing",
-        "{} got another plan and lost nothing",
+        "{} change plans and keep all their entitlements",
+        "{} changed plans and kept all their entitlements",
     ),
     words(
         Harm::KeyBound,
         "key_bound",
-        "{} get no session without their hardware key",
+        "{} will need their hardware key to open a session",
         "{} were bound to their hardware key",
     ),
     words(
@@ -106,7 +106,7 @@ const WORDS: [Words; 16] = [
         ..words(
             Harm::Readmitted,
             "readmitted",
-            "revoked terminals may work again",
+            "revoked terminals are allowed to operate again",
             "revoked terminals were reinstated",
         )
     },
@@ -115,7 +115,9 @@ const WORDS: [Words; 16] = [
         ..words(Harm::Updated, "updated", "{} get the update", "{} get the update")
     },
     Words {
-        irreversible: Some("an adoption cannot be undone: adopt the former rules, and reverse the cases"),
+        irreversible: Some(
+            "adopting rules cannot be undone: to revert, adopt the previous rules and reverse the resulting cases",
+        ),
         ..words(
             Harm::HitByRules,
             "hit_by_rules",

@@ -276,7 +276,10 @@ impl WorkingState {
                 Some(_) => format!("`{}` as soon as it is no longer blocked", rung.kind),
                 None => "the terminal receives the command with its next heartbeat".to_owned(),
             },
-            Phase::Over => format!("if it happens again: {again}; one step down at {}", climb.until),
+            Phase::Over => format!(
+                "if it happens again: {again}; the escalation level drops by one step at {}",
+                climb.until
+            ),
         }
     }
 

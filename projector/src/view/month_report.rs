@@ -213,8 +213,8 @@ impl WorkingState {
         let old = findings.iter().filter(|one| one.flag.origin.is_none()).count();
         if old > 0 {
             missing.push(format!(
-                "{old} of the flags in both months predate feature level 11. Their reseller and region are today's or unknown, \
-                 each of their cases counts as one terminal, and most have no time of the attack"
+                "{old} of the flags in both months predate feature level 11. Their reseller and region are the current values or unknown, \
+                 each of their cases counts as one terminal, and most have no recorded attack time"
             ));
         }
         if let Some(restored) = self.restored_at().filter(|restored| *restored >= since) {

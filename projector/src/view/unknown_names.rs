@@ -42,7 +42,9 @@ impl Projector {
         let meant = self.in_a_region(subject).or_else(|| near::near(&name, self.alike(subject)));
         // The two names may look identical but use different Unicode forms.
         let hint = match meant {
-            Some(known) if same(known, &name) => format!(" in this spelling (copy `{known}`)"),
+            Some(known) if same(known, &name) => {
+                format!(" with this exact spelling (copy and paste `{known}`)")
+            }
             _ => did_you_mean(meant),
         };
         Some(format!("the cluster knows no {subject}{hint}"))

@@ -74,7 +74,12 @@ fn a_value_of_a_wrong_type_is_told_with_what_stands_there() {
         ("\"source\"", "[\"source\"]", 3, ["`group_by` must be one of source, region", "got [\"source\"]"]),
         ("capacity = 3", "capacity = \"3\"", 4, ["a whole number from 0 to 1000000", "got \"3\""]),
         ("capacity = 3", "capacity = 3.5", 4, ["a whole number", "got 3.5"]),
-        ("\"1h\"", "60", 5, ["such as \"90s\", \"15m\", \"2h\"", "got 60; which unit? \"60s\", \"60m\""]),
+        (
+            "\"1h\"",
+            "60",
+            5,
+            ["such as \"90s\", \"15m\", \"2h\"", "got 60; add a unit, as in \"60s\", \"60m\""],
+        ),
         ("\"1h\"", "\"60\"", 5, ["a time in quotes", "\"60m\""]),
         ("\"1h\"", "true", 5, ["a time in quotes", "got true"]),
         ("\"replay\"", "true", 6, ["`raises` must be one of replay", "got true"]),
@@ -342,7 +347,7 @@ fn a_scenario_that_can_find_nothing_is_refused() {
     refused(
         &silent("where = { minutes = [\">60\", \"<120\"] }"),
         7,
-        &["takes every number as `minutes`", "except = { minutes = \">119\" }"],
+        &["matches every value of `minutes`", "except = { minutes = \">119\" }"],
     );
     assert!(
         ScenarioSet::read(&silent("where = { minutes = [\">9999\", \"<2\"] }")).is_ok(),

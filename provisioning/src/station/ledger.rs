@@ -25,7 +25,7 @@ pub enum LedgerError {
     UnitNumber { expected: UnitNumber, got: UnitNumber },
     #[error("plans a unit while unit {0} is unfinished")]
     Unfinished(UnitNumber),
-    #[error("makes unit {unit} `{to}` although it is `{from}`")]
+    #[error("marks unit {unit} as `{to}` although it is `{from}`")]
     Transition { unit: UnitNumber, from: UnitState, to: UnitState },
     #[error("names unit {0}, which was never planned")]
     UnknownUnit(UnitNumber),

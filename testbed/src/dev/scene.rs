@@ -107,7 +107,7 @@ async fn conclude(
     let failover = next_verdict.map(|at| at.saturating_duration_since(death.at));
     let dishonest = dishonest(stage, &attacks, flooders);
     let mut checks = attacks.checks;
-    checks.push(Check::new(failover.is_some(), "a verdict of a new leader arrived after the kill"));
+    checks.push(Check::new(failover.is_some(), "a new leader sent a verdict after the old one was killed"));
     checks.push(flags_of_honest_sources(stage, &flags));
     checks.extend(victims_unharmed(stage, &devices));
     Ok(Report {

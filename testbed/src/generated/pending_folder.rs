@@ -22,7 +22,7 @@ impl PendingFolder {
     pub(super) fn beside(data: &Path, keyring: &Path) -> Result<Self> {
         for taken in [data, keyring] {
             if std::fs::symlink_metadata(taken).is_ok() {
-                let what = format!("{} exists already; choose another name, or remove it", taken.display());
+                let what = format!("{} already exists; choose another name, or remove it", taken.display());
                 return Err(coded(USAGE, what));
             }
         }

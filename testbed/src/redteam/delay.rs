@@ -179,7 +179,7 @@ impl Delays {
 impl fmt::Display for DelayReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table =
-            Table::with_head(&["time until a verdict has the challenge", "p50 ms", "p99 ms", "max ms"]);
+            Table::with_head(&["time until a verdict contains the challenge", "p50 ms", "p99 ms", "max ms"]);
         let rows = [
             ("from the commit of the flag", self.from_commit),
             ("from the message that proved the clone", self.from_message),

@@ -60,7 +60,7 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::Resumed | SignalKind::Rekeyed | SignalKind::HeardAgain | SignalKind::ChallengePassed => {
             "only what any terminal may do"
         }
-        SignalKind::Fork => "what each license allows, until the original terminal sends a message",
+        SignalKind::Fork => "use of the licenses, until the original terminal sends a message",
         SignalKind::Replayed => "nothing, since replayed messages are not counted again",
         SignalKind::NotAuthentic => "nothing, and each costs a node one decryption",
         SignalKind::Malformed => "nothing, since they are rejected without being processed",
@@ -68,17 +68,17 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::RateExceeded => "nothing, since they are refused before they reach the log",
         SignalKind::Disobeyed => "heartbeats without a license token",
         SignalKind::Tampered => "terminals that only accept software updates",
-        SignalKind::Moved => "one license in two places, one at a time",
+        SignalKind::Moved => "use of one license in two places, but not at once",
         SignalKind::FirmwareLowered => "older firmware that is not below an update's minimum version",
-        SignalKind::Silent => "time, until their license tokens expire",
-        SignalKind::ChallengeFailed => "what each license allows to a suspect terminal",
+        SignalKind::Silent => "offline use, until their license tokens expire",
+        SignalKind::ChallengeFailed => "use of the licenses, on terminals that are marked as suspect",
         SignalKind::PartExchanged => "a replaced component in a terminal that keeps working",
         SignalKind::ServiceRateLimited => "nothing, since requests above the limit are refused",
         SignalKind::ServiceShared | SignalKind::ServiceOutdatedToken => "at most the sessions of one device",
         SignalKind::ServiceWithoutHeartbeats | SignalKind::ServiceCrowdedAddress => {
-            "what each license allows, until its license token expires"
+            "use of each license, until its license token expires"
         }
-        SignalKind::Flag => "what each license allows, until the policy for its own flag acts",
+        SignalKind::Flag => "use of each license, until a policy acts on that device's own flag",
     }
 }
 
@@ -97,8 +97,8 @@ mod tests {
         );
         assert_eq!(
             said("lot-leaks"),
-            "3 terminals of one lot were cloned on the first day, then 1 in 10 days: what each license allows, until \
-             the policy for its own flag acts"
+            "3 terminals of one lot were cloned on the first day, then 1 in 10 days: use of each license, until \
+             a policy acts on that device's own flag"
         );
         assert_eq!(said("zombie"), "nothing: the first signal raises the flag");
     }

@@ -168,7 +168,11 @@ impl fmt::Display for Report {
             all.any(|below| below.scenario == threshold.scenario)
         };
         for threshold in self.thresholds.iter().filter(is_below) {
-            writeln!(f, "just below `{}`: {}", threshold.scenario, threshold.gains)?;
+            writeln!(
+                f,
+                "attacker's gain below the threshold of `{}`: {}",
+                threshold.scenario, threshold.gains
+            )?;
         }
         for what in &self.not_held {
             writeln!(f, "failed: {what}")?;

@@ -41,7 +41,7 @@ printf '\n[hardware_key]\n%s\n' "$other_chip" >>chipped/agent.toml
 refuse_copies() {
   for copy in bare chipped; do
     start $copy
-    wait_for prints 'does not play: hardware_key' agent $copy status
+    wait_for prints 'unavailable: hardware_key' agent $copy status
     wait_for prints hardware_key session $copy
   done
 }
@@ -119,7 +119,7 @@ fn a_terminal_that_is_bound_to_its_tpm_survives_power_cuts_and_a_clear_and_its_c
     shell.run(
         r#"kill -9 $own_tpm
         wait_for prints hardware_key session terminal
-        wait_for prints 'does not play: hardware_key' agent terminal status
+        wait_for prints 'unavailable: hardware_key' agent terminal status
         prints HARDWARE_KEY_FAILED agent terminal doctor
         wait_for prints 'muster device unbind' muster device explain "$device"
         prints "$device" muster device list --hardware-key refused

@@ -66,7 +66,7 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     let report = run(&["flag", "report"]).stdout;
     for line in [
         "found         clone: 30 flags on 30 devices, ".to_owned(),
-        format!("  muster did  restrict in {taken} cases: 0 in force, {taken} reversed by operators"),
+        format!("  automation  restrict in {taken} cases: 0 in force, {taken} reversed by operators"),
         "command       restrict for 20 devices, ".to_owned(),
     ] {
         assert!(report.contains(&line), "{line}\n{report}");

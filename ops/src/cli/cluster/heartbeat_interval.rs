@@ -32,7 +32,8 @@ pub(crate) struct SetHeartbeatArguments {
 fn millis(text: &str) -> Result<u32, String> {
     let millis = crate::cli::millis(text).ok().filter(|millis| HEARTBEAT_MS.contains(millis));
     let with_unit = millis.filter(|_| text.contains(char::is_alphabetic));
-    with_unit.ok_or_else(|| "give an interval from 100ms to 1d with its unit, as in 30s or 5min".to_owned())
+    with_unit
+        .ok_or_else(|| "expected an interval from 100ms to 1d with a unit, such as 30s or 5min".to_owned())
 }
 
 pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Result<()> {
@@ -41,7 +42,7 @@ pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Re
     let current = api.get::<Status>("/v1/status").await?.heartbeat_ms;
     let new = interval_text(interval);
     let effect = format!(
-        "with an interval of {new}, a command can take that long to reach a terminal, and so can a return to a shorter interval"
+        "with an interval of {new}, a command can take that long to reach a terminal, and so can a later change to a shorter interval"
     );
     if Confirmation::current() == Confirmation::DryRun {
         let text = format!("{effect}\nthe leases were not checked, and nothing was changed");
@@ -55,7 +56,7 @@ pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Re
     let done: Done = api.post("/v1/heartbeat-interval", &request).await?;
     global.print(&done, |done| match done.duplicate {
         true => format!("the heartbeat interval is already {new}"),
-        false => format!("the heartbeat interval is {new} since log index {}; each terminal receives it with its next verdict", done.index),
+        false => format!("the heartbeat interval is {new} as of log index {}; each terminal receives it with its next verdict", done.index),
     })
 }
 

@@ -234,7 +234,7 @@ impl Preview {
     ) -> Self {
         let mut notes: Vec<_> = skipped.iter().map(|why| format!("skipped a backup: {why}")).collect();
         let found = |(path, last): &(PathBuf, LogIndex)| {
-            format!("{} continues the backup up to entry {last}", path.display())
+            format!("{} provides the entries after the backup, up to entry {last}", path.display())
         };
         notes.extend(plan.continued_by.iter().map(found));
         notes.extend(plan.unconnected.iter().map(|(path, last)| {

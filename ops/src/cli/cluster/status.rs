@@ -214,7 +214,7 @@ fn human_counts(status: &Status) -> String {
     let silent = match status.silent {
         None | Some(0) => String::new(),
         Some(silent) => {
-            format!("silent: {silent}, which missed more than 3 heartbeats: muster device list --silent\n")
+            format!("silent: {silent} (missed more than 3 heartbeats); see muster device list --silent\n")
         }
     };
     let interval =

@@ -94,7 +94,7 @@ pub(super) async fn replace(global: &Global, arguments: ReplaceArguments) -> Res
     let mut meant = sold(&api, &reference).await?;
     meant.retain(|code| license.map_or(code.fate == CodeFate::Unused, |license| code.license == license));
     let [SoldCode { license, plan, reseller, .. }] = <[_; 1]>::try_from(meant).map_err(|meant| {
-        let how = "`muster code list --reference` shows all. Choose one with --license, or for a redeemed one use `muster license reissue`";
+        let how = "`muster code list --reference` lists all codes. Choose one with --license, or use `muster license reissue` for a redeemed code";
         coded(REFUSED, format!("found {} for {reference}, expected exactly one; {how}", counted(meant.len(), "unused code")))
     })?;
     let code = PlainCode(Zeroizing::new(code_in(&file, SaleTerms { plan, reseller })?.to_string()));

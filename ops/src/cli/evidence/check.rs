@@ -139,7 +139,7 @@ fn human(report: &CheckReport) -> String {
     match &report.shown {
         ProvenFact::Checkpoint => format!("the checkpoint is signed: {size} entries of {cluster}"),
         ProvenFact::Growth { since } => {
-            format!("the log of {cluster} only grew: from {since} entries to {size}")
+            format!("the log of {cluster} was only appended to: it grew from {since} to {size} entries")
         }
         ProvenFact::Entry { index, batch } => {
             let what = batch.as_ref().map_or_else(String::new, human_batch);
@@ -162,7 +162,7 @@ fn human(report: &CheckReport) -> String {
 
 fn human_batch(batch: &BatchSummary) -> String {
     format!(
-        "\nstamped {} in term {}; created by node {} from {} events and {} heartbeats",
+        "\nlog time {}, term {}; created by node {} from {} events and {} heartbeats",
         batch.stamp, batch.term, batch.node, batch.events, batch.heartbeats
     )
 }

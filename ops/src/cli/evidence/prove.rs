@@ -136,5 +136,5 @@ fn the_item(
             }
         };
     }
-    Err(coded(CHECK_FAILED, format!("the known committed part of the log has no entry {index}")))
+    Err(coded(CHECK_FAILED, format!("the log has no entry {index} that is known to be committed")))
 }

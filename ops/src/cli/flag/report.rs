@@ -65,10 +65,10 @@ fn month_in_words(report: &MonthReport) -> String {
         text.push_str(&format!("\n{table}"));
         let more = rows.len() - shown(rows).count();
         if more > 0 {
-            text.push_str(&format!("… and {more} more; --json has all\n"));
+            text.push_str(&format!("… and {more} more; --json lists all\n"));
         }
     }
-    text.push_str(&format!("\ntimes are medians; decisions count until {}\n", report.made_at));
+    text.push_str(&format!("\ntimes are medians; includes decisions made up to {}\n", report.made_at));
     report.missing.iter().for_each(|missing| text.push_str(&format!("{missing}\n")));
     text
 }
@@ -90,7 +90,7 @@ fn in_words(report: &Report) -> String {
             say("  customers", format!("{licensed} with a license, of {devices} with an open flag"));
         }
         found.common.iter().for_each(|common| say("  in common", in_common(common)));
-        found.taken.iter().for_each(|(step, taken)| say("  muster did", done(*step, taken)));
+        found.taken.iter().for_each(|(step, taken)| say("  automation", done(*step, taken)));
         if found.held > 0 {
             let steps = counted(found.held, "step");
             say(

@@ -111,7 +111,7 @@ async fn lines_of(api: &Api, sale: &Sale, change: &LicenseRow) -> Result<Vec<Num
         included.map(|code| (None, LicenseRow { license: code.license, ..change.clone() })).collect();
     if lines.len() < codes.len() {
         let (others, all) = (codes.len() - lines.len(), counted(codes.len(), "code"));
-        say(&format!("muster: left out {others} of the {all} of {sale}: {}", left_out(change.action)));
+        say(&format!("muster: skipped {others} of the {all} of {sale}: {}", left_out(change.action)));
     }
     Ok(lines)
 }

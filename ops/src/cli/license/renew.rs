@@ -80,7 +80,7 @@ async fn extend(
         let read = interrupt.or_result_of(show(api, license)).await?;
         let paid = read.paid_until().unwrap_or(read.expires);
         if paid == Timestamp::ZERO && read.cancellation.is_some() {
-            let why = "had no end before its cancellation, so there is nothing to add days to; give --endless or --until";
+            let why = "had no end before its cancellation, so there is nothing to add days to; pass --endless or --until";
             return Err(coded(REFUSED, format!("{license} {why}")));
         }
         let (since, from) = (last_change(&read), paid.max(read.expires).max(now()));

@@ -90,7 +90,12 @@ pub(super) async fn change_plan(global: &Global, api: &Api, arguments: PlanArgum
     let done = change(api, license, "plan", &request).await?;
     let (plan, next) = (&done.license.plan, done.license.next_plan.as_ref());
     let next = next.map(|next| {
-        format!(", and from {} {} ({})", next.starts, next.name, entitlements_text(&next.entitlements))
+        format!(
+            "; at {} it changes to {} ({})",
+            next.starts,
+            next.name,
+            entitlements_text(&next.entitlements)
+        )
     });
     let what = format!(
         "{license} has the plan {} ({}){}",

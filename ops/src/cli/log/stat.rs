@@ -118,13 +118,13 @@ fn human(stat: &Stat) -> String {
     let gaps: Vec<_> = stat.gaps.iter().map(|(from, through)| format!("{from} to {through}")).collect();
     let gaps = match gaps.is_empty() {
         true => String::new(),
-        false => format!("NOT HERE    entries {}\n", gaps.join(", ")),
+        false => format!("MISSING     entries {}\n", gaps.join(", ")),
     };
     let fault = stat.fault.as_ref().map_or_else(String::new, |fault| format!("DAMAGED: {fault}\n"));
     format!(
         "{fault}cluster     {}, node {}\n\
          files       {} segments, {} bytes\n\
-         entries     {}, log index {} to {}, {} terms; {} more are not known committed\n\
+         entries     {}, log index {} to {}, {} terms; {} more are not known to be committed\n\
          {gaps}\
          log time    {} to {}\n\
          heartbeats  {} routine, in {} batches{each}\n{table}",

@@ -222,7 +222,7 @@ fn human_plan(planned: &PolicyPlan) -> String {
     }
     if !unanswered.is_empty() {
         text.push_str(&format!(
-            "no policy would respond any longer to these flags: {}\n",
+            "these flags would no longer be handled by any policy: {}\n",
             joined(unanswered, ", ")
         ));
     }
@@ -298,7 +298,7 @@ mod tests {
         for says in [
             "changed  clone\n         step 1 restrict for 1 day → restrict for 2 days\n",
             "removed  noise\n",
-            "no policy would respond any longer to these flags: replay, flood\n",
+            "these flags would no longer be handled by any policy: replay, flood\n",
             "no device would lose service immediately",
         ] {
             assert!(text.contains(says), "{says}\n{text}");
@@ -317,7 +317,9 @@ mod tests {
             );
             human_plan(&planned(&before, policy::read(&text).unwrap(), &rules, AdoptionPreview::default()))
         };
-        assert!(own("armed", false).contains("no policy would respond any longer to these flags: clone\n"));
+        assert!(
+            own("armed", false).contains("these flags would no longer be handled by any policy: clone\n")
+        );
         for (scenario, simulate, waits) in
             [("tried", false, true), ("tried", true, false), ("armed", false, false)]
         {

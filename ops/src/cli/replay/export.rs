@@ -158,7 +158,7 @@ fn format_of(arguments: &ExportArguments) -> Result<FileFormat> {
         ));
     }
     match (format, &arguments.out) {
-        (FileFormat::Parquet, None) => Err(coded(USAGE, "Parquet needs a file; give --out FILE")),
+        (FileFormat::Parquet, None) => Err(coded(USAGE, "Parquet needs a file; pass --out FILE")),
         _ => Ok(format),
     }
 }

@@ -69,7 +69,7 @@ pub(super) async fn unban(global: &Global, arguments: UnbanArguments) -> Result<
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| match done.duplicate {
         true => format!("{source} is not banned; nothing changed"),
-        false => format!("{source} may connect again, since log index {}", done.index),
+        false => format!("{source} may connect again as of log index {}", done.index),
     })
 }
 

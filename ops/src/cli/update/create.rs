@@ -110,7 +110,7 @@ fn understood(body: &CreateUpdate) -> Vec<String> {
     let times = time_lines(plan.not_before.unwrap_or_default(), &plan.windows, plan.utc_offset_minutes);
     let (success, failure) = (percent(body.rules.success_permille), percent(body.rules.failure_permille));
     let rules = format!(
-        "rules      the next phase needs {success} % installed; more than {failure} % failures abort it"
+        "rules      the next phase needs {success} % installed; the rollout aborts if more than {failure} % fail"
     );
     first.into_iter().chain(phase_lines(&body.rules.phases, 0)).chain([rules]).chain(times).collect()
 }

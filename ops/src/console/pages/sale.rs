@@ -30,10 +30,10 @@ pub(in crate::console) const SHOWN: usize = 200;
 
 /// The action in the API, its display name, and the permission that it needs.
 const ACTIONS: [(&str, &str, Right); 7] = [
-    ("renew", "Renew until the date", Right::License),
-    ("cancel", "Cancel on the date", Right::License),
-    ("pause", "Pause until the date", Right::License),
-    ("change_plan", "Change to the plan", Right::License),
+    ("renew", "Renew until a date", Right::License),
+    ("cancel", "Cancel on a date", Right::License),
+    ("pause", "Pause until a date", Right::License),
+    ("change_plan", "Change to another plan", Right::License),
     ("suspend", "Suspend", Right::License),
     ("resume", "Resume", Right::License),
     ("void", "Void unused codes", Right::Void),

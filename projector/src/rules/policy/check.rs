@@ -12,7 +12,7 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
         policy.flags.len() == FlagKind::ALL.len() && policy.lots.is_none() && policy.scenarios.is_none();
     if everything && let Some((at, rung)) = policy.ladder.iter().enumerate().find(|(_, rung)| rung.takes()) {
         let what = format!(
-            "this policy matches everything, even a terminal that is only silent, and would {} for it: list the flags that \
+            "this policy matches everything, even a terminal that is merely silent, and would respond with {}: list the flags that \
              it should respond to",
             rung.kind
         );

@@ -65,7 +65,7 @@ fn read_checked(text: &str, is_adopted: bool) -> Read<Vec<Policy>> {
     })?;
     if let Some((offset, policy)) = policies.get(POLICIES_MAX) {
         let what = format!(
-            "a file has at most {POLICIES_MAX} policies, and [policy.{}] is one more; there are {}",
+            "a file has at most {POLICIES_MAX} policies, and [policy.{}] exceeds that limit; there are {}",
             policy.name,
             policies.len()
         );
@@ -262,7 +262,8 @@ impl Reader<'_> {
         };
         if let Some(most) = table.get("most").filter(|_| rung.most_ms < rung.lasts_ms) {
             let (most_got, lasts) = (self.got(most), self.got(value));
-            let what = format!("`most` is shorter than the step itself: {most_got} after {name} = {lasts}");
+            let what =
+                format!("`most` is shorter than the step itself: {most_got} is less than {name} = {lasts}");
             return self.refuse(&most.span(), what);
         }
         Ok(rung)
@@ -273,7 +274,7 @@ impl Reader<'_> {
             None => Ok(false),
             Some(item) if item.get_ref().as_str() == Some("double") => Ok(true),
             Some(item) => {
-                let wanted = "\"double\", or left out: then a repetition takes the next step";
+                let wanted = "\"double\", or omitted so that a repeat offense escalates to the next step";
                 self.wrong(item, "again", wanted)
             }
         }
@@ -309,7 +310,7 @@ fn flag_named(text: &str) -> Result<FlagKind, String> {
     let wanted = |_| {
         let hint = near::hint(text, FlagKind::ALL.iter().map(|kind| kind.as_str()));
         format!(
-            "{:?} is none of {}; \"all\" cannot be combined with other values{hint}",
+            "{:?} is not one of {}; \"all\" cannot be combined with other values{hint}",
             excerpt(text),
             flag_names()
         )
@@ -327,7 +328,7 @@ fn scenario_named(text: &str) -> Result<String, String> {
 fn one_of<'a>(text: &str, all: &[&'a str]) -> Result<&'a str, String> {
     let wanted = || {
         let hint = near::hint(text, all.iter().copied());
-        format!("{:?} is none of {}{hint}", excerpt(text), all.join(", "))
+        format!("{:?} is not one of {}{hint}", excerpt(text), all.join(", "))
     };
     all.iter().copied().find(|one| *one == text).ok_or_else(wanted)
 }

@@ -79,7 +79,7 @@ impl PolicyTargets {
             Some(first) if !raised.is_empty() && !kinds.iter().any(is_raised) => {
                 let raised: Vec<_> = raised.iter().map(|kind| kind.as_str()).collect();
                 let what = format!(
-                    "this policy selects nothing: the scenarios that it names raise only {}; write that, or leave `flag` out",
+                    "this policy selects nothing: the scenarios that it names raise only {}; set `flag` to match, or omit it",
                     raised.join(", ")
                 );
                 reader.refuse(&first.span(), what)
@@ -147,7 +147,7 @@ const fn proven_about(kind: FlagKind) -> &'static [Field] {
 fn no_lot(name: &str, lots: &BTreeSet<LotId>) -> String {
     let known: Vec<_> = lots.iter().map(ToString::to_string).collect();
     let there = match known.len() {
-        0 => "it knows none yet".to_owned(),
+        0 => "no lots are registered yet".to_owned(),
         1..=LOTS_LISTED => format!("there are {}", known.join(", ")),
         some => format!("`muster lot list` shows all {some}"),
     };

@@ -38,7 +38,7 @@ fn what_is_wrong_names_its_line_and_what_is_allowed() {
     );
     for (step, says) in [
         ("{ restrict = 24 }", "a time from 1 minute to a year"),
-        ("{ restrict = 24 }", "got 24; which unit? \"24m\", \"24h\" and \"24d\" have one"),
+        ("{ restrict = 24 }", "got 24; add a unit, as in \"24m\", \"24h\" or \"24d\""),
         ("{ restrict = \"1M\" }", "a month is \"30d\""),
         ("{ restrict = \"soon\" }", "such as \"15m\""),
         ("{ restrict = \"3years\" }", "to a year"),

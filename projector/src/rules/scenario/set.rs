@@ -37,7 +37,7 @@ impl ScenarioSet {
         };
         if let Some((place, first)) = all.get(SCENARIOS_MAX) {
             let what = format!(
-                "a set has at most {SCENARIOS_MAX} scenarios, and [scenario.{}] is one more; there are {}. Merge \
+                "a set has at most {SCENARIOS_MAX} scenarios, and [scenario.{}] exceeds that limit; there are {}. Merge \
                  rules that differ in only one value by using a list in `where`",
                 first.name,
                 all.len()

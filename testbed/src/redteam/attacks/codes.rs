@@ -93,7 +93,7 @@ pub async fn guessed_from_everywhere(trial: &mut Trial<'_>) -> Result<()> {
     for (lines, owned) in lines.chunks(AT_ONCE).zip(owned[..below].chunks_mut(AT_ONCE)) {
         try_join_all(lines.iter().zip(owned).map(|(line, terminal)| guess(line, terminal))).await?;
     }
-    let gains = format!("{} terminals of a lot that guess on one day", gains::first_day(&scenario));
+    let gains = format!("{} terminals of one lot can guess codes in one day", gains::first_day(&scenario));
     trial.stays_below(&scenario, gains, &lines[..below], CodeRefused).await?;
     let (mut guesses, terminals) = (below, owned.len());
     for lines in lines[below..].chunks(AT_ONCE) {
@@ -168,5 +168,5 @@ pub async fn sold_twice(trial: &mut Trial<'_>) -> Result<()> {
         accepted +=
             u32::from(customers[at].activate(&lines[at], owner.code).await? == SessionAnswer::Granted);
     }
-    trial.end_at(&scenario, format!("{accepted} licenses for {sold} codes that were sold before")).await
+    trial.end_at(&scenario, format!("{accepted} licenses for {sold} codes that were already sold")).await
 }

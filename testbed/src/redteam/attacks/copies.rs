@@ -73,7 +73,7 @@ async fn settle(trial: &mut Trial<'_>, victim: Victim, mut copy: SimulatedFleet)
     let copy = copy.end().await?;
     let told = copy.terminals.first().and_then(|terminal| terminal.legitimacy);
     let told = told.map_or("told nothing", Legitimacy::as_str);
-    trial.gains(format!("the license until the owner enters the code; then the copy is {told}"));
+    trial.gains(format!("use of the license until the owner enters the code; then the copy is {told}"));
     Ok(())
 }
 
@@ -81,7 +81,7 @@ async fn settle(trial: &mut Trial<'_>, victim: Victim, mut copy: SimulatedFleet)
 /// support challenges.
 pub async fn of_flash(trial: &mut Trial<'_>) -> Result<()> {
     let told = flash_alone(trial, SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES), None).await?;
-    trial.gains(format!("the license for 15 minutes; then the copy is {told}"));
+    trial.gains(format!("use of the license for 15 minutes; then the copy is {told}"));
     Ok(())
 }
 
@@ -90,7 +90,7 @@ pub async fn of_flash_mute(trial: &mut Trial<'_>) -> Result<()> {
     let told = flash_alone(trial, SuiteSet::ALL, Some(DECIDES_WITHIN)).await?;
     ensure!(told == Legitimacy::Restricted, "after a day the copy is still {told}");
     trial.gains(format!(
-        "the license for a day, unless the code or an operator decides; then the copy is {told}"
+        "use of the license for a day, unless the code is entered or an operator decides; then the copy is {told}"
     ));
     Ok(())
 }
@@ -111,7 +111,7 @@ pub async fn booted_together(trial: &mut Trial<'_>) -> Result<()> {
     }
     live(&mut first, &at_home).await?;
     trial.wait_until_found().await?;
-    trial.gains("the license until the copy is challenged".to_owned());
+    trial.gains("use of the license until the copy is challenged".to_owned());
     Ok(())
 }
 

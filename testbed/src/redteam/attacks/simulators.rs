@@ -63,7 +63,7 @@ pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "what each license allows, on machines that were never provisioned").await
+    trial.end_at(&scenario, "use of the licenses, on machines that were never provisioned").await
 }
 
 /// A few copies are enough, if their originals were in use elsewhere for a week.
@@ -103,7 +103,7 @@ async fn play_old_copies(
         copy.resume(&machine).await?;
         copy.beat(&machine).await?;
     }
-    trial.end_at(&scenario, "what each license allows, on machines that were never provisioned").await
+    trial.end_at(&scenario, "use of the licenses, on machines that were never provisioned").await
 }
 
 /// The cluster does not learn the address of a connection that uses a shop's password.
@@ -120,7 +120,7 @@ pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "what each license allows, on machines that were never provisioned").await
+    trial.end_at(&scenario, "use of the licenses, on machines that were never provisioned").await
 }
 
 /// The records are genuine and their codes are paid for. Only the components that are allowed to differ are different.
@@ -154,7 +154,7 @@ pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
         first.beat(at_home).await?;
         first.beat(at_home).await?;
     }
-    trial.end_at(&scenario, "what each license allows, until each clone is restricted").await
+    trial.end_at(&scenario, "use of the licenses, until each clone is restricted").await
 }
 
 /// Each copy has its own address, and the originals stay in use. Each pair is flagged as a clone, and together they
@@ -177,7 +177,7 @@ pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
         first.beat(at_home).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "what each license allows, until each clone is restricted").await
+    trial.end_at(&scenario, "use of the licenses, until each clone is restricted").await
 }
 
 /// An operator challenges all of them. They receive the challenge but cannot answer it.
@@ -194,7 +194,7 @@ pub async fn without_proof(trial: &mut Trial<'_>) -> Result<()> {
     fail_challenges(trial, few, &line).await?;
     trial.is_below(&scenario, gains::in_words(&scenario))?;
     fail_challenges(trial, others, &line).await?;
-    trial.end_at(&scenario, "what each license allows to a suspect terminal").await
+    trial.end_at(&scenario, "use of the licenses, on terminals that are marked as suspect").await
 }
 
 async fn fail_challenges(

@@ -42,7 +42,7 @@ pub async fn silence(trial: &mut Trial<'_>) -> Result<()> {
     trial.environment.order(OperationKind::Restrict, terminal.device).await?;
     trial.environment.pass(SILENT_FOR).await?;
     trial.wait_until_found().await?;
-    trial.gains("what the terminal can do offline, until its license token ends");
+    trial.gains("offline use of the terminal, until its license token expires");
     Ok(())
 }
 
@@ -61,7 +61,7 @@ pub async fn silence_of_many(trial: &mut Trial<'_>) -> Result<()> {
     trial.is_below(&scenario, gains::in_words(&scenario))?;
     speak(&line, &mut terminals).await?;
     trial.environment.pass(SILENT_FOR).await?;
-    trial.end_at(&scenario, "what the terminals can do offline, until their license tokens end").await
+    trial.end_at(&scenario, "offline use of the terminals, until their license tokens expire").await
 }
 
 /// Those without a session activate first.
@@ -104,7 +104,7 @@ async fn teleport(trial: &mut Trial<'_>, scenario: &str, pause: Option<Duration>
             trial.environment.be_down(pause).await?;
         }
     }
-    trial.end_at(&scenario, "one license in two places, one at a time").await
+    trial.end_at(&scenario, "use of one license in two places, but not at once").await
 }
 
 pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {

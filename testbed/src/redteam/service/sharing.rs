@@ -116,7 +116,7 @@ impl Script for Sharing {
     fn judge(&self, world: &World, outcome: &mut AttackOutcome) {
         outcome.detection(world.flagged_at("service-shared-identity", &self.suspects(world)), 5 * MINUTE);
         outcome.requests(Tally::of(&self.pirates), self.is_stopped());
-        outcome.require(self.served_after_code == 0, "credentials from before the code were served after it");
+        outcome.require(self.served_after_code == 0, "old credentials worked after the code was entered");
         let Some(typed) = self.owner.typed else {
             return outcome.require(false, "the owner was not asked for the code");
         };

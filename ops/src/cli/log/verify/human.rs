@@ -72,7 +72,7 @@ fn human_folder(folder: &Folder) -> String {
     };
     format!(
         "{}: {} segments, {} frames, {} bytes, {} snapshots: {} committed entries, {range}; {} more not known \
-         committed; gaps: {}{tail}{unknown}\n",
+         to be committed; gaps: {}{tail}{unknown}\n",
         folder.data.display(),
         folder.segments,
         folder.frames,
