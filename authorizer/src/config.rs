@@ -152,7 +152,7 @@ impl Config {
         Ok(config)
     }
 
-    /// The first setting that is out of range, and what is allowed.
+    /// Returns the first setting that is out of range, together with its allowed values.
     fn check(&self) -> Result<(), (&'static str, String)> {
         let Limits { requests, sessions, failed_attempts, networks } = self.limits;
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);

@@ -170,7 +170,7 @@ impl Api {
         self.urls.iter().filter(|url| self.silent.has(url)).cloned().collect()
     }
 
-    /// The origin of the last read, if it used stale state.
+    /// If the last read used stale state, describes where that state came from.
     #[must_use]
     pub fn old_state(&self) -> Option<OldState> {
         self.freshness.old.lock().clone()
@@ -217,7 +217,8 @@ impl Api {
         since: LogIndex,
         is_changed: impl Fn() -> F,
     ) -> Result<Option<T>> {
-        // A cluster with members of an earlier version ignores the condition.
+        // Check for a concurrent change here too, because a cluster with members of an earlier version ignores the
+        // condition.
         self.freshness.forget_proof();
         if is_changed().await? {
             return Ok(None);
@@ -382,7 +383,7 @@ impl Api {
             return answer.into_result().map(drop);
         }
         let tried = failures.join("\n  ");
-        // A node that gave a reason is running.
+        // If a node returned an error code, it is running, so do not ask whether the nodes are up.
         let hint = if last_code.is_some() { "For details, run" } else { "Are the nodes up?" };
         let why = format!("no node could answer; tried\n  {tried}\n{hint} `muster cluster status`");
         Err(refused(UNREACHABLE, last_code, why))

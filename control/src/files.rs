@@ -68,7 +68,8 @@ pub fn read_list(path: &Path) -> Result<Zeroizing<String>> {
     read(path, LARGE_FILE_BYTES_MAX, decode)
 }
 
-/// As [`read_list`], for a document whose signature is verified afterwards: it may be in the code page of an old editor.
+/// Like [`read_list`], for a document whose signature is verified afterward. It tolerates a legacy code page, as saved
+/// by an old editor.
 pub fn read_verified(path: &Path) -> Result<Zeroizing<String>> {
     read(path, LARGE_FILE_BYTES_MAX, decode_guessing)
 }

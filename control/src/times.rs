@@ -37,16 +37,17 @@ pub fn this_year() -> i32 {
     now().to_string().get(..4).and_then(|year| year.parse().ok()).unwrap_or(2026)
 }
 
-/// The purpose of a time, which decides what a day and a span mean.
+/// The purpose of a time, which determines how a date or a duration is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeRole {
-    /// The beginning of a past period: a day means its beginning, and a span is before now.
+    /// The start of a past period. A date means the start of that day, and a duration counts back from now.
     Since,
-    /// The end of a past period: a day means its end, and a span is before now.
+    /// The end of a past period. A date means the end of that day, and a duration counts back from now.
     Until,
-    /// The end of something in the future: a day means its end, and a span is after now.
+    /// The end of something in the future. A date means the end of that day, and a duration counts forward from now.
     End,
-    /// The beginning of something in the future: a day means its beginning, and a span is after now.
+    /// The start of something in the future. A date means the start of that day, and a duration counts forward from
+    /// now.
     Start,
 }
 
@@ -65,7 +66,7 @@ pub fn from_now(end: Timestamp, now: Timestamp) -> Option<String> {
     Some(format!("{left} from now"))
 }
 
-/// Why a text is not a time.
+/// The error for text that cannot be parsed as a time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
     #[error(
@@ -190,12 +191,12 @@ fn calendar(text: &str, role: TimeRole) -> Option<Timestamp> {
     })
 }
 
-/// The end of something in the future, from `--until`.
+/// Parses a future end time, as given with `--until`.
 pub fn end(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
     future(time(text, now, TimeRole::End)?, now, far_off)
 }
 
-/// The beginning of something in the future, such as the service after a pause.
+/// Parses a future start time, such as when service resumes after a pause.
 pub fn start(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
     future(time(text, now, TimeRole::Start)?, now, far_off)
 }
@@ -207,13 +208,13 @@ fn future(time: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, T
     }
 }
 
-/// Refuses an end after the year 9999. Warns of one that is 25 years away or more, unless `far_off` confirms it.
+/// Rejects an end time after the year 9999. Warns if it is 25 or more years away, unless `far_off` confirms it.
 pub fn plausible(end: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
     if end.as_millis() > LAST_MILLIS {
         return Err(TimeError::OutOfRange);
     }
     if let Some(warning) = far_off_warning(end, now).filter(|_| !far_off) {
-        // A command may check one end several times.
+        // Warn only once, because a command may check the same end time several times.
         static WARNED: std::sync::Once = std::sync::Once::new();
         WARNED.call_once(|| say(&format!("muster: warning: {warning}")));
     }
@@ -228,7 +229,8 @@ pub fn far_off_warning(end: Timestamp, now: Timestamp) -> Option<String> {
         .then(|| format!("the end date {} is {years} years from now", text.get(..10).unwrap_or(&text)))
 }
 
-/// A span in seconds: a number in `unit`, or a span with its own units, such as `90s`, `2h` or `3d`.
+/// Parses a duration into seconds: either a number in `unit`, or a duration with its own units, such as `90s`, `2h` or
+/// `3d`.
 pub fn span(text: &str, unit: Unit) -> Result<u64, SpanError> {
     span::count(text, unit, Unit::Seconds)
 }

@@ -97,7 +97,7 @@ async fn wait_for(ends: fn(&Key) -> bool) {
 /// Draws as much as fits, and leaves out lines at the bottom.
 pub fn draw(frame: &mut Frame<'_>, now: &Overview, trouble: Option<&str>) {
     let said = state(now, trouble);
-    // A line that is wider than the screen takes several, and one more if its words break badly.
+    // A line that is wider than the screen wraps onto several rows, and word wrapping may need one more.
     let width = usize::from(frame.area().width.saturating_sub(2)).max(1);
     let height =
         |line: &Line<'_>| if line.width() <= width { 1 } else { (line.width() + WORD_MAX).div_ceil(width) };
@@ -160,7 +160,7 @@ fn state<'a>(now: &'a Overview, trouble: Option<&'a str>) -> Vec<Line<'a>> {
     lines
 }
 
-/// A number, and the parts that it is made of.
+/// A total, and its breakdown.
 struct Tile {
     name: &'static str,
     value: String,
@@ -223,7 +223,7 @@ fn flags(now: &Overview) -> Tile {
     warning("open flags", counts.map(|(kind, &count)| (kind.to_string(), count)))
 }
 
-/// A number that should be zero, with its largest parts first.
+/// A tile for a count that should be zero, with its largest contributors first.
 fn warning(name: &'static str, counts: impl Iterator<Item = (String, u32)>) -> Tile {
     let mut rows: Vec<_> = counts.map(|(name, count)| (name, u64::from(count), Color::Yellow)).collect();
     rows.sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));

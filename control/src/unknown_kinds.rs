@@ -139,7 +139,7 @@ fn steps_to(value: &Value, kind: &str) -> Option<Vec<String>> {
     }
 }
 
-/// JSON for display: without quotes and empty fields, and each time once.
+/// Formats JSON for display, without quotes, empty fields or repeated times.
 fn in_words(value: &Value) -> String {
     let inner = |value: &Value| match value {
         Value::Object(_) | Value::Array(_) => format!("({})", in_words(value)),
@@ -173,7 +173,7 @@ pub fn read_known<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
     })
 }
 
-/// Each kind that [`read_known`] left out so far, with the last part that had it.
+/// Each unknown kind that [`read_known`] has omitted so far, with the last part that contained it.
 #[must_use]
 pub fn left_out() -> BTreeMap<String, String> {
     LEFT_OUT.lock().clone()

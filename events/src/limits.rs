@@ -1,6 +1,7 @@
 //! Every maximum in one place, with the relations between them checked at compile time.
 
-/// A message that a terminal may send, whole, in bytes. An activation is the largest: 507 with eight components.
+/// The maximum size of a message from a terminal, in bytes. The largest is an activation: 507 bytes with eight
+/// components.
 pub const MESSAGE_BYTES_MAX: usize = 2048;
 /// Events in one batch, routine heartbeats not counted.
 pub const BATCH_EVENTS_MAX: usize = 4096;
@@ -50,7 +51,7 @@ pub const UPDATE_KIND_BYTES_MAX: usize = 32;
 pub const UPDATE_URLS_MAX: usize = 4;
 /// One download URL, in bytes.
 pub const UPDATE_URL_BYTES_MAX: usize = 255;
-/// Devices that a rollout begins with, and those of one group.
+/// The maximum number of devices in a rollout's first phase, and in one device group.
 pub const UPDATE_CHOSEN_MAX: usize = 10_000;
 /// Groups of devices.
 pub const GROUPS_MAX: usize = 256;
@@ -132,13 +133,13 @@ const _: () = {
         91 + SKU_BYTES_MAX + UPDATE_KIND_BYTES_MAX + 2 + UPDATE_URLS_MAX * (1 + UPDATE_URL_BYTES_MAX) + 96
             <= UPDATE_OFFER_BYTES_MAX
     );
-    // The ids of chosen devices, beside an offer and a plan.
+    // The ids of the first phase's devices must fit together with an offer and a plan.
     assert!(16 * UPDATE_CHOSEN_MAX + UPDATE_OFFER_BYTES_MAX + 4_096 < EVENT_BYTES_MAX);
     assert!(4 * UPDATE_LOTS_MAX <= SKU_BYTES_MAX && UPDATE_URL_BYTES_MAX <= u8::MAX as usize);
     assert!(UPDATE_OFFER_BYTES_MAX < MESSAGE_BYTES_MAX);
     assert!(APP_NAME_BYTES_MAX <= u8::MAX as usize);
     assert!(CONTENT_DIGESTS_MAX as u32 <= WINDOW_WIDTH);
-    // The count of spooled bodies has one byte; header, bodies, tag.
+    // The number of spooled bodies must fit in one byte, and the header, bodies and tag must fit in one message.
     assert!(SPOOLED_BODIES_MAX <= u8::MAX as usize && SPOOLED_BODIES_MAX <= SPOOL_BODIES_MAX);
     assert!(40 + 27 + 2 + 25 * SPOOLED_BODIES_MAX + 16 < MESSAGE_BYTES_MAX);
 };

@@ -65,7 +65,7 @@ pub struct WrongLength {
 
 /// HKDF-SHA384 (RFC 5869), extract then expand. `info` is the concatenation of its parts.
 ///
-/// The output is at most 255 × 48 bytes, which every caller's constant length keeps.
+/// The output must be at most 255 × 48 bytes. Every caller uses a constant length within that limit.
 pub(crate) fn derive(salt: &[u8], secret: &[u8], info: &[&[u8]], output: &mut [u8]) {
     let hkdf = Hkdf::<Sha384>::new(Some(salt), secret);
     #[allow(clippy::expect_used, reason = "every caller asks for a constant length far below 12,240 bytes")]

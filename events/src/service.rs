@@ -11,13 +11,13 @@ macro_rules! open_enum {
         #[repr(u8)]
         pub enum $name {
             $($(#[$about])* #[serde(rename = $text)] $variant = $number,)+
-            /// A value of a later version.
+            /// A value that a later version added.
             #[serde(other, rename = "other")]
             Other = u8::MAX,
         }
 
         impl $name {
-            /// Without `Other`.
+            /// All values except `Other`.
             pub const ALL: &'static [$name] = &[$($name::$variant),+];
 
             #[must_use]
@@ -63,8 +63,8 @@ open_enum! {
         Paused = 9 => "paused",
         /// It is revoked because it was reported stolen.
         Stolen = 10 => "stolen",
-        /// The terminal cannot sign with the hardware key that its device is bound to. It may be a copy, so this is the
-        /// reason of one terminal and never that of a device.
+        /// The terminal cannot sign with the hardware key that its device is bound to. It may be a copy, so this reason
+        /// applies only to that terminal, never to the device.
         HardwareKey = 11 => "hardware_key",
     }
 }

@@ -92,7 +92,7 @@ fn read_with(text: &str, is_term: bool) -> Result<Duration, SpanError> {
     humantime::parse_duration(&plain).map_err(|_| unknown())
 }
 
-/// The numbers of a text, each with the letters after it.
+/// Splits a text into numbers, each with the letters that follow it.
 fn parts(mut text: &str) -> Option<Vec<(&str, &str)>> {
     let mut parts = Vec::new();
     while !text.is_empty() {

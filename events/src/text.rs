@@ -80,7 +80,7 @@ pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
 /// verified afterward, because text in another code page would be decoded incorrectly.
 pub fn decode_guessing(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     match decode(bytes) {
-        // A letter has at most three bytes in UTF-8.
+        // A character takes at most three bytes in UTF-8.
         Err(TextError::NotUtf8 { .. }) => {
             Ok(with_line_feeds(bytes.iter().copied().map(of_windows), 3 * bytes.len()))
         }
@@ -116,7 +116,7 @@ fn is_binary(bytes: &[u8]) -> bool {
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Zeroizing<String>, TextError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
-    // A unit has at most three bytes in UTF-8.
+    // A UTF-16 code unit takes at most three bytes in UTF-8.
     let mut text = Zeroizing::new(String::with_capacity(3 * pairs.len()));
     let damaged = |before: &str| TextError::DamagedUtf16 { line: line_of(before.as_bytes()) };
     for read in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
@@ -131,7 +131,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Zeroizing<String>, Te
     Ok(with_line_feeds(text.chars(), text.len()))
 }
 
-/// Allocated at once, since a growing text would leave copies of a secret in memory.
+/// Preallocates the result, because a growing string would leave copies of a secret in memory.
 fn with_line_feeds(chars: impl Iterator<Item = char>, bytes: usize) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(bytes));
     let mut after_return = false;

@@ -28,7 +28,7 @@ const TRAILER: &[u8; 8] = b"MUSTTREE";
 pub struct AppliedTree(Arc<Inner>);
 
 struct Inner {
-    /// None: unknown.
+    /// `None` if the tree is unknown.
     tree: Mutex<Option<RecentTree>>,
     compared: watch::Sender<CheckpointComparison>,
 }
@@ -103,7 +103,7 @@ impl AppliedTree {
         self.0.tree.lock().as_ref().map(RecentTree::frontier)
     }
 
-    /// The head of all that was applied; none if the tree is unknown.
+    /// The tree head for all applied entries, or `None` if the tree is unknown.
     #[must_use]
     pub fn head(&self) -> Option<Head> {
         let tree = self.0.tree.lock();
@@ -153,7 +153,7 @@ pub fn with_frontier(mut state: Vec<u8>, frontier: Option<&Frontier>) -> Vec<u8>
     state
 }
 
-/// Takes the frontier off a snapshot; `None` if it has none.
+/// Splits the frontier off a snapshot. Returns `None` if it has no frontier.
 #[must_use]
 pub fn split_frontier(snapshot: &[u8]) -> (&[u8], Option<Frontier>) {
     let split = || {

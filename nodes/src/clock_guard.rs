@@ -22,8 +22,8 @@ pub const CLOCK_APART_MILLIS_MAX: u64 = 5_000;
 /// A forward jump is distrusted for its own length, up to this maximum. Machines that were paused see a real jump, and
 /// their log time lags for that long.
 pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
-/// Log time that is ahead loses one in this many milliseconds. Slowing it more would make legitimate terminals look
-/// busy.
+/// While log time is ahead of the clock, it runs slow by one millisecond in this many. Slowing it more would make
+/// legitimate terminals look busy.
 const LOSES_ONE_IN: u64 = 4;
 
 /// How long the clocks take to catch up with a log time that is this far ahead.
@@ -98,7 +98,7 @@ struct Anchors {
     believed: Option<Anchor>,
     /// The first wall time after a jump that is not trusted yet.
     doubted: Option<Anchor>,
-    /// The log's time when it was found ahead.
+    /// The log time at the moment when it was found to be ahead of the clock.
     ahead: Option<Anchor>,
 }
 
@@ -124,7 +124,7 @@ impl Anchors {
         }
     }
 
-    /// The time that the log has reached by now, if it is ahead of the clock.
+    /// Returns the current, slowed-down log time, if it is still ahead of the clock.
     fn slowed(&mut self, log_time: Timestamp, now: Anchor) -> Option<Timestamp> {
         let reached = |since: Anchor| {
             let passed = since.millis_until(now);
@@ -138,14 +138,14 @@ impl Anchors {
 
 pub struct ClockGuard {
     clock: Arc<dyn Clock>,
-    /// Members whose clocks must agree, this node counted.
+    /// The number of members whose clocks must agree, including this node.
     majority: AtomicUsize,
     verdict: watch::Sender<ClockVerdict>,
     anchors: Mutex<Anchors>,
 }
 
 impl ClockGuard {
-    /// `members`: voters of the cluster, this node counted.
+    /// `members` is the number of voters in the cluster, including this node.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, members: usize) -> Self {
         let guard = ClockGuard {
@@ -223,7 +223,7 @@ impl ClockGuard {
         Some(ClockJump { by_millis, believed_in_millis })
     }
 
-    /// How far `log_time` is ahead of a majority's clocks; 0 if this node's clock is not one of them.
+    /// How far `log_time` is ahead of a majority's clocks; 0 unless this node's clock agrees with that majority.
     #[must_use]
     pub fn log_ahead_millis(&self, log_time: Timestamp) -> u64 {
         if self.verdict() == ClockVerdict::Agrees { log_time.millis_since(self.now()) } else { 0 }

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv6Addr};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub all: usize,
-    /// The most connections of one address.
+    /// The maximum number of connections from one address.
     pub share: usize,
 }
 
@@ -34,8 +34,8 @@ impl<K: Copy + Eq + Hash, T> ConnectionLimiter<K, T> {
         ConnectionLimiter { bounds, present: Vec::new(), next: 0 }
     }
 
-    /// Returns the connection that must be closed so that one more of `name` fits, if any: the one with the lowest
-    /// rank, and among equal ranks the oldest.
+    /// Returns the connection, if any, that must be closed to make room for another one from `name`. It picks the
+    /// lowest rank, and the oldest among equal ranks.
     pub fn make_room<R: Ord>(&mut self, name: K, rank: impl Fn(&T) -> R) -> Option<T> {
         let mut held = HashMap::<K, usize>::new();
         for present in &self.present {
@@ -53,7 +53,7 @@ impl<K: Copy + Eq + Hash, T> ConnectionLimiter<K, T> {
         Some(self.present.remove(at).who)
     }
 
-    /// Adds a connection. `who` gets the number by which it is removed later.
+    /// Adds a connection. `who` receives the number with which the connection is later removed.
     pub fn enter(&mut self, name: K, who: impl FnOnce(u64) -> T) {
         let number = self.next;
         self.next += 1;

@@ -44,7 +44,7 @@ use tracing::{Instrument, Span};
 /// The number of operator writes that one node can have in flight, each in its own batch sequence (lane). The projector
 /// remembers the lanes of three processes.
 const LANES: usize = 128;
-/// Before this level the projector remembers too few lanes.
+/// Below this feature level, the projector remembers too few lanes.
 const LEVEL_OF_LANES: u16 = 11;
 
 /// The proposer's dependencies.
@@ -68,7 +68,7 @@ struct Inner {
     deps: ProposerDeps,
     /// The last batch of [`Proposer::propose_events`]. Locked while a batch is in flight.
     in_turn: tokio::sync::Mutex<BatchId>,
-    /// The last batch of each lane of [`Proposer::propose_alongside`], likewise.
+    /// The last batch of each lane of [`Proposer::propose_alongside`]. Each is locked while its batch is in flight.
     lanes: Vec<tokio::sync::Mutex<BatchId>>,
     free_lanes: Semaphore,
 }

@@ -42,7 +42,8 @@ pub fn log_id(term: u64, index: u64) -> LogId {
 #[serde(transparent)]
 pub struct Payload(pub Bytes);
 
-/// What apply returns for an entry: postcard of the projector's outcomes. Empty for an entry without a batch.
+/// The result of applying an entry: the projector's outcomes, encoded with postcard. Empty for an entry without a
+/// batch.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct EncodedOutcomes(pub Bytes);

@@ -17,7 +17,7 @@ use tokio::sync::{broadcast, watch};
 
 /// Digests kept for comparison with peers that are behind or ahead.
 const DIGESTS_KEPT: usize = 64;
-/// How many effects a slow reader may be behind. The next verdict carries what it missed.
+/// The number of effects by which a slow reader may lag. The next verdict carries anything that it missed.
 const EFFECTS_KEPT: usize = 1024;
 
 /// An effect, and the entry that caused it.
@@ -54,7 +54,7 @@ struct Inner {
     tree: AppliedTree,
     /// Ascending by index.
     digests: Mutex<VecDeque<LevelDigest>>,
-    /// Whether peers ask for digests: each one reads the whole state.
+    /// Whether there are peers that request digests. Computing a digest reads the whole state.
     has_peers: bool,
     /// Why an entry could not be applied.
     halt_cause: OnceLock<String>,

@@ -53,7 +53,7 @@ pub fn detection_findings(cluster: ClusterId, flag: &FlagView, right: Option<boo
     event
 }
 
-/// As [`detection_findings`], for a flag of a kind that this version does not know, whatever `flag.kind` is.
+/// Like [`detection_findings`], for a flag of a kind that this version does not know. `flag.kind` is ignored.
 #[must_use]
 pub fn findings_of_unknown_kind(
     cluster: ClusterId,

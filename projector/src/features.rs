@@ -20,7 +20,7 @@ pub const REFUSED_CODES: u16 = 11;
 pub const BAN_HISTORY: u16 = 11;
 /// The state knows which NATS users carry licensed terminals, and automation does not ban those.
 pub const LICENSED_SOURCES: u16 = 11;
-/// Active devices are counted, as the base of rules with a share.
+/// Active devices are counted, for rules that use a share of a group.
 pub const ACTIVE_DEVICE_COUNTS: u16 = 11;
 /// A flag keeps its signal and origin, and a case keeps how many devices its step affects.
 pub const FLAG_CONTEXT: u16 = 11;

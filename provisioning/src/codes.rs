@@ -19,9 +19,9 @@ use zeroize::Zeroizing;
 
 /// A plan's name, in bytes.
 pub const PLAN_NAME_BYTES_MAX: usize = 32;
-/// An entitlement or a reseller, in bytes: the limit of the log.
+/// The maximum length of an entitlement or a reseller name in bytes, as limited by the log.
 const NAME_BYTES_MAX: usize = 64;
-/// Entitlements of one plan: the limit of the log.
+/// The maximum number of entitlements in one plan, as limited by the log.
 const ENTITLEMENTS_MAX: usize = 32;
 /// Separates entitlements in one cell.
 const ENTITLEMENT_SEPARATOR: &str = ",";
@@ -160,7 +160,7 @@ impl SaleTerms {
     }
 }
 
-/// Checks that a spreadsheet shows the name and does not take it for a formula.
+/// Checks that a spreadsheet will display the name, and not interpret it as a formula.
 fn named(what: &'static str, name: &str) -> Result<(), CodesError> {
     let unfit = |c: char| c.is_control() || c == ',' || c == '"';
     let fits = (1..=NAME_BYTES_MAX).contains(&name.len())
@@ -206,7 +206,8 @@ impl IssuedCodes {
         IssuedCodes { batch: NO_BATCH, ..IssuedCodes::fresh(sold, 1, rng) }
     }
 
-    /// Whether it came from [`IssuedCodes::reissue`]. Issued as a batch, its code would create a second license.
+    /// Whether this came from [`IssuedCodes::reissue`]. If such a code were issued as a batch, it would create a second
+    /// license.
     #[must_use]
     pub fn is_reissue(&self) -> bool {
         self.batch == NO_BATCH
@@ -305,8 +306,8 @@ pub fn read_void_list(path: &Path) -> Result<Vec<VoidOrder>, CodesError> {
     if orders.is_empty() { Err(CodesError::Empty { path: path.to_owned() }) } else { Ok(orders) }
 }
 
-/// Reads the codes of one list, and refuses a repeated one. It keeps digests only; nobody can derive 100 random bits from
-/// them.
+/// Reads the codes of one list, and rejects duplicates. It stores only digests, from which the 100 random bits cannot
+/// be recovered.
 #[derive(Default)]
 pub struct UniqueCodeReader(BTreeSet<[u8; 48]>);
 
@@ -318,7 +319,7 @@ impl UniqueCodeReader {
     }
 }
 
-/// Accepts a file only if every line is right. An error has the line's number, but never its text.
+/// Accepts a file only if every line is valid. An error includes the line's number, but never its text.
 fn for_each_row(
     path: &Path,
     columns: &[&str],

@@ -25,7 +25,7 @@ pub enum UnlikelyValue {
     CidSpelling,
 }
 
-/// Words before a value, as programs and stickers print them.
+/// Labels that programs and stickers print before a value.
 const LABELS: [&str; 9] = ["serial", "sn", "s/n", "no", "number", "address", "cid", "uid", "id"];
 /// Pairs of characters that users put around a value.
 const QUOTE_PAIRS: [(char, char); 6] =
@@ -97,7 +97,7 @@ pub(crate) fn is_hexadecimal(kind: ComponentKind) -> bool {
     matches!(kind, ComponentKind::MacAddress | ComponentKind::EmmcCid)
 }
 
-/// Whether the value is ASCII text in units of two bytes.
+/// Whether the value is ASCII text encoded with two bytes per character.
 fn is_wide(value: &[u8]) -> bool {
     let (units, rest) = value.as_chunks::<2>();
     let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
@@ -105,15 +105,15 @@ fn is_wide(value: &[u8]) -> bool {
     units.len() > 1 && rest.is_empty() && (all(0) || all(1))
 }
 
-/// Whether the value was copied from a word processor and saved in a Windows code page, where dashes, quotes and hard
-/// blanks have one byte. Bytes from a chip hardly ever contain so many digits and letters.
+/// Whether the value was copied from a word processor and saved in a Windows code page, where dashes, quotes and
+/// non-breaking spaces take one byte. Raw bytes from a chip rarely contain that many digits and letters.
 fn is_of_a_code_page(value: &[u8]) -> bool {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b" -:.\r\n".contains(byte);
     value.len() >= 8 && value.iter().all(|byte| is_plain(byte) || matches!(byte, 0x91..=0x97 | 0xa0))
 }
 
-/// Whether the value begins with a usual label, or with a word that is not a hexadecimal number and a colon or an equals
-/// sign after it, or ends with a comment.
+/// Whether the value has a label or a comment: it starts with a common label, starts with a non-hexadecimal word
+/// followed by a colon or an equals sign, or ends with a comment.
 fn is_labelled(kind: ComponentKind, text: &str) -> bool {
     let (first, rest) = text.split_once(char::is_whitespace).unwrap_or(("", text));
     if LABELS.contains(&first.trim_end_matches('.').to_lowercase().as_str())
@@ -139,7 +139,7 @@ fn digits_of(mac: &str) -> Option<String> {
     (digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(digits)
 }
 
-/// A MAC address or a CID in any notation, as the kernel writes it; none for any other value.
+/// Converts a MAC address or a CID from any notation to the kernel's. Returns `None` for any other value.
 pub(crate) fn as_kernel_writes(kind: ComponentKind, text: &str) -> Option<String> {
     match kind {
         ComponentKind::MacAddress => {

@@ -1,5 +1,4 @@
-//! Reads CSV files that people and spreadsheets saved, and writes cells that a spreadsheet does not take for
-//! formulas.
+//! Reads CSV files that users and spreadsheets saved, and writes cells that spreadsheets do not interpret as formulas.
 //!
 //! Columns are found by their names, in any order and in upper or lower case; cells are separated by commas,
 //! semicolons or tabs. A title above the header, empty lines, and other columns are ignored. Lines are counted as in
@@ -179,7 +178,7 @@ impl<'a> Iterator for Records<'a> {
             let text = &whole[begin..self.offset()];
             if let Some((first, _)) = text.trim_end().split_once('\n').filter(|(first, _)| is_comment(first))
             {
-                // A quotation mark in a comment opens no cell.
+                // A quotation mark in a comment does not start a quoted cell.
                 self.start = begin + first.len();
                 self.reader = reader(self.separator, &whole[self.start..]);
                 return Some(Ok(Record { line, text: first, cells: vec![Zeroizing::new(first.to_owned())] }));
@@ -204,7 +203,7 @@ fn reader(separator: u8, text: &str) -> csv::Reader<&[u8]> {
         .from_reader(text.as_bytes())
 }
 
-/// Whether a line begins with `#` and a blank. `#4711` may be a cell.
+/// Whether a line starts with `#` and a space. `#4711` may be a cell.
 fn is_comment(line: &str) -> bool {
     let rest = trim(line).strip_prefix('#').map(|rest| rest.trim_start_matches('#'));
     rest.is_some_and(|rest| rest.chars().next().is_none_or(is_blank))

@@ -26,7 +26,7 @@ use tokio::sync::broadcast;
 pub(crate) const LAG_USUAL: u64 = 20;
 /// One in each region.
 pub(crate) const NODES: usize = 2;
-/// The node ID in batches of operators and of the leader itself.
+/// The node ID for batches from operators and from the leader itself.
 const OPERATORS: NodeId = 99;
 /// Events of one batch, as in the import of a manifest.
 const EVENTS_AT_ONCE: usize = 256;
@@ -47,7 +47,7 @@ pub(crate) struct Cluster {
     /// The number of entries before those in `log`.
     forgotten: LogIndex,
     stamp: Timestamp,
-    /// The boot number of operators' batches. It is random, so that the projector does not take them for repetitions.
+    /// The boot number of operators' batches. It is random, so that the projector does not treat them as duplicates.
     boot: u64,
     batches: u64,
     changes: broadcast::Receiver<Arc<FeedEntry>>,

@@ -236,8 +236,9 @@ impl DrivenFleet {
         self.settle(terminal);
     }
 
-    /// The identity that the agent proves to an app now; none if the terminal is off or the agent refuses. A clone of it is
-    /// an offline copy. The agent is asked only when its token or its state has changed, which saves a verification.
+    /// The identity that the agent currently proves to an app, or `None` if the terminal is off or the agent refuses.
+    /// Cloning it simulates an offline copy. The agent is queried only when its token or state has changed, which saves
+    /// a verification.
     pub fn identity(&mut self, terminal: usize, app: &AppName) -> Option<&Identity> {
         let Member { terminal: one, identity, original, .. } = &mut self.members[terminal];
         let machine = one.machine()?;

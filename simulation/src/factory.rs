@@ -18,7 +18,7 @@ const LOT: LotId = InMemoryFactory::LOT;
 const SKU: &str = "box-1";
 /// Units that the station may sign.
 const QUOTA: u32 = 1_000_000;
-/// The random sequence of the factory; those of the units have the next numbers.
+/// The factory's random number stream. The units use the following stream numbers.
 const STREAM: u64 = 1 << 32;
 
 pub(crate) struct Factory(InMemoryFactory);

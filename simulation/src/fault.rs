@@ -28,9 +28,9 @@ faults! {
     DoubledPacket => "doubled_packet",
     /// An orderly restart.
     Restart => "restart",
-    /// At any moment.
+    /// A power cut at an arbitrary moment.
     PowerCut => "power_cut",
-    /// Between two writes or messages.
+    /// A power cut between two writes or messages.
     PowerCutWhileWriting => "power_cut_while_writing",
     /// At boot the clock is wrong by up to decades.
     WrongClock => "wrong_clock",
@@ -48,7 +48,7 @@ faults! {
     LostWrite => "lost_write",
     /// Both copies of the state are gone.
     LostState => "lost_state",
-    /// A repair exchanged a part and the flash.
+    /// A repair replaced a component and the flash.
     HardwareExchanged => "hardware_exchanged",
     /// The customer types the code of another terminal, a voided one, or one that is not issued yet.
     WrongCode => "wrong_code",

@@ -41,9 +41,9 @@ pub struct Report {
     pub wrongly_flagged: u64,
     /// Terminals without service a day after the last fault.
     pub without_service: u64,
-    /// One for each of these terminals and flags.
+    /// One history for each harmed terminal and each false positive.
     pub stories: Vec<Story>,
-    /// Terminals that lost something, or that only the circuit breaker spared.
+    /// Terminals that got a restrictive step, or would have without the circuit breaker.
     pub hit: u64,
     /// The rules that raised a flag, including experimental ones. A scenario is keyed by its name, and a protocol proof
     /// by its flag kind.

@@ -16,10 +16,10 @@ use events::vocabulary::shared::Legitimacy;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The last faults that are kept for a terminal.
+/// The number of recent faults that are kept per terminal.
 const STORY_FAULTS_MAX: usize = 24;
 
-/// How often a customer types a code until the next boot.
+/// The maximum number of times that a customer types a code per boot.
 const PATIENCE: u32 = 4;
 
 /// Where a terminal connects from.
@@ -233,7 +233,7 @@ impl Terminal {
                         machine.handle_command(Command::Activate(code.clone()), now, chance);
                     }
                 }
-                // It was the code of another terminal.
+                // The code belonged to another terminal, so try the next one.
                 AgentEvent::ActivationRefused { .. } if self.codes.len() > 1 => {
                     self.codes.pop();
                 }
@@ -252,7 +252,7 @@ impl Terminal {
         if let Some(running) = &mut self.running {
             running.machine.handle_stopping();
         }
-        // If the power fails at one of these steps, the terminal is off a moment earlier.
+        // If the power fails during one of these steps, the terminal just turns off slightly earlier.
         let _power = self.settle(millis, &mut Vec::new(), chance);
         self.lose_power(chance);
     }

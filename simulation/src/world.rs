@@ -79,7 +79,7 @@ pub(crate) struct World<'a> {
 /// The planned work of a node.
 #[derive(Clone, Copy, Default)]
 struct NodeSchedule {
-    /// Counts its restarts. Work that was planned before a restart is dropped.
+    /// The number of restarts. Work that was scheduled before a restart is dropped.
     life: u32,
     works_at: Option<u64>,
     follows: bool,

@@ -74,7 +74,8 @@ fn a_silent_terminal_stays_silent_through_changes_and_their_undo() {
         (0..120).for_each(|_| fleet.pass_second());
         assert_eq!(silent(&fleet), before, "with an interval of {seconds} s");
     }
-    // The running terminal sleeps for a day now, and more changes than the projector keeps must not make it silent.
+    // The running terminal now sleeps for a day. It must not count as silent, even after more interval changes than the
+    // projector keeps.
     for seconds in 10..40 {
         fleet.commit(&[set(seconds)]);
         (0..10).for_each(|_| fleet.pass_second());

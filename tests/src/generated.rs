@@ -114,7 +114,7 @@ impl AttackedCluster {
     }
 }
 
-/// The first id of a cluster in a file.
+/// The first cluster ID in a file.
 fn cluster_in(file: &Path) -> Result<String> {
     let text = fs::read_to_string(file)?;
     let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');

@@ -71,7 +71,7 @@ pub async fn staged_with(programs: &Programs, devices: u32) -> TemporaryStage {
     staged_on(3, programs, devices).await
 }
 
-/// As [`staged_with`], with so many nodes. One node has no elections, also on a busy machine.
+/// Like [`staged_with`], with this many nodes. A single node has no elections, even on a busy machine.
 ///
 /// # Panics
 /// As [`staged`].

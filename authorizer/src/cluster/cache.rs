@@ -23,9 +23,10 @@ use std::thread::JoinHandle;
 
 const KEYS_FILE: &str = "keys.json";
 const DEVICES_FILE: &str = "devices.log";
-/// Pages that may wait for the disk.
+/// The maximum number of pages queued for writing to disk.
 const QUEUE_MAX: usize = 256;
-/// While nothing changes, a page is written this often, to record the state's age. A failed write is retried as often.
+/// While nothing changes, a page is written at this interval, to record the state's age. A failed write is retried at
+/// the same interval.
 const QUIET_MILLIS: u64 = 10_000;
 const REWRITE_BYTES_MIN: u64 = 1 << 20;
 
@@ -175,7 +176,7 @@ struct Log {
     file: File,
     /// Bytes that may be appended before the next rewrite.
     room: u64,
-    /// Its last page completes the state.
+    /// Whether the last page in the file completes the state.
     is_complete: bool,
 }
 

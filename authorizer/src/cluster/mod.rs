@@ -56,7 +56,7 @@ impl Follower {
         let page: AuthorizationPage =
             self.api.get_where("/v1/authorizer/devices", &query).await.map_err(|error| {
                 if refusal_of(&error) == Some(RefusalCode::Malformed) {
-                    // The cursor comes from another version.
+                    // The cursor was issued by a different version.
                     self.cursor = None;
                 }
                 explain(error)

@@ -10,7 +10,7 @@ use crate::config::SessionLimit;
 const NETWORK_SECONDS: u32 = 120;
 /// After a pause of this many seconds, a terminal may have been switched off and on.
 const PAUSE_SECONDS: u32 = 120;
-/// Networks that are tracked beyond the limit. A larger number adds nothing to a report.
+/// The number of networks that are tracked above the limit. Tracking more would add nothing to a report.
 const NETWORKS_BEYOND_LIMIT: usize = 8;
 
 /// Times are seconds since 1970.
@@ -53,7 +53,7 @@ struct NetworkUse {
 pub(super) struct Violations {
     pub requests: u32,
     pub sessions: u32,
-    /// The highest lease among them, and the network of the last one.
+    /// The highest lease counter among the violating requests, and the network of the last one.
     pub lease: u32,
     pub network: Network,
 }

@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// With more buckets, further clients are not tracked. The queue of session requests still bounds their cost.
+/// The maximum number of buckets. Beyond it, further clients are not tracked, but the queue of session requests still
+/// bounds their cost.
 const BUCKETS_MAX: usize = 200_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

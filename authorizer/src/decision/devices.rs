@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One for each value of a device id's first byte.
+/// One shard for each value of a device id's first byte.
 const SHARDS: usize = 256;
 
 pub(super) type Shard = HashMap<DeviceId, Device>;
@@ -35,7 +35,7 @@ struct Plans {
 
 pub(super) struct Device {
     refusal: Option<ServiceReason>,
-    /// Its license, or the last one that it had; [`NO_LICENSE`] if none is known.
+    /// The device's current or most recent license; [`NO_LICENSE`] if none is known.
     license: LicenseId,
     plan: u32,
     min_lease_to_open: u32,

@@ -25,7 +25,7 @@ pub struct KeySet {
     pub(super) cluster: ClusterId,
     pub(super) license_key: PublicKey,
     signing: EcdsaKeyPair,
-    /// The first one belongs to `signing`.
+    /// The first key corresponds to `signing`.
     keys: Vec<Key>,
 }
 
@@ -63,7 +63,8 @@ impl KeySet {
         self.keys.iter().any(|own| own.header == key.header)
     }
 
-    /// The keys that verify now. The next one is among them, since another authorizer may have switched to it already.
+    /// The keys that are currently valid for verification. They include the next signing key, since another authorizer
+    /// may have switched to it already.
     pub(super) fn valid(&self, now: Timestamp) -> impl Iterator<Item = &Key> {
         self.keys.iter().filter(move |key| key.until.is_none_or(|until| now < until))
     }

@@ -86,7 +86,7 @@ impl Authorizer {
     pub fn set_keys(&self, keys: KeySet) {
         let keys = Arc::new(keys);
         let replaced = self.keys.write().replace(keys.clone());
-        // Tokens of a revoked key cannot be renewed, so their sessions must not keep new ones out.
+        // Tokens signed with a revoked key cannot be renewed, so their sessions must not block new sessions.
         if replaced.is_some_and(|replaced| !keys.contains(replaced.current())) {
             for mut shard in self.devices.shards() {
                 let activities = shard.values_mut().filter_map(|device| device.activity.as_mut());

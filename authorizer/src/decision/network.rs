@@ -16,7 +16,7 @@ impl Network {
         }
     }
 
-    /// Its first address.
+    /// The network's first address.
     pub(super) fn address(self) -> IpAddr {
         match self.0 & IS_V6 {
             0 => Ipv4Addr::from_bits((self.0 as u32) << 8).into(),

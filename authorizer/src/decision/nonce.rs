@@ -84,7 +84,7 @@ impl Nonce {
         Ok(Nonce { bytes, issued, is_renewal: bytes[4] == 1, session })
     }
 
-    /// Sorts by age.
+    /// A sort key that orders nonces by age.
     fn key(&self) -> (u32, [u8; MAC_BYTES]) {
         (self.issued, std::array::from_fn(|at| self.bytes[BODY_BYTES + at]))
     }
@@ -99,10 +99,11 @@ impl UsedNonces {
         self.0.lock().contains(&nonce.key())
     }
 
-    /// False if it was used before.
+    /// Records the nonce as used. Returns false if it was already used.
     pub(super) fn insert(&self, nonce: &Nonce, now: Timestamp) -> bool {
         let mut used = self.0.lock();
-        // Twice its lifetime, because a request waits in a queue between the checks of expiry and of reuse.
+        // Keep a nonce for twice its lifetime, because a request waits in a queue between the expiry check and the
+        // reuse check.
         while used.first().is_some_and(|(issued, _)| issued.saturating_add(2 * NONCE_SECONDS) < seconds(now))
         {
             used.pop_first();

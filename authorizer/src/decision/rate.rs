@@ -20,7 +20,8 @@ impl Rate {
 }
 
 impl Bucket {
-    /// How far the bucket is from full. A clock that was set back must not lock the client out, so that refills it.
+    /// How far the bucket is from full. If the clock was set back, the bucket is refilled, so that the client is not
+    /// locked out.
     fn used(self, rate: Rate, now: Timestamp) -> u64 {
         let used = self.0.saturating_sub(now.as_millis().saturating_mul(1000));
         if used > rate.burst_micros + 1_000_000 { 0 } else { used }

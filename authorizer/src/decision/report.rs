@@ -17,14 +17,15 @@ use std::sync::atomic::Ordering;
 
 /// A session is forgotten after this many seconds without a request, or after `idle_after` if that is longer.
 const SESSION_SECONDS: u32 = 600;
-/// Refused sessions of one report.
+/// The maximum number of rejected sessions in one report.
 const SUPERSEDED_MAX: usize = 2_000;
-/// Sessions of one network in a report, so that one carrier does not fill it.
+/// The maximum number of sessions from one network in a report, so that one carrier does not fill it.
 const SESSIONS_OF_NETWORK_MAX: u32 = 500;
 /// Networks are counted in a table of this size. A collision only makes a network look more crowded.
 const NETWORK_COUNTERS: usize = 1 << 20;
 
-/// Verified session requests that were refused for their superseded license token, with its lease.
+/// Verified session requests that were rejected because their license token is superseded, with that token's lease
+/// counter.
 #[derive(Default)]
 pub(super) struct SupersededTokens(Mutex<HashMap<(DeviceId, Network), u32>>);
 
@@ -202,7 +203,7 @@ impl Crowds {
         usize::from(self.counters[self.position(network)]) >= CROWD_MIN
     }
 
-    /// The sessions in crowded networks, and in the others.
+    /// Returns the total number of sessions in crowded networks, and the total in all other networks.
     fn totals(&self) -> [u64; 2] {
         let mut totals = [0; 2];
         for count in self.counters.iter().filter(|count| **count > 0) {

@@ -1,5 +1,5 @@
-//! Opens and renews sessions. The cheap checks and the signature verifications are separate steps, so that the server can run
-//! the second on other threads.
+//! Opens and renews sessions. The cheap checks and the signature verifications are separate steps, so that the server
+//! can run the verifications on other threads.
 
 use super::activity::Session;
 use super::attempts::{AttemptKey, Scope};

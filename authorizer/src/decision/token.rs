@@ -11,7 +11,7 @@ use events::ids::{AppName, ClusterId, DeviceId, LicenseId};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Far more than the largest plan needs.
+/// The token size limit, which is far more than the largest plan needs.
 const TOKEN_BYTES_MAX: usize = 4_096;
 
 /// Identifies a session among those of one device.

@@ -58,7 +58,7 @@ struct Shared {
 }
 
 impl Server {
-    /// Loads the cache, and serves. It does not wait for the cluster.
+    /// Loads the cache and starts serving, without waiting for the cluster.
     pub async fn start(config: Config, context: &Context, clock: Arc<dyn Clock>) -> Result<Self> {
         let (api, cluster, dir, listen) =
             (Api::of(context)?, context.cluster, config.state_dir.clone(), config.listen);
@@ -88,7 +88,8 @@ impl Server {
         self.address
     }
 
-    /// Resolves only if a task ended without a stop. The process must then exit, since it would serve stale state.
+    /// Resolves only if a task exits without being asked to stop. The process must then exit, since it would serve
+    /// stale state.
     pub async fn failed(&mut self) -> anyhow::Error {
         anyhow::anyhow!("an authorizer task exited unexpectedly: {:?}", self.tasks.join_next().await)
     }

@@ -11,7 +11,7 @@ const ORIGINAL_URI: [HeaderName; 2] =
     [HeaderName::from_static("x-original-uri"), HeaderName::from_static("x-forwarded-uri")];
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// The token of the `Authorization` header, else that of the URL, else that of the cookie.
+/// Returns the token from the `Authorization` header, the URL or the cookie, in that order of precedence.
 pub(super) fn access_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let in_url = || {
         let uris = ORIGINAL_URI.into_iter().filter_map(|name| headers.get(name));

@@ -37,7 +37,7 @@ pub(super) fn cacheable(mut response: Response) -> Response {
     response
 }
 
-/// It has no body, so that nginx can reuse the connection.
+/// The response has no body, so that nginx can reuse the connection.
 pub(super) fn allowed(allowed: &Allowed) -> Response {
     let mut entitlements = String::new();
     for (at, name) in allowed.plan.entitlements.iter().enumerate() {

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Requests that may wait in each queue: about a second of work for one thread.
+/// The capacity of each queue: about a second of work for one thread.
 const QUEUE_MAX: usize = 1_024;
 const NICENESS: i32 = 5;
 
@@ -24,7 +24,7 @@ struct Queues {
 /// The two queues take turns, so that a flood of one kind cannot starve the other.
 #[derive(Default)]
 struct Waiting {
-    /// New sessions, and renewals.
+    /// One queue for new sessions, and one for renewals.
     queues: [VecDeque<Job>; 2],
     turn: usize,
     is_closed: bool,

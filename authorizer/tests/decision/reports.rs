@@ -5,7 +5,7 @@ use authorizer::Config;
 use nodes::api::shapes::DeviceLimit;
 use std::net::IpAddr;
 
-/// One request a second for half a minute, from these addresses. Returns the networks that are reported.
+/// Sends one request per second for half a minute, from the given addresses. Returns the networks that are reported.
 fn networks_reported(address_at: impl Fn(u8) -> IpAddr) -> Option<u32> {
     let world = World::new();
     let terminal = world.terminal(1);

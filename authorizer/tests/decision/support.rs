@@ -38,7 +38,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Its row in the feed while it may play.
+    /// The terminal's row in the feed while it is authorized.
     pub fn row(&self) -> DeviceAuthorization {
         DeviceAuthorization {
             hardware_key: None,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 pub(super) enum NodeResponse {
     Value(Bytes),
-    /// A value or refusal based on stale state of this age.
+    /// A value or a refusal that the node computed from stale state, with the age of that state.
     Old(Duration, Box<NodeResponse>),
     /// There was no connection, so the node did not get the request.
     Unreached(String),

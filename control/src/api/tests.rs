@@ -100,7 +100,7 @@ async fn a_write_that_comes_to_two_nodes_has_one_key() {
 #[tokio::test]
 async fn a_write_without_a_key_goes_to_one_node_only_unless_that_cannot_be_reached() {
     let (url, mut asked) = node().await;
-    // The port is taken, and nobody listens on it.
+    // The port is bound, but nothing listens on it.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let closed = format!("http://{}", socket.local_addr().unwrap());

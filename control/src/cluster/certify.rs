@@ -12,7 +12,7 @@ use events::time::{DAY_MILLIS, Timestamp};
 use nodes::config::AccessRole;
 use std::path::{Path, PathBuf};
 
-/// The names of the two authorities' files, without `.pem` and `.key`.
+/// The base names of the two CAs' files, without `.pem` and `.key`.
 const OF_MEMBERS: &str = "ca";
 const OF_NATS: &str = "nats-ca";
 
@@ -127,7 +127,7 @@ fn write(certified: &CertificateWithKey, out: &Path, name: &str) -> Result<(Path
 /// The first UTC day that starts at or after `until`. Certificates expire at the start of a day, so this keeps them
 /// valid throughout their last day.
 fn first_day_after(until: Timestamp) -> Result<(i32, u8, u8)> {
-    // No certificate can have a later day than this one.
+    // Cap the date at the latest one that a certificate can have.
     let next = until.plus_millis(DAY_MILLIS - 1_000).min(LAST_DAY);
     let text = next.to_string();
     let mut parts = text.split(['-', 'T']);

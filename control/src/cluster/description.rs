@@ -24,7 +24,7 @@ pub struct RegionAdditions {
     pub round_trips: Vec<String>,
 }
 
-/// The description, and its pending changes.
+/// The cluster's topology (`cluster.toml`), and the pending changes to it.
 pub(super) struct ClusterDescription {
     regions: Regions,
     voters: BTreeSet<RegionName>,
@@ -78,7 +78,7 @@ impl ClusterDescription {
         self.regions.longest(&self.voters).0.max(self.before_ms)
     }
 
-    /// The assumed round trip, if one was not given.
+    /// The round-trip time that was assumed, if the operator did not specify one.
     pub fn assumed_ms(&self) -> Option<u64> {
         let (_, assumed) = self.regions.longest(&self.voters);
         assumed.then(|| self.round_trip_ms())

@@ -53,7 +53,7 @@ pub struct ExtensionFiles {
     pub nats_configs: Vec<PathBuf>,
     /// New configurations of existing nodes that need longer timers.
     pub changed: Vec<PathBuf>,
-    /// The assumed round trip for the timers, in milliseconds, if one was not given.
+    /// The round-trip time that was assumed for the timeouts, in milliseconds, if the operator did not specify one.
     pub assumed_ms: Option<u64>,
 }
 
@@ -100,7 +100,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     // Checks the configuration as the node does at its start.
     read_node_config(&begun.join("node.toml"))?;
 
-    // This comes first, because an id counts as used once its files exist.
+    // Record the ID first, because it counts as used as soon as the node's files exist.
     write_public(&wanted.dir.join(LAST_ID_FILE), format!("{node}\n").as_bytes())?;
     let own = nodes.join(node.to_string());
     std::fs::rename(unfinished.keep(), &own).with_context(|| format!("writing {}", own.display()))?;

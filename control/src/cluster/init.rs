@@ -172,7 +172,7 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
     })
 }
 
-/// Writes the files of the NATS servers. The nodes have one login in all regions, and all servers have one authority.
+/// Writes the files of the NATS servers. The nodes use the same login in all regions, and all servers share one CA.
 fn lay_out_nats(
     dir: &Path,
     cluster: ClusterId,

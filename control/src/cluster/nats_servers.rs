@@ -32,7 +32,7 @@ pub(super) struct ServerKeys {
     pub authority: Authority,
     /// The password of the user `nodes`.
     pub nodes_password: Zeroizing<String>,
-    /// The source of the auth callout keys; none if auth callout is off.
+    /// The keyring that provides the auth callout keys; `None` if auth callout is off.
     pub gate: Option<Keyring>,
 }
 
@@ -60,7 +60,7 @@ pub(super) fn lay_out_region(
     write_servers(dir, regions, region)
 }
 
-/// One certificate for all names of the region's servers.
+/// Issues one certificate that covers all host names of the region's servers.
 pub(super) fn certify_region(
     authority: &Authority,
     cluster: ClusterId,

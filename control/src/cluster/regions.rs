@@ -96,7 +96,7 @@ impl Regions {
         self.round_trips.push(new);
     }
 
-    /// The longest round trip between any two of these regions, and whether it is assumed.
+    /// The longest round-trip time between any two of these regions, and whether it is an assumed value.
     #[must_use]
     pub fn longest(&self, voters: &BTreeSet<RegionName>) -> (u64, bool) {
         let pairs = voters.iter().flat_map(|a| voters.iter().filter(move |b| a < *b).map(move |b| (a, b)));
@@ -108,7 +108,7 @@ impl Regions {
         }
     }
 
-    /// Regions that have a server, each once.
+    /// The distinct regions that have a NATS server.
     pub fn nats_regions(&self) -> impl Iterator<Item = &RegionName> {
         let has_server = |region: &&RegionName| self.nats_servers.iter().any(|host| host.region == **region);
         self.order.iter().filter(has_server)

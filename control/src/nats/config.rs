@@ -14,9 +14,10 @@ pub(super) const NOWHERE: &str = "muster.nowhere";
 /// One connection per terminal. By default the server would refuse the 65,537th.
 const CONNECTIONS_MAX: u32 = 1_000_000;
 
-/// Where nodes may publish. An inbox has two to four tokens, and a subject for nodes has seven, so nobody can make a
-/// node publish as a source. `allow_responses` would allow answers per message, but it trusts the sender's reply
-/// subject, and the server would have to remember every message until it is answered.
+/// The subjects to which nodes may publish. An inbox subject has two to four tokens, and a subject that nodes receive
+/// on has seven, so nobody can trick a node into publishing as a source. `allow_responses` would permit replies per
+/// message, but it trusts the sender's reply subject, and the server would have to remember every message until it is
+/// answered.
 pub(super) const INBOXES: &str = r#""*.*", "*.*.*", "*.*.*.*""#;
 
 /// By default the server caches the subscribers of the last thousand subjects. Here every device has its own
@@ -26,8 +27,9 @@ const NO_MEMORY_OF_SUBJECTS: &str = "disable_sublist_cache: true";
 /// The TLS handshake timeout, sized for terminals on a slow link. The server's default is 2 seconds.
 const TLS_SECONDS: u32 = 5;
 
-/// Limits per connection: a muster message has 2 KiB and its headers, an agent has one subscription and a node six.
-/// The server disconnects clients that exceed them. It cannot limit the number of connections per user.
+/// Per-connection limits. A muster message needs 2 KiB plus its headers, an agent needs one subscription, and a node
+/// needs six. The server disconnects clients that exceed the limits. It cannot limit the number of connections per
+/// user.
 const PAYLOAD_BYTES_MAX: u32 = 8_192;
 const SUBSCRIPTIONS_MAX: u32 = 64;
 const CONTROL_LINE_BYTES_MAX: u32 = 1_024;

@@ -56,12 +56,12 @@ pub struct SourceEntry {
     pub by_gate: bool,
 }
 
-/// The keys from the cluster's keyring that this list needs.
+/// The keys from the cluster's keyring that the registry needs for auth callout.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct GateKeysFile {
     public: GatePublic,
-    /// The key for passwords that nodes accept, in hexadecimal.
+    /// The key for the passwords that nodes accept, in hexadecimal.
     passwords: Zeroizing<String>,
 }
 
@@ -102,7 +102,7 @@ impl Inbox {
 }
 
 impl Registry {
-    /// A region without sources: only the nodes may connect. `listen` is the server's `host:port`.
+    /// Creates a registry without sources, so that only the nodes may connect. `listen` is the server's `host:port`.
     pub fn create(
         dir: &Path,
         region: RegionName,
@@ -267,8 +267,8 @@ impl Registry {
         if was {
             self.save()?;
         }
-        // This also happens for a source that is not in the list, because an earlier removal may have been
-        // interrupted; but never for the nodes' own user.
+        // Remove the password file even if the source is not listed, because an earlier removal may have been
+        // interrupted. Never remove the file of the nodes' own user.
         let file = self.dir.join(format!("{name}.password"));
         if name.as_str() != NODES {
             match std::fs::remove_file(&file) {
@@ -432,7 +432,7 @@ mod tests {
         assert!(encrypted());
     }
 
-    /// A server refuses a reload that changes its limit.
+    /// nats-server rejects a reload that changes its login rate limit.
     #[test]
     fn the_limit_of_logins_changes_only_when_it_is_asked_for() {
         let dir = tempfile::tempdir().unwrap();

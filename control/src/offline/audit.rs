@@ -30,7 +30,7 @@ pub struct ExpectedHead {
 /// The result of comparing a head with the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HeadCheck {
-    /// The entry or the file that contains it.
+    /// The log entry or file that contains the tree head.
     pub from: String,
     /// The number of entries that it covers.
     pub size: u64,
@@ -39,27 +39,27 @@ pub struct HeadCheck {
     /// log.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unknown: bool,
-    /// Why it is wrong, or could not be checked.
+    /// Why the head does not match, or why it could not be checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// The range of entries that contains the change.
+    /// The range of entries that contains the alteration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub altered_among: Option<(LogIndex, LogIndex)>,
 }
 
-/// Checks a history from its first entry on, or after a known tree.
+/// Verifies a history, either from its first entry or from the end of a known Merkle tree.
 pub struct Audit {
     cluster: ClusterId,
     key: PublicKey,
     tree: RecentTree,
-    /// The tree sizes of heads in later entries, with their roots once known.
+    /// The tree sizes of the heads that later entries contain, each with its root once that is computed.
     sizes: BTreeMap<u64, Option<TreeHash>>,
 
     /// Ascending by size.
     expected: Vec<ExpectedHead>,
     checks: Vec<HeadCheck>,
 
-    /// The largest size with a matching root.
+    /// The largest tree size whose root matched.
     good: u64,
     /// The heads in entries before this one were checked by an earlier run.
     first_new: LogIndex,
@@ -92,8 +92,8 @@ impl Audit {
         audit
     }
 
-    /// Stores the roots of these sizes, however much later the entries with their heads come: a node that was far
-    /// behind may have signed an old head.
+    /// Keeps the roots at these tree sizes until the entries with their heads are read, however much later that is. A
+    /// node that was far behind may have signed an old head.
     #[must_use]
     pub fn keeping(self, sizes: impl IntoIterator<Item = u64>) -> Audit {
         let mut sizes: BTreeMap<_, _> = sizes.into_iter().map(|size| (size, None)).collect();
@@ -196,7 +196,7 @@ impl Audit {
     }
 }
 
-/// The sizes of the heads in an entry; none if it cannot be read.
+/// The tree sizes of the heads in an entry; empty if the entry cannot be read.
 pub fn sizes_in(entry: &HistoryEntry) -> impl Iterator<Item = u64> {
     heads_in(entry).unwrap_or_default().into_iter().map(|signed| signed.size)
 }

@@ -33,7 +33,7 @@ impl LogBackTest {
         LogBackTest { test: BackTest::new(instead), scenarios, until, known: None }
     }
 
-    /// Begins with the cluster's own state, so that no entry before it is needed.
+    /// Starts from the cluster's actual state, so that earlier entries are not needed.
     #[must_use]
     pub fn after(state: &Projector, rules: TrialRules, until: Moment) -> LogBackTest {
         let known = Some(Coverage { index: state.applied(), stamp: state.stamp(), is_all: false });

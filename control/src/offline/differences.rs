@@ -43,7 +43,7 @@ pub struct Differences {
     pub devices: Vec<DeviceDifference>,
     /// Flags that were raised or cleared and do not concern a device.
     pub flags: Vec<FlagView>,
-    /// For two settings: flags that only one of them raised.
+    /// When two sets of settings are compared: the flags that only one of them raised.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flags_only: Option<FlagsOnly>,
 }
@@ -70,7 +70,7 @@ pub struct DeviceDifference {
     pub changes: Vec<FactChange>,
 }
 
-/// One fact that differs.
+/// One property (fact) of a device that differs.
 #[derive(Serialize)]
 pub struct FactChange {
     pub what: &'static str,
@@ -256,7 +256,7 @@ pub(super) struct CausePair {
 }
 
 impl CausePair {
-    /// The later of the two causes, after which both replays differ.
+    /// The later of the two replays' causes, which is the entry after which the replays differ.
     pub(super) fn of(&self, slot: Slot, fact: &'static str) -> Option<(LogIndex, String)> {
         let both = [self.left.of(slot, fact), self.right.of(slot, fact)];
         both.into_iter().flatten().max_by_key(|(index, _)| *index)
@@ -328,7 +328,8 @@ impl Causes {
             let new = facts(state, slot);
             let differs = |at: usize| match self.known.get(&slot) {
                 Some(old) => old[at] != new[at],
-                // The cause was time or an event of another device, so the earlier fact is unknown here.
+                // The change was caused by the passage of time or by another device's event, so the fact's previous
+                // value was not recorded.
                 None => folded.changes.iter().any(|change| fact_of(change) == Some((device, FACTS[at]))),
             };
             let differing: Vec<_> = (0..FACTS.len()).filter(|&at| differs(at)).collect();
@@ -365,8 +366,8 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
                 .push_str(&in_words(&event));
         }
     }
-    // A routine heartbeat cannot confirm a command, but it can change the device's condition, or show that no directive
-    // was obeyed.
+    // A routine heartbeat cannot confirm a command, but it can change the device's condition, or show that the device
+    // has not applied a directive.
     for row in batch.heartbeats.rows() {
         let Some(device) = state.device(row.slot) else { continue };
         let unheeded = device.directive().is_some();
@@ -394,7 +395,7 @@ fn describe_change(change: &Change, state: &Projector) -> Option<(DeviceId, Stri
     Some((device, what))
 }
 
-/// The device that a change concerns, and which of the compared facts about it; `notice` is not compared.
+/// The device that a change concerns, and which of the compared facts it changes. `notice` is not compared.
 fn fact_of(change: &Change) -> Option<(DeviceId, &'static str)> {
     match change {
         Change::Legitimacy { device, .. } => Some((*device, "legitimacy")),

@@ -45,7 +45,7 @@ pub struct FoldedEntry {
     pub batch: Option<(Bytes, Outcomes)>,
     pub changes: Vec<Change>,
     pub effects: Vec<Effect>,
-    /// The signals for detectors; empty unless the replay returns them.
+    /// The entry's detection signals; empty unless the replay was asked to keep them.
     pub noted: Vec<Note>,
     pub file: Arc<Path>,
     /// The offset of its frame, in bytes.
@@ -80,14 +80,14 @@ impl Fold {
         Ok(Fold { logs: self.logs.reading_ahead()?, ..self })
     }
 
-    /// From now on uses other settings than running nodes do.
+    /// Uses these projector settings from now on, instead of those of running nodes.
     #[must_use]
     pub fn under(mut self, settings: Settings) -> Self {
         self.projector = self.projector.under(settings);
         self
     }
 
-    /// Returns the signals of each entry.
+    /// Makes the replay return the detection signals of each entry.
     #[must_use]
     pub fn keeping_signals(mut self) -> Self {
         self.projector = self.projector.keeping_signals();
@@ -219,7 +219,7 @@ impl Fold {
         self.logs.bytes_passed()
     }
 
-    /// Describes damage in one log that another log made up for.
+    /// Describes corruption in one log whose entries were read from another log instead.
     #[must_use]
     pub fn compensated_damage(&self) -> Vec<String> {
         self.logs.compensated_damage()

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 /// Several logs that are read in parallel.
 ///
-/// Invariant: every head is at or after `next`.
+/// Invariant: the next unread entry (head) of every log is at or after `next`.
 pub struct Logs {
     sources: Vec<Source>,
     /// The index of the next entry; none before the first.
@@ -40,7 +40,7 @@ struct Source {
 /// The reader of a log.
 enum Reader {
     Here(Box<LogReader>),
-    /// A separate thread, with the bytes of all segments.
+    /// A read-ahead thread, and the total size of all segments in bytes.
     ReadAhead(Box<ReadAhead>, u64),
 }
 
@@ -205,7 +205,7 @@ impl Logs {
         self.sources.iter().map(|source| source.passed.bytes()).sum()
     }
 
-    /// Describes damage in one log that another log made up for.
+    /// Describes corruption in one log whose entries were read from another log instead.
     #[must_use]
     pub fn compensated_damage(&self) -> Vec<String> {
         let failed = |source: &Source| match &source.head {
@@ -254,7 +254,7 @@ impl Logs {
         }
     }
 
-    /// Entries that are missing in all logs.
+    /// The range of entries that is missing from all logs.
     fn missing(&self) -> Option<(LogIndex, LogIndex)> {
         let from = self.next?;
         let through = self.sources.iter().filter_map(|source| match &source.head {

@@ -36,7 +36,7 @@ impl Span {
     }
 }
 
-/// Why a text is not a moment.
+/// The error for text that cannot be parsed as a moment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a log index (4711), or a time: {0}")]
 pub struct MomentError(#[from] TimeError);

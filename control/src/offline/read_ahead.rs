@@ -61,7 +61,7 @@ impl ReadAhead {
         self.goes_on_to
     }
 
-    /// The report so far. Before the end of the log it covers somewhat more than was returned.
+    /// The report so far. Until the end of the log, it also covers some entries that have not been returned yet.
     pub(super) fn report(&self) -> LogReport {
         self.report.clone()
     }

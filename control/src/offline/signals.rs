@@ -33,10 +33,10 @@ const STATE_FOLDER: &str = "state";
 const NOTES_MAX: usize = 400_000;
 /// A smaller log can be replayed quickly, so its signals are not stored.
 const LOG_BYTES_MIN: u64 = 32 * 1024 * 1024;
-/// The bytes at a segment's beginning and end that identify it.
+/// The number of bytes at the start and end of a segment that are used to identify it.
 const HEADER_BYTES: usize = 192;
 const END_BYTES: u64 = 4096;
-/// The most parts that are read ahead.
+/// The maximum number of parts to read ahead.
 const AHEAD: usize = 4;
 
 /// The stored signals of one node's log.
@@ -193,7 +193,7 @@ impl SignalStore {
 #[derive(Clone, Copy)]
 pub struct NeededSignals<'a> {
     pub tried: Option<&'a ScenarioSet>,
-    /// Also the scenarios that the log adopted, at least up to a moment.
+    /// Whether the scenarios that the log adopted are needed too, at least up to some moment.
     pub adopted: bool,
 }
 
@@ -202,7 +202,7 @@ impl NeededSignals<'_> {
         self.tried.into_iter().flat_map(ScenarioSet::iter).flat_map(Scenario::signals).collect()
     }
 
-    /// Updates the kinds with the scenarios that were adopted in a part.
+    /// Adds the signal kinds of the scenarios that were adopted in one part of the log.
     fn follow(self, kinds: &mut Vec<SignalKind>, others: &[NotedEntry]) -> Vec<SignalKind> {
         for (_, _, noted) in others.iter().filter(|_| self.adopted) {
             if let Note::ScenariosAdopted { text } = noted
@@ -266,7 +266,7 @@ impl<'a> SignalWriter<'a> {
 
     fn close(&mut self, ends: bool) {
         let Some(PendingFile { origin, covered, notes, .. }) = self.open.take() else { return };
-        // A file that was removed or moved meanwhile is replayed again next time.
+        // If the log file was removed or moved in the meantime, its entries are replayed again next time.
         let Some(origin) = origin else {
             self.failed = Some("the log's files are not in one data directory".to_owned());
             return;

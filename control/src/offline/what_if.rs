@@ -57,12 +57,12 @@ fn wants(effects: &[Effect]) -> impl Iterator<Item = &WantOperation> {
     })
 }
 
-/// Whether both request the same command, possibly with different flag IDs.
+/// Whether both replays request the same command, possibly with different flag IDs.
 fn same(one: &WantOperation, other: &WantOperation) -> bool {
     one.kind == other.kind && one.device == other.device
 }
 
-/// Translates an entry for a replay whose flags have other ids.
+/// Rewrites the flag IDs in an entry for a replay whose flags have different IDs.
 fn translated(entry: &HistoryEntry, known: &Projector, other: &Projector) -> Result<HistoryEntry> {
     let place = || format!("{} at offset {}", entry.file.display(), entry.offset);
     let EntryBody::Batch(payload) = &entry.entry.body else { return Ok(entry.clone()) };
@@ -70,7 +70,7 @@ fn translated(entry: &HistoryEntry, known: &Projector, other: &Projector) -> Res
     let mut events = access(bytes).with_context(place)?.decode_events().filter_map(Result::ok);
     let mut renumbered = entry.clone();
     if events.any(|mut event| named_flag(&mut event).is_some()) {
-        // The projector refuses or skips what cannot be read.
+        // Leave unreadable events to the projector, which rejects or skips them.
         let replaced = with_events_replaced(payload, |kind, bytes| {
             let mut event = Event::decode(kind, bytes).ok()?;
             let id = named_flag(&mut event)?;

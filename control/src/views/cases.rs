@@ -18,7 +18,7 @@ pub const PAGE: usize = 1_000;
 pub(super) const LOOK_FOR: Duration = Duration::from_millis(500);
 /// The maximum number of undecided cases to count.
 pub const COUNTED_MAX: usize = 100;
-/// The number of cases, the worst ones, whose evidence is read for the list.
+/// The number of cases, worst first, whose evidence is read for the list.
 const WITH_HISTORY_MAX: usize = 12;
 const DECIDED_SHOWN: usize = 100;
 
@@ -35,7 +35,7 @@ pub struct PendingDecisions {
 #[derive(Debug)]
 pub struct WithHistory<T> {
     pub what: T,
-    /// None if it is not about a device, or is further down in the list.
+    /// `None` if the item is not about a device, or is too far down the list.
     pub story: Option<Story>,
 }
 
@@ -57,7 +57,7 @@ pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<PendingDecisions> 
     Ok(PendingDecisions { cases, findings })
 }
 
-/// The same without histories.
+/// Reads the open cases and flags without their device histories.
 pub async fn undecided_items(api: &Api, kind: Option<&str>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
     let mut query = vec![("open", "true".to_owned())];
     query.extend(kind.map(|kind| ("kind", kind.to_owned())));

@@ -2,8 +2,8 @@
 
 use nodes::api::shapes::{MemberStanding, MemberView, Role, Status};
 
-/// The number of voting members, from the node with the newest state; none if no node reports it. The context may
-/// have fewer or more nodes.
+/// The number of voting members, according to the node with the newest state; `None` if no node reports it. The context
+/// may list fewer or more nodes.
 pub fn voters(answered: &[&Status]) -> Option<usize> {
     let furthest = answered.iter().max_by_key(|status| status.applied)?;
     Some(furthest.members.iter().filter(|member| votes(member)).count())
@@ -14,7 +14,7 @@ pub fn votes(member: &MemberView) -> bool {
     matches!(member.standing, None | Some(MemberStanding::Voter | MemberStanding::Leaving))
 }
 
-/// The leader that a majority of the voters names.
+/// The leader that a majority of the voters agrees on.
 pub fn agreed_leader(answered: &[&Status], voters: usize) -> Option<u64> {
     let voting = answered.iter().filter(|status| status.role != Role::Learner);
     named_by_most(&voting.filter_map(|status| status.leader).collect::<Vec<_>>(), voters)

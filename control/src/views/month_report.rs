@@ -9,7 +9,7 @@ pub const ROWS_SHOWN: usize = 12;
 /// A figure's name, and a function that formats it.
 pub type Figure = (&'static str, fn(&FindingCounts) -> String);
 
-/// The numbers of a whole month.
+/// The figures that summarize a whole month.
 pub const FIGURES: [Figure; 15] = [
     ("found", |counts| thousands(counts.found)),
     ("confirmed", |counts| thousands(counts.confirmed)),

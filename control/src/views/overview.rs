@@ -81,7 +81,7 @@ impl OverviewReader {
             return Err(refused(UNREACHABLE, None, joined(survey.troubles(), "\n")));
         };
         self.measure(newest);
-        // A node of an earlier version has no charts. The rest can be shown.
+        // Older nodes have no charts, but the rest of the overview can still be shown.
         let (charts, undecided) = (charts.unwrap_or_default(), undecided.unwrap_or_default());
         let mut now = now_of(newest, &survey, charts, undecided, self.rate);
         now.troubles.extend(self.api.old_state().map(|old| OLD_STATE.because(old.to_string()).into()));
@@ -148,13 +148,13 @@ fn nodes(newest: &Status, answered: &[&Status]) -> Vec<NodeState> {
     members.collect()
 }
 
-/// The rate that the node measured; a node of an earlier version has only its charts.
+/// The rate that the node measured. For older nodes, it is derived from their charts.
 fn of_one_reading(status: &Status, charts: &Charts) -> Option<f64> {
     let Some(recent) = status.recent_heartbeats else { return of_the_hour(charts, status.stamp) };
     (recent.within_millis >= RATE_OVER_MILLIS_MIN).then(|| per_second(recent.count, recent.within_millis))
 }
 
-/// The mean rate of the present hour, or of the last one if this one has just begun.
+/// The mean rate in the current hour, or in the previous hour if the current one has just begun.
 fn of_the_hour(charts: &Charts, now: Timestamp) -> Option<f64> {
     let mut hours = charts.hours.iter().rev();
     let present = hours.next()?;
@@ -167,7 +167,7 @@ fn of_the_hour(charts: &Charts, now: Timestamp) -> Option<f64> {
 }
 
 impl Overview {
-    /// How many cases need a decision; none if there are no such cases.
+    /// A sentence that says how many cases need a decision; `None` if no case does.
     #[must_use]
     pub fn work(&self) -> Option<String> {
         match self.undecided {

@@ -24,7 +24,7 @@ pub struct RegionStatus {
     pub from_leader_ms: Option<u64>,
     /// No member of the region answers.
     pub dark: bool,
-    /// Whether the other regions would still have a majority without this one.
+    /// Whether the other regions would still have a quorum without this one.
     pub others_go_on: bool,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn by_region(answered: &[&Status], leader: Option<u64>) -> Vec<Region
     let votes = |member: &&MemberView| leader::votes(member);
     let voters = members.iter().filter(votes).count();
     let mut regions: BTreeSet<&str> = members.iter().map(|member| member.region.as_str()).collect();
-    // A region may have terminals and no node. The first logs have a region without a name.
+    // A region may have terminals but no node. Skip the unnamed region that the earliest logs contain.
     regions.extend(told_by.terminals.keys().map(String::as_str).filter(|region| !region.is_empty()));
     let of = |region: &str| {
         let own: Vec<&MemberView> = members.iter().filter(|member| member.region == region).collect();

@@ -39,8 +39,8 @@ impl std::fmt::Display for Sale {
     }
 }
 
-/// Whether an action on a whole order or batch includes this code. A renewal leaves out cancelled licenses, so that it does not
-/// bring back what was refunded.
+/// Whether an action on a whole order or batch includes this code. A renewal skips canceled licenses, so that it does
+/// not reactivate refunded ones.
 #[must_use]
 pub fn is_included(action: LicenseAction, code: &SoldCode) -> bool {
     let Some(license) = &code.redeemed else {

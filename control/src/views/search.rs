@@ -26,7 +26,7 @@ pub fn only_device(answer: &SearchAnswer) -> Option<DeviceId> {
     }
 }
 
-/// How the words matched.
+/// Describes how the search terms matched.
 #[must_use]
 pub fn found_by(found: &SearchResult) -> &'static str {
     match found.by {

@@ -21,11 +21,11 @@ pub struct Series {
     pub latest: &'static str,
     /// The start of the first hour or day.
     pub began: Timestamp,
-    /// The time of one value, in milliseconds.
+    /// The time span that each value covers, in milliseconds.
     pub step: u64,
     /// The sums of all parts.
     pub values: Vec<u64>,
-    /// The largest first, each as long as `values`.
+    /// The parts, largest first. Each has the same length as `values`.
     pub parts: Vec<Part>,
 }
 
@@ -33,7 +33,7 @@ pub struct Series {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     pub name: String,
-    /// The number of its color, from 0. A region has the same one in all charts.
+    /// The zero-based index of its color. A region has the same color in all charts.
     pub color: usize,
     pub values: Vec<u64>,
 }

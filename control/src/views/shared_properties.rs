@@ -17,7 +17,7 @@ const DEVICES_MIN: usize = 20;
 /// A property that more than half of the devices share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SharedProperty {
-    /// Its name in the filter of the device list.
+    /// The property's name in the device list's filter.
     pub property: &'static str,
     pub value: String,
     pub devices: usize,

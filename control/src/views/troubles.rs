@@ -19,7 +19,7 @@ use std::fmt;
 pub struct ClusterTrouble {
     #[serde(flatten)]
     pub trouble: TroubleView,
-    /// Their names; none for a health issue of the whole cluster.
+    /// The names of those nodes; empty for a health issue of the whole cluster.
     pub nodes: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ impl Survey {
         self.answered().into_iter().max_by_key(|status| status.applied)
     }
 
-    /// The leader that a majority of the voters names.
+    /// The leader that a majority of the voters agrees on.
     #[must_use]
     pub fn leader(&self) -> Option<u64> {
         let answered = self.answered();
@@ -119,7 +119,7 @@ impl Survey {
             }
         }
         if found.iter().any(|one| one.trouble.code == troubles::RESTORE_WAITS.code) {
-            // Members that were not restored see only the effects.
+            // Members that were not restored report only the symptoms, so replace those with the cause.
             let effects = [&troubles::NO_LEADER, &troubles::NO_QUORUM, &troubles::LOG_STANDS_STILL];
             let worst = found.iter().map(|one| one.trouble.severity).max().unwrap_or(Severity::Outage);
             found.retain(|one| effects.iter().all(|effect| one.trouble.code != effect.code));

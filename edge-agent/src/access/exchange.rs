@@ -23,7 +23,7 @@ const TOKEN_BYTES_MAX: usize = 4096;
 const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 /// A longer `Retry-After` is shortened, so that one wrong response cannot lock a player out for days.
 const RETRY_AFTER_SECONDS_MAX: u64 = 3600;
-/// After a burst, the agent gives each user one license token per second.
+/// Once the burst allowance is used up, the agent gives each user one license token per second.
 const AGENT_RATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A token that is safe to put into an HTTP header or a URL. `Debug` does not show it.

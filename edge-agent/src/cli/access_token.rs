@@ -103,8 +103,8 @@ async fn watch(file: &TokenFile, socket: &Path, mut renew: bool, output: Output)
         }
         loop {
             tokio::time::sleep(file.due_in()?.clamp(WATCH_INTERVAL_MIN, WATCH_INTERVAL_MAX)).await;
-            // Entering the activation code ends the sessions of the old license token, and this process never sees the
-            // 401.
+            // Renew when the license token changes. Entering the activation code ends the sessions of the old token,
+            // and this process never sees the resulting 401.
             if license().is_some_and(|now| known.replace(now) != Some(now)) {
                 file.make_due()?;
             }

@@ -139,7 +139,7 @@ pub struct ActivateArgs {
     /// The activation code. Every process on the terminal can see this argument, so prefer --code-file or standard input.
     #[arg(long, conflicts_with = "code_file")]
     pub code: Option<String>,
-    /// The code without `--code`, or the rest of a code that was typed with spaces.
+    /// The code if it is given without `--code`, or the rest of a code that was typed with spaces.
     #[arg(hide = true, conflicts_with = "code_file")]
     pub words: Vec<String>,
     /// Read the activation code from this file.

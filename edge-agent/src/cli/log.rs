@@ -24,7 +24,7 @@ pub fn start() {
     let filter = wanted.unwrap_or_else(|| EnvFilter::new("info,async_nats=warn,async_nats::connector=off"));
     // Use colors on a TTY, but not in a log file.
     let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    // Reporting on stderr that stderr cannot be written would panic.
+    // Ignore logging errors, because reporting a failed write to stderr on stderr would panic.
     let log =
         tracing_subscriber::fmt().with_env_filter(filter).with_ansi(is_coloured).log_internal_errors(false);
     log.event_format(Thinned { format: Format::default(), repeats }).with_writer(std::io::stderr).init();

@@ -141,7 +141,7 @@ fn open(config: &Config) -> Result<Updater, Failure> {
     };
     // This command has no connection to the cluster.
     let time = OfferTime { at: Clock::start().now().wall, is_sealed: false };
-    // Only the offer from the file counts.
+    // Use only the offer from the file, and not the configured URL.
     let update = UpdateConfig { offer_url: None, ..config.update.clone() };
     let state = FolderFlash::existing(&config.state_dir).ok().and_then(|flash| read_only(&flash).ok());
     let state = state.and_then(|found| StateSummary::parse(found.payload.as_ref()?).ok());

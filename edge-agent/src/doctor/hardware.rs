@@ -68,7 +68,7 @@ fn otp(config: &Config, report: &mut Report) -> Option<Vec<u8>> {
     // The `seed` profile keeps its record in ordinary storage, so only its secret must be in fuses.
     let secret = config.otp.fuse_secret.as_ref().filter(|_| config.otp.profile == ProfileName::Seed);
     let secret = secret.unwrap_or(source);
-    // A flash device that is opened again shows its ordinary contents, never its OTP region.
+    // Opening a flash device returns its ordinary contents, never its OTP region.
     let is_flash = secret.parent() == Some(Path::new("/dev"));
     let is_of_kernel = secret.canonicalize().is_ok_and(|real| real.starts_with("/sys"));
     if !is_of_kernel && (secret.is_file() || is_flash) {

@@ -27,13 +27,13 @@ impl Mount {
         matches!(self.kind.as_str(), "tmpfs" | "ramfs" | "devtmpfs")
     }
 
-    /// Whether an image replaces its contents.
+    /// Whether installing a system image replaces the mount's contents.
     #[must_use]
     pub fn is_image(&self) -> bool {
         self.point == Path::new("/") || matches!(self.kind.as_str(), "overlay" | "squashfs" | "erofs")
     }
 
-    /// Whether a file keeps its inode number.
+    /// Whether files on this mount have stable inode numbers.
     #[must_use]
     pub fn has_lasting_inodes(&self) -> bool {
         !matches!(

@@ -21,7 +21,7 @@ pub fn examine(config: &Config, report: &mut Report) {
     }
 }
 
-/// This check does not know a user's groups, so it accepts a folder that its group may write to.
+/// This check does not know the user's groups, so it accepts any group-writable directory.
 fn why_unwritable(folder: &Path, user: u32) -> Option<String> {
     let found = match folder.metadata() {
         Err(error) => return Some(error.to_string()),

@@ -28,7 +28,7 @@ pub fn examine(config_file: &Path, config: &Config, report: &mut Report) {
     owners(&config.state_dir, user, report);
 }
 
-/// The agent must own the files that it writes. It cannot open a lock or state that root owns.
+/// The agent must own the files that it writes. It cannot open a lock file or state file that root owns.
 fn owners(state_dir: &Path, user: u32, report: &mut Report) {
     for name in ["lock", "state.a", "state.b", "home", "update", "update/state.a", "update/state.b"] {
         let file = state_dir.join(name);

@@ -92,12 +92,13 @@ impl Tpm {
         let handle = created.get(..4).ok_or(TpmError::Malformed)?;
         let signed =
             self.call(SESSIONS, SIGN, &[handle, &EMPTY_PASSWORD, &sized(digest), &KEY_SCHEME_WITHOUT_TICKET]);
-        // The kernel's resource manager would free it too, but a TPM without one has room for only three.
+        // Free the key explicitly. The kernel's resource manager would do it too, but a TPM without one has room for
+        // only three.
         let _freed = self.call(NO_SESSIONS, FLUSH_CONTEXT, &[handle]);
-        // After the handle, the size of the parameters, the size of the public area, and its fixed fields.
+        // The point follows the handle, the size of the parameters, the size of the public area, and its fixed fields.
         let point = created.get(10 + FIXED_FIELDS.len()..).and_then(two_numbers);
         let key = point.and_then(|point| HardwareKey::from_bytes(&[&[4], &point[..]].concat()));
-        // After the size of the parameters, and two algorithms.
+        // The signature follows the size of the parameters and two algorithm IDs.
         let signature = signed?.get(8..).and_then(two_numbers);
         key.zip(signature.and_then(|both| HardwareSignature::normalized(&both).ok()))
             .ok_or(TpmError::Malformed)
@@ -111,7 +112,7 @@ impl Tpm {
             (code, body) = self.exchange(tag, command, &parts.concat())?;
             match code {
                 0 => return Ok(body),
-                // Usually the firmware or the kernel has started it.
+                // The firmware or the kernel has usually started the TPM already.
                 NOT_STARTED => drop(self.exchange(NO_SESSIONS, STARTUP, &[0, 0])?),
                 _ if BUSY.contains(&code) => std::thread::sleep(BUSY_PAUSE),
                 _ => break,
@@ -155,7 +156,7 @@ const FIXED_FIELDS: [u8; 20] = [
     0, 0x10, // no key derivation
 ];
 
-/// The text in place of the point makes the key differ from those of other programs.
+/// The key template. A fixed string in place of the public point makes this key differ from those of other programs.
 fn template() -> Vec<u8> {
     [&FIXED_FIELDS[..], &sized(b"muster v1 hardware key"), &sized(&[])].concat()
 }
@@ -164,7 +165,7 @@ fn sized(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u16).to_be_bytes(), bytes].concat()
 }
 
-/// Two sized numbers, each padded to 32 bytes. A TPM may leave out leading zeros.
+/// Parses two length-prefixed numbers, and pads each to 32 bytes. A TPM may omit leading zeros.
 fn two_numbers(mut bytes: &[u8]) -> Option<[u8; 64]> {
     let mut both = [0; 64];
     for half in both.chunks_mut(32) {

@@ -87,7 +87,7 @@ pub async fn run_hook_with(
                 let _held_open = timeout(OUTPUT_TIMEOUT, reading).await;
                 end
             }
-            // The hook closed its output and still runs.
+            // The hook has closed its output but is still running.
             None => {
                 let ended = timeout_at(deadline, child.0.wait()).await;
                 judge(ended, &mut child).await

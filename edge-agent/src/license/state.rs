@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 /// Later versions may add fields. `docs/middleware.md` describes each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TerminalState {
-    /// An app would get a valid license token now, and the cluster has not refused the terminal over its hardware key.
+    /// Whether an app would get a valid license token now, and the cluster has not refused the terminal because of its
+    /// hardware key.
     pub play: bool,
     /// The end of the lease.
     pub until: Option<Timestamp>,
@@ -47,7 +48,7 @@ impl TerminalState {
     /// The state at `now` of a machine whose [`Machine::license`] is `license`. The shell adds `connected` and `code_refused`.
     #[must_use]
     pub fn of(machine: &Machine, license: Result<Claims, LicenseRefusal>, now: Timestamp) -> Self {
-        // Apps still get the token, but no authorizer accepts it.
+        // Without the hardware key, apps still get the token, but no authorizer accepts it.
         let license = if machine.lacks_hardware_key() { Err(LicenseRefusal::NoLicense) } else { license };
         let why_not = license.as_ref().err().map(|refused| machine.why_not(*refused));
         let (service, claims) = (why_not.and_then(|why_not| machine.service(why_not)), license.ok());

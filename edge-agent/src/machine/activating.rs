@@ -65,7 +65,7 @@ impl Activating {
         Activating::transmit(prepared, 0, core, world)
     }
 
-    /// Sends the activation on flash again, unchanged.
+    /// Resends the activation that is stored on flash, unchanged.
     pub fn again(
         saved: &SavedActivation,
         delay: u64,
@@ -76,7 +76,7 @@ impl Activating {
         Some(Activating::transmit(prepared, delay, core, world))
     }
 
-    /// Sends the activation on flash again, with a fresh ticket.
+    /// Resends the activation that is stored on flash, with a fresh ticket.
     pub fn refresh(ticket: &Ticket, core: &mut Core, world: &mut World<'_>) -> Phase {
         let identity = core.check.identity.as_ref();
         let renewed = identity.zip(core.saved.activation.as_ref()).and_then(|(identity, saved)| {

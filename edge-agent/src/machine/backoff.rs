@@ -3,7 +3,7 @@
 use super::settings::Settings;
 use rand_core::CryptoRng;
 
-/// A uniform number below `bound`; zero if `bound` is.
+/// A uniformly distributed number below `bound`, or zero if `bound` is zero.
 ///
 /// It uses a widening multiplication instead of a modulo. The bias is below 2⁻³² for every possible delay.
 pub fn below(bound: u64, rng: &mut dyn CryptoRng) -> u64 {

@@ -173,7 +173,7 @@ impl Beating {
             core.learn_words(notice, words);
         }
         if let Some(UnknownDirective { id, operation }) = unknown {
-            // An unknown directive also takes the place of the notice, so keep the stored case.
+            // An unknown directive also displaces the case notice in a verdict, so keep the stored case.
             verdict.notice = core.saved.case;
             core.events.push_back(AgentEvent::DirectiveUnknown { id, operation });
         }

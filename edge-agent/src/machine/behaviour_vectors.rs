@@ -23,7 +23,7 @@ use std::path::Path;
 
 const OFFERED: [Suite; 1] = [Suite::Aes256Gcm];
 
-/// The secret of an epoch that was on flash before the case began.
+/// The session of an epoch that was already on flash when the test case began.
 fn session(epoch: Epoch) -> SavedSession {
     let resumption = vec![epoch as u8; 48].into();
     SavedSession { epoch, suite: Suite::Aes256Gcm, generation: 1, resumption }

@@ -31,7 +31,7 @@ pub(super) struct World<'a> {
     pub rng: &'a mut dyn CryptoRng,
 }
 
-/// The pause between two attempts may always grow to this, however short the heartbeat interval is.
+/// The backoff between two attempts may always grow to at least this, however short the heartbeat interval is.
 const REST_MILLIS_MIN: u64 = 5_000;
 
 pub(super) struct Core {
@@ -48,11 +48,11 @@ pub(super) struct Core {
     pub now: Now,
     /// Whether the agent has reported that the terminal's clock is behind the known time.
     pub clock_behind: bool,
-    /// Resumes refused in a row, each with a fresh ticket.
+    /// Consecutive refused resumes, each made with a fresh ticket.
     pub refusals: Refusals,
     /// Tickets refused in a row.
     pub ticket_refusals: u32,
-    /// When this agent may re-key by itself, after refused resumes or an unanswered re-key; with jitter.
+    /// When the agent may initiate a re-key, after refused resumes or an unanswered re-key. Includes jitter.
     pub rekey_due: Option<u64>,
     /// A re-key was not answered, and must be tried again.
     pub rekey_owed: bool,
@@ -73,9 +73,9 @@ pub(super) struct Core {
     pub ready: Option<Transmit>,
     /// Consecutive short-lived epochs.
     pub young_deaths: u32,
-    /// Heartbeats made in this boot, over all its epochs, sent or spooled.
+    /// The number of heartbeats created in this boot across all its epochs, whether sent or spooled.
     pub heartbeats: u32,
-    /// The lease whose token was asked for by a resume in this boot.
+    /// The lease for which this boot has already requested a token with a resume.
     pub lease_asked: u32,
     /// Why the last update failed, for heartbeats.
     pub update_failure: Option<UpdateFailure>,
@@ -91,9 +91,9 @@ pub(super) struct Core {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Refusals {
     pub count: u32,
-    /// The sealed ones. Only the cluster can send them.
+    /// The number of sealed refusals. Only the cluster can send those.
     pub sealed: u32,
-    /// The most recent consecutive refusals with a proof that the cluster does not know the epoch.
+    /// The number of most recent consecutive refusals that prove that the cluster does not know the epoch.
     pub proven: u32,
     /// Since when the sessions are known to be lost, in monotonic milliseconds.
     pub lost_since: Option<u64>,
@@ -191,7 +191,7 @@ impl Core {
         Exchange::starting_at(self.requests, kind, Bytes::from(bytes), now.monotonic_millis + delay)
     }
 
-    /// Sends the attempt of `exchange` that is due. True if there was one.
+    /// Sends the next attempt of `exchange` if it is due. Returns whether it sent one.
     pub fn transmit(&mut self, exchange: &mut Exchange, world: &mut World<'_>) -> bool {
         let due = exchange.transmit(world.now, &self.settings, self.rest_longest(), world.rng);
         let sent = due.is_some();
@@ -226,7 +226,7 @@ impl Core {
         }
         let refusal = Refusal::parse(bytes).ok()?;
         self.events.push_back(AgentEvent::Hinted { kind: exchange.kind, reason: refusal.reason });
-        // A heartbeat in an epoch that a restore has lost must lead to a hello soon.
+        // If a restore has lost the heartbeat's epoch, the agent must send a hello soon, so keep the backoff short.
         let is_about_epoch =
             exchange.kind == TransmitKind::Heartbeat && refusal.reason == RejectionReason::NotAuthentic;
         let longest = if is_about_epoch { self.rest_longest() } else { self.rest_after(refusal.reason) };

@@ -11,7 +11,7 @@ use events::license::{Claims, KeyThumbprint, LicenseRefusal, ProofStatement, Tok
 use events::service::ServiceReason;
 use events::time::Timestamp;
 
-/// The token, and the proof that this terminal holds the key which it names.
+/// The license token, and the proof that this terminal holds the key that the token is bound to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandedLicense {
     pub token: String,

@@ -12,13 +12,13 @@ use super::Machine;
 use super::now::Now;
 use super::phase::Phase;
 
-/// The mean of the longest backoff. With a shorter spread, the backoff alone staggers the fleet.
+/// The mean delay at maximum backoff. If the spread is shorter than this, the backoff alone staggers the fleet.
 const SHORT_SPREAD_MILLIS: u64 = 15_000;
 /// A round tries every server, plus this many extra attempts: a server that sheds a login accepts it a moment later.
 const MORE_ATTEMPTS: usize = 3;
 
-/// Milliseconds to wait before attempt number `attempt` (from 1) to log in at one of `servers`. With a spread of 0 this
-/// is the back-off of released agents.
+/// The delay in milliseconds before login attempt number `attempt` (from 1) at one of `servers`. With a spread of 0,
+/// this equals the backoff of released agents.
 #[must_use]
 pub fn login_delay(attempt: usize, spread_millis: u32, servers: usize, random: u64) -> u64 {
     let back_off = |attempt: usize| (250_u64 << attempt.min(10)).min(30_000);
@@ -32,8 +32,8 @@ pub fn login_delay(attempt: usize, spread_millis: u32, servers: usize, random: u
 }
 
 impl Machine {
-    /// The spread that applies to this terminal now. It is 0 if a customer may be waiting: the terminal needs or has a
-    /// code, is restricted, shows a case, or its lease would end before its turn.
+    /// The login spread that currently applies to this terminal. It is 0 if a customer may be waiting: the terminal
+    /// needs or has a code, is restricted, shows a case, or its lease would expire before its turn to log in.
     #[must_use]
     pub fn spread_millis(&self, now: Now) -> u32 {
         let saved = &self.core.saved;

@@ -72,7 +72,7 @@ impl Phase {
         }
     }
 
-    /// Whether heartbeats are due that cannot be sent.
+    /// Whether the terminal is offline, so that heartbeats become due but cannot be sent.
     pub fn is_offline(&self) -> bool {
         match self {
             Phase::Hello(_) | Phase::Activating(_) | Phase::Resuming(_) => true,

@@ -51,7 +51,8 @@ pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase 
     AwaitingCode::start(core, world)
 }
 
-/// Only hardware that was read and differs is evidence. The shell reads the rest again.
+/// Reports a failed boot check. Only hardware that was read and differs is evidence, so for unreadable hardware the
+/// agent waits while the shell reads it again.
 fn report(core: &mut Core, world: &mut World<'_>) -> Phase {
     if core.check.awaits_hardware() {
         return Phase::AwaitingHardware;
@@ -82,7 +83,7 @@ pub(super) fn after_refused_resume(
     if !(is_lost || core.refusals.are_enough(world.now, &core.settings)) || !core.may_rekey() {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }
-    // Few terminals lose their sessions at once without a restore, so these need no jitter.
+    // Lost sessions need no jitter, because few terminals lose them at the same time unless the cluster was restored.
     let due = core.rekey_due.unwrap_or_else(|| match is_lost {
         true => world.now.monotonic_millis + rekey_rest(core.settings.rekey_interval, &core.saved, world),
         false => own_rekey_due(core, world),

@@ -17,7 +17,7 @@ use events::envelope::{Header, MessageKind, RestoreNotice, Ticket};
 use events::ids::Generation;
 use events::vocabulary::challenge::extensions::{HAS_HARDWARE_KEY, READS_RESTORE_NOTICES};
 
-/// A verified notice that no sealed answer has followed yet.
+/// A verified restore notice, which is pending until the next sealed reply.
 #[derive(Clone, Copy)]
 pub(super) struct PendingRestore {
     generation: Generation,
@@ -53,7 +53,8 @@ impl Core {
         {
             return;
         }
-        // A generation is the time of the restore in seconds. A terminal that has waited for its login does not wait again.
+        // A generation is the time of the restore in seconds. Subtract the time since then, so that a terminal that has
+        // already waited for its login does not wait again.
         let passed = ticket.stamp.as_millis().saturating_sub(u64::from(generation) * 1_000);
         let wait = below(self.saved.spread_millis.into(), world.rng).saturating_sub(passed);
         self.restore = Some(PendingRestore { generation, due: world.now.monotonic_millis + wait });
@@ -62,7 +63,8 @@ impl Core {
         self.events.push_back(AgentEvent::ClusterRestored { generation });
     }
 
-    /// Milliseconds until the re-key that a restore allows; none while a session on flash may still work.
+    /// The time in milliseconds until the terminal may re-key after a restore; `None` while a session on flash may
+    /// still work.
     pub fn restore_rekey_in(&self, world: &World<'_>) -> Option<u64> {
         let sessions = u32::from(self.saved.current.is_some()) + u32::from(self.saved.next.is_some());
         let restore = self.restore.filter(|_| self.refusals.count >= sessions && self.may_rekey())?;

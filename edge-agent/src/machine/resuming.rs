@@ -184,13 +184,14 @@ fn source(ticket: &Ticket, core: &Core) -> Option<(SavedSession, ResumptionSecre
     Some((from.clone(), from.secret()?))
 }
 
-/// A fork across generations is not evidence (rule 7). The cluster refuses a ticket with a forged generation.
+/// Whether the cluster was restored after the newest session was granted. A fork across generations is not evidence of
+/// a clone (rule 7). The cluster refuses a ticket with a forged generation.
 fn restored(ticket: &Ticket, newest: &SavedSession) -> bool {
     ticket.generation > newest.generation
 }
 
-/// This happens once per older epoch. The cluster stores only the last two superseded epochs, so it might not know
-/// this one a second time.
+/// Whether to resume from the older epoch. This happens at most once per epoch, because the cluster stores only the
+/// last two superseded epochs and might not know it a second time.
 fn must_go_back(ticket: &Ticket, core: &Core, now: Now) -> bool {
     let SavedState { current: Some(_), next: Some(newest), next_spoken: true, went_back: false, .. } =
         &core.saved

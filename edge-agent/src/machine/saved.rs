@@ -62,7 +62,7 @@ pub(super) struct SavedActivation {
     /// False for a re-key.
     pub has_code: bool,
     pub offered: SuiteSet,
-    /// The directive that demands the re-key. It counts as obeyed when a sealed answer came. Zero for none.
+    /// The directive that demands the re-key, or zero for none. It counts as applied once a sealed reply arrives.
     pub directive: DirectiveId,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct SavedState {
     pub next: Option<SavedSession>,
     pub next_spoken: bool,
     pub activation: Option<SavedActivation>,
-    /// The highest directive obeyed (rule 12).
+    /// The highest directive that the agent has applied (rule 12).
     pub obeyed: DirectiveId,
     /// The cluster restricts this terminal. A directive sets this immediately, and a sealed legitimacy clears it.
     pub restricted: bool,
@@ -89,7 +89,7 @@ pub(super) struct SavedState {
     pub lease: u32,
     /// Heartbeats that could not be sent.
     pub spool: Spool,
-    /// The agent resumed from `current` after it had used the successor.
+    /// Whether the agent resumed from `current` after it had already used the next epoch.
     pub went_back: bool,
     /// A lower bound for the time of the last write, from the latest sealed time and the monotonic time since. After a
     /// boot, lease checks start from this time. The agent does not report it.
@@ -105,7 +105,7 @@ pub(super) struct SavedState {
     pub spread_millis: u32,
     /// The components that differed from the record when the cluster last saw the fingerprint. Bit n is kind n.
     pub told_differing: u16,
-    /// The generation of the last restore notice that a sealed answer followed.
+    /// The generation of the last restore notice that was handled, meaning that a sealed reply arrived after it.
     pub restore_obeyed: Generation,
     /// The last service notice, encoded.
     pub service: Option<[u8; ServiceNotice::BYTES]>,
@@ -212,7 +212,7 @@ pub struct StateSummary {
     pub boot_count: u32,
     /// The newest epoch on flash; none before the first activation.
     pub epoch: Option<Epoch>,
-    /// Whether a verdict under that epoch verified.
+    /// Whether the agent has verified a verdict in that epoch.
     pub epoch_proven: bool,
     pub suite: Option<Suite>,
     pub activation_pending: bool,
@@ -233,7 +233,7 @@ pub struct StateSummary {
     pub code_asked: bool,
     /// The cluster was restored from a backup that is older than this terminal's activation. The code must be entered again.
     pub activation_lost: bool,
-    /// After a start or an outage, the terminal delays its login by a random part of this, unless a customer is
+    /// After a start or an outage, the terminal delays its login by a random time up to this, unless a customer is
     /// waiting.
     pub spread_millis: u32,
     /// For `doctor`, which checks the lease against it.

@@ -50,13 +50,15 @@ impl Core {
         }
     }
 
-    /// The agent asks for a token again when the license is back, whatever its lease number is.
+    /// Deletes the license token and resets the lease, so that the agent requests a new token once the license is
+    /// restored, whatever its lease number is.
     pub fn delete_token(&mut self) {
         (self.saved.license_token, self.saved.lease, self.lease_asked) = (None, 0, 0);
         self.must_persist();
     }
 
-    /// A restored cluster may have lost the activation or the renewal that a token from before the restore proves.
+    /// Whether the stored token predates a restore. The restored cluster may have lost the activation or renewal that
+    /// this token proves.
     fn holds_lost_token(&self, reason: ServiceReason) -> bool {
         // A generation is the time of the restore in seconds.
         let generation = self.saved.newest_session().map_or(0, |session| session.generation);

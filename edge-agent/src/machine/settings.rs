@@ -26,7 +26,7 @@ pub struct Settings {
     pub backoff_max: u64,
     /// An agent re-keys by itself at most this often (protocol.md rule 6).
     pub rekey_interval: u64,
-    /// An agent-initiated re-key is delayed by a random part of this, so that a fleet does not re-key all at once.
+    /// An agent-initiated re-key is delayed by a random time up to this, so that a fleet does not re-key all at once.
     pub rekey_jitter: u64,
     /// How many resumes with fresh tickets must be refused before the agent re-keys.
     pub resume_refusals_before_rekey: u32,
@@ -40,18 +40,18 @@ pub struct Settings {
     pub attempts_before_hello: u32,
     /// The time floor is written at least this often; each write wears the flash.
     pub time_floor_interval: u64,
-    /// Heartbeats kept through an outage; 0 keeps none, and `limits::SPOOL_BODIES_MAX` is the most.
+    /// The number of heartbeats to buffer during an outage, up to `limits::SPOOL_BODIES_MAX`. 0 disables spooling.
     pub spool_bodies: usize,
-    /// During an outage heartbeats are made at the granted interval, but with at least this pause.
+    /// The minimum interval between heartbeats during an outage. Otherwise, they are created at the granted interval.
     pub spool_interval_min: u64,
-    /// If only the spool changed, it is written at most this often, because flash wears. A power cut loses the
-    /// heartbeats since.
+    /// If only the spool has changed, it is written at most this often, to limit flash wear. A power cut loses the
+    /// heartbeats since the last write.
     pub spool_write_interval: u64,
-    /// If a heartbeat with spooled ones gets no verdict, the next heartbeats contain no spooled ones for this long.
+    /// If a heartbeat that carries spooled heartbeats gets no verdict, the agent stops attaching them for this long.
     pub spool_rest: u64,
     /// A report of a failed boot check is sent this many times, because the agent trusts no answer to it.
     pub tamper_attempts: u32,
-    /// A fresh report follows after this.
+    /// The delay before a new report of a failed boot check.
     pub tamper_interval: u64,
 }
 
@@ -89,7 +89,7 @@ impl Default for Settings {
 /// terminal.
 pub const INTERVAL_MILLIS_MIN: u64 = 50;
 pub const INTERVAL_MILLIS_MAX: u64 = 7 * 24 * 3_600_000;
-/// An attacker can send an unsealed `retry after`, so it delays at most this long.
+/// The maximum delay that an unsealed `retry after` can cause, because an attacker can forge one.
 pub const RETRY_AFTER_MILLIS_MAX: u64 = 300_000;
 /// The wall clock may be behind the time floor by this much before the agent reports a rollback.
 pub const CLOCK_SLACK_MILLIS: u64 = 300_000;

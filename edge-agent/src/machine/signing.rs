@@ -24,7 +24,8 @@ const REFUSED_PAUSE_MILLIS: u64 = 20_000;
 pub(super) struct Signing {
     /// The reply to the last hello announced that the cluster accepts signed requests.
     pub is_announced: bool,
-    /// A key refusal proved that the cluster accepts them. An attacker can strip an announcement, but not this.
+    /// Whether a hardware key refusal has proven that the cluster accepts signed requests. An attacker can strip an
+    /// announcement, but not this proof.
     is_demanded: bool,
     /// The request that waits for the chip.
     waiting: Option<Transmit>,
@@ -60,7 +61,7 @@ impl Core {
         }
     }
 
-    /// Whether `bytes` are the cluster's refusal of this request for its signature.
+    /// Returns whether `bytes` are the cluster's refusal of this request because of its hardware key signature.
     pub fn take_key_refusal(&mut self, bytes: &[u8], exchange: &mut Exchange, world: &mut World<'_>) -> bool {
         let sent = self.signing.signed.as_ref().unwrap_or(&exchange.bytes);
         let identity = self.check.identity.as_ref();
@@ -83,7 +84,7 @@ impl Core {
         true
     }
 
-    /// Whether the cluster refused the last request for its signature.
+    /// Whether the cluster refused the last request because of its hardware key signature.
     pub fn lacks_hardware_key(&self) -> bool {
         self.saved.service().is_some_and(|notice| notice.reason == ServiceReason::HardwareKey)
     }

@@ -14,7 +14,7 @@ use events::limits::{SPOOL_BODIES_MAX, SPOOLED_BODIES_MAX};
 use events::vocabulary::heartbeat::{SpooledBody, condition};
 use serde::{Deserialize, Serialize};
 
-/// The conditions that must not be lost with the oldest heartbeats.
+/// The condition bits that count as evidence. They must not be lost when the oldest heartbeats are dropped.
 pub(super) const EVIDENCE: u8 = condition::RESTRICTED | condition::CLOCK_ROLLBACK;
 
 /// The part that is stored on flash.
@@ -40,7 +40,7 @@ impl Spool {
         self.bodies.is_empty()
     }
 
-    /// Stores `body`, with at most `bodies_max` in all.
+    /// Stores `body`, keeping at most `bodies_max` bodies in total.
     pub fn keep(&mut self, body: SpooledBody, bodies_max: usize) {
         self.bodies.push(body);
         while self.bodies.len() > bodies_max.min(SPOOL_BODIES_MAX) {
@@ -59,8 +59,8 @@ impl Spool {
         self.bodies.retain(|body| !brought.contains(body));
     }
 
-    /// The index of the body to drop: the oldest one without evidence or with the same evidence as the one before it;
-    /// else the oldest one whose evidence another one has, too.
+    /// The index of the body to drop. The first choice is the oldest body that has no evidence, or no evidence beyond
+    /// that of its predecessor. Otherwise, it is the oldest body whose evidence a later one also has.
     fn least(&self) -> usize {
         let evidence = |at: usize| self.bodies.get(at).map_or(0, |body| body.condition & EVIDENCE);
         let begins = |at: usize| at == 0 || evidence(at) & !evidence(at - 1) != 0;

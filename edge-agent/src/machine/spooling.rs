@@ -21,12 +21,13 @@ const INTERVAL_MILLIS: u64 = 60_000;
 pub(super) struct SpoolTimers {
     /// When the last heartbeat was made, sent or not; in monotonic milliseconds.
     pub made: u64,
-    /// When the spool was last written although nothing else changed.
+    /// When the spool was last written without any other state change.
     written: u64,
-    /// Heartbeats carry no spooled ones until this time, because one that did was refused or got no reply.
+    /// No spooled heartbeats are attached until this time, because a heartbeat that carried some was refused or got no
+    /// reply.
     rest_until: u64,
-    /// The kinds of evidence that this boot wrote to flash. Each is written at once only the first time, however
-    /// often a clock is set back.
+    /// The kinds of evidence that this boot has written to flash. Only the first occurrence of each triggers an
+    /// immediate write, however often a clock is set back.
     evidence: u8,
 }
 
@@ -37,7 +38,8 @@ impl SpoolTimers {
 }
 
 impl Core {
-    /// When the next heartbeat goes to the spool, if no epoch is granted before; none if this state spools nothing.
+    /// When the next heartbeat is spooled, unless an epoch is granted first; `None` if nothing is spooled in this
+    /// state.
     pub fn spool_due(&self) -> Option<u64> {
         let spools = self.settings.spool_bodies > 0 && self.saved.newest_session().is_some();
         spools.then(|| self.spooling.made.saturating_add(self.spool_interval()))
@@ -69,7 +71,7 @@ impl Core {
         if self.settings.spool_bodies == 0 {
             return;
         }
-        // The next live heartbeat reports the applied directive.
+        // `obeyed` is not spooled, because the next live heartbeat reports the applied directive.
         let HeartbeatBody { number, uptime_seconds, firmware, condition, obeyed: _ } = *body;
         let spooled = SpooledBody {
             boot_count: self.saved.boot_count,
@@ -91,7 +93,7 @@ impl Core {
         if now.monotonic_millis < self.spooling.rest_until { Vec::new() } else { self.saved.spool.newest() }
     }
 
-    /// The next heartbeats contain no spooled ones for a while, because one that did got no verdict.
+    /// Stops attaching spooled heartbeats for a while, because a heartbeat that carried some got no verdict.
     pub fn rest_spool(&mut self, now: Now) {
         self.spooling.rest_until = now.monotonic_millis.saturating_add(self.settings.spool_rest);
     }
@@ -107,7 +109,8 @@ impl Core {
         self.saved.spool.forget(brought);
         let left = self.saved.spool.len();
         self.events.push_back(AgentEvent::SpoolAcknowledged { bodies: brought.len(), left });
-        // After a power cut before the next write, some are sent again. The cluster counts them once.
+        // If the power fails before the next write, some of these heartbeats are sent again. The cluster counts them
+        // only once.
         let unwritten = now.monotonic_millis.saturating_sub(self.spooling.written);
         if self.saved.spool.is_empty() || unwritten >= self.settings.spool_write_interval {
             self.write_spool(now);

@@ -33,12 +33,13 @@ impl serde::Serialize for HardwareSource {
 }
 
 impl BootCheck {
-    /// The same check, with the parts that are missing only because they could not be read.
+    /// Records which parts are missing from this check only because they could not be read.
     #[must_use]
     pub fn with_unread(mut self, unread: Vec<HardwareSource>, policy: &ComponentPolicy) -> Self {
         self.awaits_hardware = !self.is_full() && could_pass(&self, &unread, policy);
         if self.awaits_hardware {
-            // Everything that could be read matches, so there is no other known cause. Unreadable memory is not blank.
+            // Everything that could be read matches, so the unreadable parts are the only known cause. Do not report
+            // unreadable memory as blank.
             let names: Vec<_> = unread.iter().map(|source| source.as_str()).collect();
             self.explained = format!("cannot read {}", names.join(", "));
         }

@@ -19,7 +19,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A clock that is this far ahead of the known time is wrong: no terminal is switched off for so long.
+/// A clock that is this far ahead of the known time must be wrong, because no terminal stays switched off for that
+/// long.
 const ABSURDLY_LATE_MILLIS: u64 = 10 * 365 * 86_400_000;
 /// A clock before 2024-01-01 was never set.
 const EARLIEST_SET_CLOCK: Timestamp = Timestamp::from_millis(1_704_067_200_000);

@@ -60,10 +60,10 @@ pub struct Agent {
     certificates: CertificateClock,
     /// Answers to update requests, which the machine does not handle.
     update_answers: Vec<Bytes>,
-    /// No node listened when the last update request was sent.
+    /// Whether no node was listening when the last update request was sent.
     update_unheard: bool,
     update_requests: RequestId,
-    /// When the cluster's last sealed answer came.
+    /// When the last sealed reply from the cluster arrived.
     answered: Option<Instant>,
     /// Needed to read the hardware again.
     config: Config,

@@ -15,7 +15,7 @@ pub struct Announcer {
     /// All programs of the terminal may read it.
     standing_file: Option<PathBuf>,
     told: Option<TerminalStanding>,
-    /// The file does not have the current service mode yet.
+    /// Whether the file still lacks the current service mode.
     is_file_behind: bool,
     offered: Option<DirectiveId>,
     has_update_hook: bool,

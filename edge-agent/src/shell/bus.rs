@@ -110,7 +110,7 @@ impl Bus {
         let client = options.connect(shuffled.as_slice()).await;
         let client = client.map_err(|error| refused(error.to_string()))?;
         let token = format!("{:016x}", Entropy.next_u64());
-        // A terminal without a device receives the answers to its lot's requests.
+        // A terminal without a device ID subscribes to its lot's inbox.
         let inbox = format!("_INBOX_{}.{token}.*", address.who());
         let answers = client.subscribe(inbox).await.map_err(|error| refused(error.to_string()))?;
         let subject_prefix = format!("muster.v1.{}.up.{}.", config.region, config.source_name());

@@ -89,7 +89,7 @@ impl Connector {
     }
 }
 
-/// TLS that checks certificates against the time that the agent knows. None if no server needs TLS.
+/// A TLS configuration that validates certificates against the agent's known time. `None` if no server needs TLS.
 fn tls_by(clock: &CertificateClock, nats: &NatsConfig) -> Option<ClientConfig> {
     if nats.ca_file.is_none()
         && !nats.url.as_slice().iter().any(|server| server.tls_required() || server.is_websocket())

@@ -1,5 +1,5 @@
-//! The control socket. A second `muster-agent` uses it to pass an activation code to the running agent, and to ask
-//! whether that one works, and whether it reaches the cluster.
+//! The control socket. A second `muster-agent` process uses it to pass an activation code to the running agent, and to
+//! ask whether that agent is responsive and can reach the cluster.
 //!
 //! ```text
 //! ask      {"activate":"<code>"}\n
@@ -10,8 +10,8 @@
 //! answer   {"connected":true,"answered_seconds_ago":12}\n
 //! ```
 //!
-//! The agent's main loop answers all of them, because the kernel accepts connections even for a process that hangs. The
-//! socket is in the state directory, which only the agent's user may enter.
+//! The agent's main loop answers every request, because the kernel accepts connections even for a hung process. The
+//! socket is in the state directory, which only the agent's user can access.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ const LINE_BYTES_MAX: u64 = 256;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A loop that does not respond within this time is considered hung. Health checks must wait longer than this.
 pub const ALIVE_WITHIN: Duration = Duration::from_secs(2);
-/// An agent listens within this time after its start.
+/// The maximum time from an agent's start until it listens on the socket.
 const STARTS_WITHIN: Duration = Duration::from_secs(10);
 const CONNECT_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// The pause after `accept` failed.
@@ -74,9 +74,9 @@ enum Liveness {
 pub struct NetworkState {
     /// It has a connection to a NATS server.
     pub connected: bool,
-    /// The age of the cluster's last sealed answer; none if this start of the agent got none.
+    /// The age of the last sealed reply from the cluster; `None` if there has been none since the agent started.
     pub answered_seconds_ago: Option<u64>,
-    /// The time until its turn to log in, while it waits for it.
+    /// The time until the terminal's turn to log in, if it is waiting to log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_seconds: Option<u64>,
 }
@@ -203,7 +203,7 @@ pub fn is_alive(state_dir: &Path) -> bool {
     ask_now(state_dir, &ControlRequest::Alive).is_ok_and(|life: Liveness| life == Liveness::Alive)
 }
 
-/// Whether the running agent reaches the cluster; none if no agent answers, or one of an older version.
+/// Whether the running agent can reach the cluster; `None` if no agent responds, or if it is an older version.
 #[must_use]
 pub fn network(state_dir: &Path) -> Option<NetworkState> {
     ask_now(state_dir, &ControlRequest::Network).ok()

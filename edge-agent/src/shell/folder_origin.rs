@@ -28,7 +28,7 @@ struct OriginFile {
     inode: u64,
 }
 
-/// Compares, and changes nothing.
+/// Compares the number in the file with the file's inode, without changing anything.
 #[must_use]
 pub fn look(state_dir: &Path) -> FolderOrigin {
     let file = state_dir.join(NAME);

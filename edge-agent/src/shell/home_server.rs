@@ -64,7 +64,7 @@ impl HomeSearch {
         let (count, mut in_vain) = (self.servers.len(), 0_u32);
         loop {
             let half = (LOOK_EVERY_MILLIS.min(self.backoff_max_millis) / 2).max(1);
-            // All terminals of a region may want to move.
+            // Wait at least the login spread, because all terminals of a region may want to switch servers.
             let half = half.max(self.order.spread_millis().into());
             let half = half << (in_vain / count as u32).min(DOUBLINGS_MAX);
             sleep(Duration::from_millis(half + Entropy.next_u64() % half)).await;

@@ -107,8 +107,8 @@ async fn live(
     let writable = unwritable::until_writable(&config.state_dir);
     tokio::pin!(hardware, writable);
     let (mut waiting, mut apps) = (None, AppAnswers::default());
-    // The time floor is known only now. Any earlier, an offer on flash would be checked against a clock that may have
-    // no battery.
+    // Open the updater only now that the time floor is known. Any earlier, an offer on flash would be checked against a
+    // clock that may have no battery.
     let mut updates = open_updates(config, &agent)?;
     supervisor.ready();
     let over = loop {

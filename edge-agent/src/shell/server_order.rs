@@ -29,7 +29,7 @@ pub(super) struct ServerOrder {
 struct Rotation {
     /// The index of the server that was tried last, and its number of failures before that.
     last: Option<(usize, usize)>,
-    /// The index of the server that is tried next, out of order.
+    /// The index of a server to try next, overriding the normal order.
     wanted: Option<usize>,
     /// Attempts since the last connection.
     attempts: usize,

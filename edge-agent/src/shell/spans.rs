@@ -14,7 +14,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A file of this size is renamed to `<file>.1`, which replaces the earlier one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// The most unanswered requests that are traced at one time.
+/// The maximum number of unanswered requests that are traced at the same time.
 const OPEN_MAX: usize = 4_096;
 
 /// OTLP, `Span.SpanKind`: a client that waits for an answer over the network.

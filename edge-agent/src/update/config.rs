@@ -23,7 +23,7 @@ pub struct UpdateConfig {
     pub delivery: BTreeMap<String, Delivery>,
     /// The agent kills a hook that takes longer, with every process that it started [default: 30 minutes].
     pub install_timeout_ms: Option<Millis>,
-    /// The agent runs a hook that answered "not now" again after this [default: 15 minutes].
+    /// The delay before the agent reruns a hook that answered "not now" [default: 15 minutes].
     pub not_now_ms: Option<Millis>,
     /// A URL with the same signed offer, for terminals that cannot reach NATS.
     pub offer_url: Option<OfferUrl>,
@@ -31,8 +31,8 @@ pub struct UpdateConfig {
     pub ask_interval_ms: Option<Millis>,
     /// Certificates against which HTTPS servers are checked (PEM) [default: those of the system].
     pub ca_file: Option<PathBuf>,
-    /// First pause between attempts of a download. It doubles up to 300 times the first one, at most 5 minutes
-    /// [default: 1 s].
+    /// The initial delay between download attempts. It doubles after each attempt, up to 300 times this value or 5
+    /// minutes, whichever is less [default: 1 s].
     pub retry_first_ms: Option<Millis>,
     /// The HTTP proxy for offers and artifacts.
     pub proxy: Option<Proxy>,

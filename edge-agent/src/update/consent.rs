@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 /// How long the agent waits for a reply before it asks again.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
-/// The total number of requests.
+/// The maximum number of requests to send.
 const QUESTIONS_MAX: u8 = 3;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -22,9 +22,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// How many times a download restarts because a resumed file failed verification, in addition to once per URL.
 const ROUNDS_MAX: usize = 2;
-/// How often a full disk is checked again, for about an hour.
+/// How many times a full disk is checked again, which takes about an hour.
 const FULL_TRIES_MAX: u32 = 24;
-/// The most bytes that are received for one job, as a multiple of the artifact, with an allowance for small ones.
+/// The maximum number of bytes to receive for one job, as a multiple of the artifact's size. Small artifacts get an
+/// extra allowance.
 const RECEIVED_MAX: u64 = 8;
 const RECEIVED_EXTRA_BYTES: u64 = 1024 * 1024;
 /// The backoff grows to this multiple of the first pause, capped by the next constant.
@@ -51,7 +52,7 @@ pub enum DownloadOutcome {
 
 /// Why one attempt ended.
 enum AttemptEnd {
-    /// The file has all bytes.
+    /// The file is complete.
     Complete,
     Incomplete(AttemptResult),
     /// The server sent more bytes than a well-behaved one would.
@@ -61,9 +62,10 @@ enum AttemptEnd {
 
 /// How the file was completed.
 enum Assembly {
-    /// In one part, from this URL.
+    /// Downloaded in one piece, from this URL.
     From(usize),
-    /// In parts: a power cut may have left gaps in the earlier part, or two servers have different files.
+    /// Downloaded in several pieces. A power cut may have left gaps in an earlier piece, or two servers may have served
+    /// different files.
     InParts,
 }
 

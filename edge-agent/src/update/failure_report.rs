@@ -1,5 +1,6 @@
-//! Decides which failure heartbeats report. The cluster counts a failure when a heartbeat has one and the heartbeat
-//! before it had none. So between the failures of two rollouts there must be heartbeats without one.
+//! Decides which update failure the heartbeats report. The cluster counts a failure when a heartbeat reports one and
+//! the previous heartbeat did not. The failures of two rollouts must therefore be separated by heartbeats that report
+//! none.
 
 use events::ids::RolloutId;
 use events::update::UpdateFailure;

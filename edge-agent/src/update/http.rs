@@ -40,7 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// Web application firewalls reject requests without a `User-Agent`.
 const AGENT: &str = concat!("muster-agent/", env!("CARGO_PKG_VERSION"));
-/// The most redirects for one answer.
+/// The maximum number of redirects to follow for one request.
 const REDIRECTS_MAX: usize = 5;
 
 #[derive(Debug, thiserror::Error)]
@@ -226,7 +226,7 @@ impl HttpClient {
     }
 
     fn connector(&self) -> Result<TlsConnector, HttpError> {
-        // A fault of this terminal must not look like one of the server.
+        // Report an unreadable CA file as a local error, so that it is not mistaken for a server error.
         if let Some(Err(error @ HttpError::Certificates { .. })) =
             self.ca_file.as_ref().map(|_| self.read_roots())
         {

@@ -39,7 +39,7 @@ pub struct Job {
     pub(super) signed: Vec<u8>,
     pub step: Step,
     pub source: Source,
-    /// The cluster no longer offered it when the agent last asked.
+    /// Whether the cluster had stopped offering the update when the agent last asked.
     pub withheld: bool,
     /// The operator's plan, if the cluster sent one.
     pub plan: Option<TerminalPlan>,

@@ -8,9 +8,9 @@ use events::ids::RolloutId;
 use events::update::{Offer, TerminalPlan, UpdateFailure};
 use serde::{Deserialize, Serialize};
 
-/// First byte of the payload. If a new version does not boot, its older predecessor reads the newer journal, and
-/// needs the floor and the version that failed. So a newer layout only adds fields at the end of `StoredUpdateState` and of
-/// `Job`.
+/// The first byte of the payload. If a new version fails to boot, the previous version reads the newer journal, and
+/// needs the floor and the failed version from it. A newer layout must therefore only append fields to
+/// `StoredUpdateState` and `Job`.
 const LAYOUT: u8 = 5;
 /// The earlier layout, without reports, and with jobs that have no plan.
 const LAYOUT_WITHOUT_PLANS: u8 = 4;
@@ -43,13 +43,14 @@ pub struct UpdateState {
 /// The update report for the cluster, which is separate from heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportState {
-    /// The attempt in which `UpdateState::failed` failed. The cluster may offer that rollout again with a higher one.
+    /// The attempt number at which the rollout in `UpdateState::failed` failed. The cluster may offer that rollout
+    /// again with a higher number.
     pub failed_attempt: u16,
     /// The report that the cluster has not acknowledged yet.
     pub report: Option<UpdateReport>,
 }
 
-/// A version that was offered and ran.
+/// An offered version that was installed and has run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstalledVersion {
     pub rollout: RolloutId,
@@ -124,7 +125,7 @@ impl<F: Flash> Journal<F> {
         }
     }
 
-    /// Stores the report that must be sent, or none after the cluster received it.
+    /// Stores the report that must be sent, or clears it once the cluster has received it.
     pub fn report(&mut self, report: Option<UpdateReport>) -> Result<(), JournalError> {
         if self.kept.said.report == report {
             return Ok(());
@@ -274,7 +275,7 @@ mod tests {
         assert_eq!(decode(&newer), Some(lost), "the job alone is lost, and what came after");
     }
 
-    /// As version 0.1.0 wrote it.
+    /// Uses a journal as version 0.1.0 wrote it.
     #[test]
     fn a_journal_of_terminals_in_the_field_is_read_with_its_job() {
         let rollout = RolloutId::from_bytes([3; 16]);

@@ -11,9 +11,10 @@ use events::update::UpdateFailure;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The most consecutive attempts without enough new bytes, over all URLs.
+/// The maximum number of consecutive attempts, across all URLs, that deliver too few new bytes.
 pub(super) const EMPTY_TRIES_MAX: u32 = 12;
-/// The most consecutive attempts that reach no server, or one that answers "later": about two days.
+/// The maximum number of consecutive attempts in which the server is unreachable or answers "later". They take about
+/// two days.
 const UNREACHABLE_TRIES_MAX: u32 = 1_152;
 /// The longest pause that a server can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(6 * 3600);
@@ -23,7 +24,7 @@ pub(super) struct Mirrors {
     /// The index of the current URL.
     at: usize,
     empty: u32,
-    /// How many of the empty attempts found a file of another size.
+    /// How many of the attempts without progress found a file of the wrong size.
     other_size: u32,
     unreachable: u32,
     some_are_away: bool,
@@ -38,7 +39,7 @@ struct Mirror {
 /// The result of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AttemptResult {
-    /// It brought new bytes.
+    /// The attempt delivered new bytes.
     Something,
     Nothing,
     OtherSize,
@@ -89,7 +90,7 @@ impl Mirrors {
         Some(if nothing_else { UpdateFailure::Size } else { UpdateFailure::Download })
     }
 
-    /// The whole file came from this URL in one part, and it is not the signed artifact.
+    /// Records that this URL served the whole file in one piece, and that it is not the signed artifact.
     pub fn is_wrong(&mut self, place: usize) {
         self.places[place].is_wrong = true;
     }

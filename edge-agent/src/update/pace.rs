@@ -10,13 +10,13 @@ const PACE_WINDOW: Duration = Duration::from_secs(60);
 /// Measures one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SpeedMonitor {
-    /// Bytes since the last full [`PACE_BYTES_MIN`].
+    /// The bytes received since the count last reached [`PACE_BYTES_MIN`].
     lately: u64,
     waited: Duration,
 }
 
 impl SpeedMonitor {
-    /// Counts `bytes` that came after `waited`. False if the connection is too slow.
+    /// Counts `bytes` that arrived after a wait of `waited`. Returns false if the connection is too slow.
     #[must_use]
     pub fn keeps_up(&mut self, bytes: u64, wait: Duration) -> bool {
         self.lately += bytes;

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zeroize::Zeroizing;
 
-/// The longest answer to `CONNECT`.
+/// The maximum size of the response to `CONNECT`.
 const HEAD_BYTES_MAX: usize = 8192;
 /// This error does not quote the input, which may contain a password.
 const EXPECTED: &str =
@@ -137,7 +137,7 @@ impl Proxy {
         let login = self.login.as_ref().map_or([""; 3], |login| ["Proxy-Authorization: ", login, "\r\n"]);
         let request = Zeroizing::new([&head, login[0], login[1], login[2], "\r\n"].concat());
         stream.write_all(request.as_bytes()).await?;
-        // Byte by byte, because what follows the head belongs to TLS.
+        // Read one byte at a time, because the bytes after the response headers belong to TLS.
         let mut answer = Vec::new();
         while !answer.ends_with(b"\n\r\n") && !answer.ends_with(b"\n\n") && answer.len() < HEAD_BYTES_MAX {
             answer.push(stream.read_u8().await?);

@@ -6,8 +6,7 @@
 use hyper::Uri;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// From where an address can be reached. A redirect must not lead further into a private network than the URL that
-/// sent it.
+/// The network scope of an address. A redirect must not lead to a more private scope than that of the URL that sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reach {
     Everywhere,

@@ -27,7 +27,7 @@ const DIGEST_BYTES: usize = 48;
 /// How often the agent checks whether the hook has opened the pipe.
 const OPEN_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// The first download.
+/// The store for the first download, which computes the block digests.
 pub(super) struct Digester<'a> {
     offer: &'a Offer,
     folder: &'a Path,
@@ -37,7 +37,7 @@ pub(super) struct Digester<'a> {
     digests: Vec<u8>,
 }
 
-/// The second download.
+/// The store for the second download, which passes verified blocks to the hook.
 pub(super) struct Feeder<'a> {
     offer: &'a Offer,
     digests: Vec<u8>,

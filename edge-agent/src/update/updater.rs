@@ -19,7 +19,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// The most inputs that wait for the worker. Others are dropped, because verdicts repeat an offer.
+/// The capacity of the worker's input queue. Further inputs are dropped, which is safe because verdicts repeat an
+/// offer.
 const WAITING_MAX: usize = 64;
 /// Times that differ by at most this much count as equal.
 const TIME_SLACK_MILLIS: u64 = 1_000;
@@ -46,7 +47,7 @@ pub enum UpdateEffect {
     Tell(UpdateEvent),
     /// Seal this and publish it as an update request.
     Report(UpdateReport),
-    /// The answer to [`Updater::describe`]; without an offer if none verified.
+    /// The response to [`Updater::describe`]. It has no offer if none passed verification.
     Described(DirectiveId, Option<Box<Offer>>),
 }
 
@@ -56,7 +57,7 @@ pub struct Updater {
     wanted: mpsc::Receiver<UpdateEffect>,
     failure: watch::Receiver<Option<UpdateFailure>>,
     worker: JoinHandle<Result<(), JournalError>>,
-    /// The time that was passed on last, and when.
+    /// The time that was last passed to the worker, and when it was passed.
     time: (OfferTime, Instant),
 }
 

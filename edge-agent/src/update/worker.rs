@@ -47,7 +47,7 @@ const UNANSWERED: Duration = Duration::from_secs(300);
 const REPEATED_OFFER_PAUSE: Duration = Duration::from_secs(60);
 /// The time limit for an offer from a URL.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most bytes of an offer as text, with its description.
+/// The maximum size of an offer in text form, including its description.
 const OFFER_FILE_BYTES_MAX: usize = 4 * UPDATE_OFFER_BYTES_MAX;
 /// The maximum duration of a timer.
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -68,7 +68,7 @@ pub(super) enum Input {
     Acknowledged {
         time: OfferTime,
     },
-    /// A better known time, or a changed clock.
+    /// A more accurate known time, or a change of the clock.
     Time(OfferTime),
     /// A signed offer from a user at the terminal.
     Handed(Vec<u8>),
@@ -101,7 +101,7 @@ pub(super) struct Worker {
     ask_at: Instant,
     /// The last known time, and when it was known.
     time: (OfferTime, Instant),
-    /// The consent to the job on flash.
+    /// Whether the cluster consents to installing the job on flash.
     consent: Consent,
     /// Rollouts that were replaced by another, and when.
     left: VecDeque<(RolloutId, Instant)>,
@@ -446,7 +446,7 @@ async fn due(at: Option<Instant>) {
     }
 }
 
-/// A random id of this boot of the kernel. If it cannot be read, all starts of the agent seem to be in one boot.
+/// The kernel's random boot ID. If it cannot be read, all starts of the agent appear to be in the same boot.
 fn kernel_boot() -> String {
     std::fs::read_to_string(KERNEL_BOOT).map(|id| id.trim().to_owned()).unwrap_or_default()
 }

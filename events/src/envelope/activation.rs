@@ -125,7 +125,7 @@ impl ActivationBody {
         bytes
     }
 
-    /// Whether the device signed over this ticket. False after the ticket was renewed.
+    /// Whether the device's signature covers this ticket. False after the ticket was renewed.
     #[must_use]
     pub fn is_signed_over(&self, ticket: &Ticket) -> bool {
         self.random[16..] == ticket_digest(ticket)

@@ -88,14 +88,15 @@ impl Cipher {
     }
 }
 
-/// Associated data as one slice, on the stack: it is at most a message's fixed part and a digest.
+/// The associated data as one slice on the stack. It is at most a message's fixed part plus a digest.
 struct Aad {
     bytes: [u8; Aad::BYTES_MAX],
     len: usize,
 }
 
 impl Aad {
-    /// The fixed part of a resume (108) or of a heartbeat (40), or a down header (22) and a digest (48).
+    /// Large enough for the fixed part of a resume (108 bytes) or a heartbeat (40), or for a down header (22) plus a
+    /// digest (48).
     const BYTES_MAX: usize = 128;
 
     fn of(parts: &[&[u8]]) -> Self {

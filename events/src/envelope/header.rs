@@ -67,7 +67,7 @@ impl SuiteSet {
         SuiteSet(self.0 & 0x0f | abilities << 4, 0)
     }
 
-    /// The same with these further capabilities of the agent: see `vocabulary::challenge::extensions`.
+    /// Returns the same suites with these extended agent capabilities; see `vocabulary::challenge::extensions`.
     #[must_use]
     pub const fn with_extensions(self, extensions: u32) -> Self {
         SuiteSet(self.0 | HAS_EXTENSIONS << 4, extensions)
@@ -206,7 +206,7 @@ impl DownHeader {
     }
 }
 
-/// The kind of any message, up or down, if it is one of this version.
+/// Returns the kind of a message in either direction. Fails if this version does not know the kind.
 pub fn message_kind(message: &[u8]) -> Result<MessageKind, EnvelopeError> {
     match message {
         [PROTOCOL_VERSION, kind, ..] => MessageKind::from_number(*kind).ok_or(EnvelopeError::Malformed),

@@ -134,7 +134,7 @@ impl SessionKeys {
     }
 }
 
-/// Checked before decryption, so that other lengths cost nothing more.
+/// Checked before decryption, so that a message of any other length is rejected cheaply.
 fn is_length_of_heartbeat(bytes: usize) -> bool {
     (0..=SPOOLED_BODIES_MAX).any(|spooled| heartbeat_bytes(spooled) == bytes)
 }

@@ -37,13 +37,13 @@ impl RestoreNotice {
         Header { epoch: known, ..Header::offering(MessageKind::Hello, device, offered) }.encode().to_vec()
     }
 
-    /// Whether the answer to this hello gets the notice. A cluster that was never restored has generation 1.
+    /// Whether the reply to this hello should include the notice. A cluster that was never restored has generation 1.
     #[must_use]
     pub fn is_wanted(hello: &Header, generation: Generation) -> bool {
         hello.offered().extensions() & READS_RESTORE_NOTICES != 0 && generation > hello.epoch.max(1)
     }
 
-    /// The answer to a hello with this notice after the ticket.
+    /// Appends this notice to the reply to a hello, after the ticket.
     #[must_use]
     pub fn append_to(&self, ticket_answer: &[u8]) -> Vec<u8> {
         [ticket_answer, self.0.as_bytes()].concat()

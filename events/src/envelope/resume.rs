@@ -63,7 +63,7 @@ pub fn seal_resume(secret: &ResumptionSecret, head: &ResumeHead, body: &ResumeBo
     message
 }
 
-/// The cipher of one exchange and direction; answers use another label.
+/// The cipher for one exchange in one direction. Replies use a different label than requests.
 pub(super) fn exchange_cipher(secret: &ResumptionSecret, head: &ResumeHead, label: &[u8]) -> Cipher {
     let mut key = Zeroizing::new([0; 32]);
     let info = [label, head.device.as_bytes(), &head.from_epoch.to_le_bytes()];

@@ -102,10 +102,10 @@ pub fn announce_support(ticket_answer: &[u8]) -> Vec<u8> {
     [ticket_answer, &[ACCEPTED]].concat()
 }
 
-/// The answer to a hello without that announcement, and whether it had one.
+/// Strips the announcement from the reply to a hello. Returns the rest, and whether the announcement was present.
 #[must_use]
 pub fn split_announcement(answer: &[u8]) -> (&[u8], bool) {
-    // Every answer without it has an even length.
+    // A reply without the announcement always has an even length.
     const _: () = assert!(Ticket::BYTES.is_multiple_of(2));
     match answer.split_last() {
         Some((&ACCEPTED, rest)) if rest.len().is_multiple_of(2) => (rest, true),

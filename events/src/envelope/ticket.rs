@@ -89,7 +89,7 @@ impl Ticket {
         })
     }
 
-    /// The whole answer to a hello.
+    /// Encodes the complete reply to a hello.
     #[must_use]
     pub fn encode_answer(&self) -> Vec<u8> {
         [&[PROTOCOL_VERSION, MessageKind::Ticket as u8][..], &self.encode()].concat()
@@ -120,7 +120,7 @@ impl Ticket {
     }
 }
 
-/// The first message of a device.
+/// Encodes a hello, the first message that a device sends.
 #[must_use]
 pub fn encode_hello(device: DeviceId) -> Vec<u8> {
     Header::new(MessageKind::Hello, device).encode().to_vec()

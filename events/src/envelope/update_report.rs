@@ -26,7 +26,7 @@ pub struct UpdateReport {
     pub rollout: RolloutId,
     /// The attempt number from the offer's plan.
     pub attempt: u16,
-    /// Number of the `UpdateFailure`; 0 for "not now".
+    /// The `UpdateFailure` number, or 0 if the update was deferred ("not now").
     pub result: u8,
     pub words: String,
 }

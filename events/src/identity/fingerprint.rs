@@ -40,7 +40,7 @@ pub struct ComponentPolicy {
 pub struct Comparison {
     /// Components of the policy that differ or are missing: required ones first, each part in canonical order.
     pub mismatched: Vec<ComponentKind>,
-    /// No required one differs, and at least the threshold of the optional ones matches.
+    /// True if all required components match, and at least `threshold` optional ones do.
     pub passes: bool,
 }
 

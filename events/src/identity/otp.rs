@@ -354,7 +354,7 @@ fn cipher(
     policy: &ComponentPolicy,
     fingerprint: &Fingerprint,
 ) -> Aes256Gcm {
-    // Large enough for everything, since a growing buffer would leave unwiped copies.
+    // Preallocate the full size, because a growing buffer would leave unwiped copies.
     let mut material = Zeroizing::new(Vec::with_capacity(1024));
     let secrets = [Some(lot_secret.as_bytes()), fuse_secret.map(FuseSecret::as_bytes)];
     for secret in secrets.into_iter().flatten() {

@@ -52,7 +52,7 @@ impl ProofStatement<'_> {
         engine.verify(device_key, &self.encode(), proof)
     }
 
-    /// The bytes that the hardware key of a bound device signs in addition.
+    /// The bytes that the hardware key additionally signs if the device is bound to one.
     #[must_use]
     pub fn for_hardware_key(&self) -> Vec<u8> {
         [&b"muster v1 hardware key proof\0"[..], &self.encode()].concat()

@@ -77,7 +77,7 @@ impl Checkpoint {
         self.signature_under(self.newest_origin(), key)
     }
 
-    /// The same without a generation in the origin, for clusters with older members, which would reject it.
+    /// Signs without a generation in the origin, for clusters with older members, which would reject the newer form.
     #[must_use]
     pub fn signature_for_older_members(&self, key: &SigningKey) -> Vec<u8> {
         self.signature_under(Origin::Cluster, key)

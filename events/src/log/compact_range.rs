@@ -27,7 +27,8 @@ impl CompactRange {
         self.push_subtree(1, leaf, &mut |_, _| {});
     }
 
-    /// Appends the range that begins where this one ends. `visit` gets its subtrees, and those that the two form.
+    /// Appends the range that starts where this one ends. `visit` is called for each of its subtrees, and for each
+    /// subtree that merging the two ranges creates.
     pub fn append(&mut self, next: &CompactRange, mut visit: impl FnMut(Range<u64>, TreeHash)) {
         debug_assert_eq!(self.end, next.start, "the ranges are neighbours");
         for (leaves, hash) in next.subtrees() {
@@ -39,7 +40,7 @@ impl CompactRange {
         perfect_subtrees(self.leaves()).zip(self.hashes.iter().copied())
     }
 
-    /// The right edge of the tree; `None` unless this begins with leaf 0.
+    /// The right edge of the tree, or `None` unless this range starts at leaf 0.
     #[must_use]
     pub fn frontier(&self) -> Option<Frontier> {
         (self.start == 0).then(|| Frontier { size: self.end, subtrees: self.hashes.clone() })
@@ -54,7 +55,7 @@ impl CompactRange {
         let mut from = self.end;
         self.end += size;
         visit(from..self.end, hash);
-        // While it is a right child whose sibling lies within this range.
+        // Merge while the subtree is a right child whose sibling lies within this range.
         while from & size != 0
             && from - size >= self.start
             && let Some(left) = self.hashes.pop()
@@ -82,7 +83,8 @@ pub fn perfect_subtrees(Range { mut start, end }: Range<u64>) -> impl Iterator<I
     })
 }
 
-/// The root of a subtree of RFC 6962, from the roots of its perfect subtrees. They are asked for from right to left.
+/// Computes the root of an RFC 6962 subtree from the roots of its perfect subtrees, which are requested from right to
+/// left.
 pub fn root_from<E>(
     leaves: Range<u64>,
     mut perfect_root: impl FnMut(Range<u64>) -> Result<TreeHash, E>,

@@ -30,7 +30,7 @@ use aes_gcm::aead::{AeadInOut, Nonce, Tag};
 
 /// Bytes of a frame before its body.
 pub const FRAME_HEADER_BYTES: usize = 40;
-/// Bytes of a frame around its body.
+/// The bytes that a frame adds to its body.
 pub const FRAME_OVERHEAD_BYTES: usize = FRAME_HEADER_BYTES + TAG_BYTES;
 
 /// Where in a frame its body begins.
@@ -43,9 +43,9 @@ const MAGIC: [u8; 4] = [0xf7, b'm', b'f', b'r'];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FramePlace {
     pub offset: u32,
-    /// Number of the frame in its segment, from 0; never twice under one key.
+    /// The frame's zero-based number in its segment. It is never reused under the same key.
     pub counter: u32,
-    /// The segment is known durable up to this offset.
+    /// The segment is known to be durable up to this offset.
     pub durable: u32,
 }
 
@@ -187,7 +187,8 @@ impl<'a> Frame<'a> {
         Ok(Frame { bytes, parts: parts(header), place })
     }
 
-    /// The length that a frame here claims, so that a reader can read just that much; 0 if it is impossible.
+    /// The length that the frame at the start of `bytes` declares, so that a reader can read exactly that much. Returns
+    /// 0 if the length is impossible.
     #[must_use]
     pub fn claimed_length(bytes: &[u8]) -> usize {
         let claimed = bytes.first_chunk().map_or(0, |header| u32_at(header, 4) as usize);
@@ -258,8 +259,8 @@ pub fn frame_length<B: AsRef<[u8]>>(record: &Record<B>) -> Result<(u32, usize), 
     Ok((length as u32, body))
 }
 
-/// Whether damage at `offset` of `segment` (the whole file) is a torn tail: no later intact frame says that it was
-/// durable.
+/// Whether the damage at `offset` of `segment` (the whole file) is a torn tail, meaning that no later intact frame
+/// marks it as durable.
 #[must_use]
 pub fn is_torn_tail(identity: &SegmentIdentity, segment: &[u8], offset: u32) -> bool {
     let mut from = offset as usize + 1;

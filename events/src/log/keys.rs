@@ -58,8 +58,8 @@ impl KeyEncryptionKey {
         cipher
     }
 
-    /// HMAC-SHA384 of a small file beside the segments, under a key of its own for that purpose. Each part is
-    /// preceded by its length, so that bytes cannot move between parts.
+    /// HMAC-SHA384 of a small file that is stored next to the segments, under a dedicated key. Each part is prefixed
+    /// with its length, so that bytes cannot move between parts.
     #[must_use]
     pub fn authenticate(&self, parts: &[&[u8]]) -> [u8; NOTE_TAG_BYTES] {
         let mut key = Zeroizing::new([0; NOTE_TAG_BYTES]);

@@ -74,7 +74,7 @@ impl Path {
         }
     }
 
-    /// The hashes; `None` while leaves are missing.
+    /// The hashes of the path, or `None` until all leaves have been pushed.
     #[must_use]
     pub fn hashes(&self) -> Option<Vec<TreeHash>> {
         let whole = |(range, subtree): &(Range<u64>, Frontier)| {
@@ -84,8 +84,8 @@ impl Path {
     }
 }
 
-/// The root of a tree of `size` leaves that follows from `leaf` at `index` and `path`; `None` if the path has the
-/// wrong length.
+/// Computes the root of a tree of `size` leaves from `leaf` at `index` and its `path`. Returns `None` if the path has
+/// the wrong length.
 #[must_use]
 pub fn root_by_inclusion(leaf: TreeHash, index: u64, size: u64, path: &[TreeHash]) -> Option<TreeHash> {
     if index >= size {

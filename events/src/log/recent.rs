@@ -3,10 +3,10 @@
 use super::merkle::{Frontier, TreeHash};
 use std::collections::VecDeque;
 
-/// For how many sizes before the present one the roots are known.
+/// The number of earlier tree sizes whose roots are kept.
 pub const SIZES_KNOWN: usize = 1024;
 
-/// A tree's frontier some leaves ago, and the leaves since.
+/// An earlier frontier of the tree, and the leaves that were appended since.
 #[derive(Clone, Debug, Default)]
 pub struct RecentTree {
     base: Frontier,
@@ -41,7 +41,7 @@ impl RecentTree {
         self.grown_by(self.leaves.len())
     }
 
-    /// The root of the tree of its first `size` leaves; `None` if that is not known any more, or not yet.
+    /// The root of the tree's first `size` leaves, or `None` if that size is too old or has not been reached yet.
     #[must_use]
     pub fn root_at(&self, size: u64) -> Option<TreeHash> {
         let grown = usize::try_from(size.checked_sub(self.base.size())?).ok()?;

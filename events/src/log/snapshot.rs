@@ -29,7 +29,7 @@ use aes_gcm::aead::{AeadInOut, Nonce, Tag};
 pub const SNAPSHOT_HEADER_BYTES: usize = HEADER_FIELDS_BYTES + PROOF_BYTES;
 /// Bytes of content in a part.
 pub const PART_BYTES: usize = 1024 * 1024;
-/// Bytes of a part beside its content.
+/// The bytes that a part adds to its content.
 pub const PART_OVERHEAD_BYTES: usize = 16;
 
 const HEADER_FIELDS_BYTES: usize = 96;

@@ -30,7 +30,8 @@ pub struct UpdateRequest {
     /// `None` if the terminal cannot decrypt its record.
     pub device: Option<DeviceId>,
     pub lot: LotId,
-    /// The input of its cohort: the device id, or the record digest of a terminal without a key.
+    /// The input that determines the terminal's cohort: the device id, or the record digest of a terminal without a
+    /// key.
     pub subject: [u8; 16],
     /// The version that it runs.
     pub firmware: u32,
@@ -91,7 +92,7 @@ pub struct UpdateAnswer {
 /// answers can make a terminal install at another hour, or try once more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct TerminalPlan {
-    /// The number of the attempt. A rollout that failed in a lower one is tried again.
+    /// The attempt number. A terminal retries a rollout that failed in an earlier attempt.
     pub attempt: u16,
     /// When the terminal may install, by its own clock and time zone. Empty means at any time.
     pub windows: Vec<UpdateWindow>,

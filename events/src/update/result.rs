@@ -1,4 +1,4 @@
-//! Why a terminal refuses an offer, and why an update that it took failed.
+//! Why a terminal refuses an offer, and why an update that it accepted failed.
 //!
 //! A refusal is reported only on the terminal itself, since an attacker who can forge answers could otherwise stop
 //! rollouts. A failure is reported in the four high bits of the heartbeat's condition, which costs no event.
@@ -37,15 +37,15 @@ plain_enum! {
     }
 }
 
-/// The text prefix of a non-failure report in which a terminal explains why its download is stalled.
+/// The prefix of a report in which a terminal explains why its download is stalled. Such a report is not a failure.
 pub const CANNOT_DOWNLOAD: &str = "agent: cannot download";
 /// The text of the report that the download has recovered.
 pub const DOWNLOAD_WORKS: &str = "agent: the download works again";
 
-/// The low bits of a condition are flags of their own.
+/// The low bits of a heartbeat's condition are used for other flags.
 const FAILURE_SHIFT: u8 = 4;
 
-/// The condition of a heartbeat with this failure.
+/// Returns a heartbeat's condition with this failure encoded in it.
 #[must_use]
 pub const fn with_failure(condition: u8, failure: Option<UpdateFailure>) -> u8 {
     let number = match failure {

@@ -5,8 +5,8 @@ use crate::vocabulary::rollout::UpdateWindow;
 const MINUTES_OF_A_DAY: i64 = 1_440;
 const MINUTES_OF_A_WEEK: i64 = 7 * MINUTES_OF_A_DAY;
 
-/// Minutes until one of the windows is open, 0 if one is; without any there is no need to wait. `local` is in minutes since
-/// 1970-01-01 00:00 of the clock in question.
+/// The minutes until one of the windows opens. Returns 0 if one is open, or if there are no windows. `local` is the
+/// local time, in minutes since 1970-01-01 00:00.
 #[must_use]
 pub fn minutes_until_open(windows: &[UpdateWindow], local: i64) -> u32 {
     if windows.is_empty() || windows.iter().any(|window| is_open(window, local)) {

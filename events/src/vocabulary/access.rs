@@ -27,7 +27,8 @@ pub struct LoginRestored {
     pub reason: String,
 }
 
-/// An account of the login provider has logged in under this name. Its first name stays its name; later ones are aliases.
+/// An account of the login provider has logged in under this name. The account keeps its first name, and later names
+/// become aliases.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct AccountNamed {
     /// A digest of the issuer and the subject.

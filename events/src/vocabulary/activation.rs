@@ -15,7 +15,7 @@ pub struct DeviceActivated {
     pub transcript: Vec<u8>,
     /// ECDSA P-384 over the transcript, r ‖ s, low s, 96 bytes.
     pub signature: Vec<u8>,
-    /// Components whose digest differed from the manifest's, none required among them.
+    /// The components whose digest differs from the manifest's. None of them is a required component.
     pub mismatched: Vec<ComponentKind>,
     pub ticket_generation: Generation,
     pub ticket_applied: LogIndex,

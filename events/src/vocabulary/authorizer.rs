@@ -26,7 +26,7 @@ pub struct UsageEntry {
     pub lease: u32,
     /// The network that the requests came from, as in `ConnectionSeen`; zero if it is unknown.
     pub address: AddressDigest,
-    /// The device's heartbeats come, or came, from another location.
+    /// The device's heartbeats come, or came, from a different location than these requests.
     pub elsewhere: bool,
 }
 
@@ -39,7 +39,7 @@ plain_enum! {
         TooManySessions = 2 => "too_many_sessions",
         /// It was used from `amount` networks at the same time.
         ManyNetworks = 3 => "many_networks",
-        /// It uses the service but sends no heartbeats, like `amount` devices at that address.
+        /// The device uses the service but sends no heartbeats. `amount` is the number of such devices at that address.
         WithoutHeartbeats = 4 => "without_heartbeats",
         /// Its license token is older than the one held by the terminal that sends its heartbeats.
         OutdatedToken = 5 => "outdated_token",

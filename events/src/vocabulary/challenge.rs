@@ -13,7 +13,7 @@ pub struct AbilitiesSeen {
     pub boot: BootId,
     /// The agent's capabilities: `abilities` in bits 0 to 3, and the first `extensions` in bits 4 to 7.
     pub abilities: u8,
-    /// The device key signed after the ticket of the message was issued.
+    /// The device key's signature was made after the message's ticket was issued.
     pub signed_ticket: bool,
 }
 
@@ -56,7 +56,7 @@ pub mod extensions {
     /// It reads the refusal of a resume that ends with a proof.
     pub const READS_REFUSAL_PROOFS: u32 = 1 << 18;
 
-    /// Whether the abilities in the log have this extension. The log keeps the first four.
+    /// Whether the logged abilities include this extension. The log stores only the first four extensions.
     #[must_use]
     pub const fn is_logged(abilities: u8, extension: u32) -> bool {
         (abilities >> 4) as u32 & extension != 0

@@ -24,15 +24,15 @@ pub struct LevelRaised {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Tick {}
 
-/// A signed head of the log ([`crate::log::checkpoint`]): of the entries before `size`, which were committed before it was
-/// made. Every node compares `root` with its own.
+/// A signed head of the log ([`crate::log::checkpoint`]). It covers the entries before `size`, which were committed
+/// before it was signed. Every node compares `root` with its own.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointSigned {
     pub generation: Generation,
     /// Number of entries.
     pub size: u64,
     pub root: TreeHash,
-    /// Key id ‖ signature, as its note has them.
+    /// Key id ‖ signature, as in the signed note.
     pub signature: Vec<u8>,
 }
 
@@ -44,7 +44,7 @@ pub struct MemberPlace {
     pub region: RegionName,
     /// `host:port` under which its peers reach it.
     pub address: String,
-    /// Whether it counts towards the majority. One that does not still accepts and answers messages.
+    /// Whether the member counts toward the majority. A non-voting member still accepts and answers messages.
     pub votes: bool,
 }
 

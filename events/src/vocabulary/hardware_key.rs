@@ -1,6 +1,6 @@
 //! Hardware keys. A device that is bound to one gets no session without its signature.
 //!
-//! In exports a field name has one type in all events, and `key` and `cause` are taken.
+//! In exports, a field name must have the same type in all events, and other events already use `key` and `cause`.
 
 use super::shared::plain_enum;
 use crate::identity::hardware_key::HardwareKey;
@@ -8,7 +8,7 @@ use crate::ids::{BootId, DeviceId, LogIndex};
 use rkyv::{Archive, Deserialize, Serialize};
 
 plain_enum! {
-    /// What is wrong with a request of a bound device.
+    /// Why a request from a device that is bound to a hardware key was refused.
     KeyFailure {
         Unsigned = 1 => "unsigned",
         OtherKey = 2 => "other_key",
@@ -36,7 +36,8 @@ pub struct HardwareKeyProvisioned {
     pub key: HardwareKey,
 }
 
-/// This key signed the next resume or activation in the same batch. It is logged only if the log has another key, or none.
+/// This key signed the next resume or activation in the same batch. The event is logged only if the log has a different
+/// key for the device, or none.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HardwareKeyProven {
     pub device: DeviceId,
@@ -58,7 +59,7 @@ pub struct HardwareKeyRefused {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HardwareKeyBound {
     pub device: DeviceId,
-    /// None if the node knew no key of the device; the projector then declines it.
+    /// `None` if the node knew no key for the device. The projector then declines the event.
     #[serde(rename = "hardware_key")]
     pub key: Option<HardwareKey>,
     pub by: String,
@@ -72,7 +73,7 @@ pub struct HardwareKeyUnbound {
     pub reason: String,
 }
 
-/// Undoes the device's binding or unbinding in the entry `change`, if that is still its latest one.
+/// Undoes the binding or unbinding at log index `change`, if that is still the device's latest one.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct BindingChangeUndone {
     pub device: DeviceId,

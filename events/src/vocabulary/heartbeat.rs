@@ -51,8 +51,8 @@ pub struct SpoolDrained {
 pub struct SpooledBody {
     /// The agent's boot count when it created this body.
     pub boot_count: u32,
-    /// Its number within that boot. Boot and number identify a body, however often and under whatever epoch it is
-    /// sent.
+    /// The body's number within that boot. Boot and number identify a body, even if it is resent or sent under another
+    /// epoch.
     pub number: u32,
     pub uptime_seconds: u32,
     pub firmware: u32,
@@ -71,6 +71,6 @@ pub mod condition {
     pub const CLOCK_ROLLBACK: u8 = 2;
     /// Heartbeats were dropped from a full spool.
     pub const SPOOL_DROPPED: u8 = 4;
-    /// The agent reads update answers with a plan, and reports by itself how updates went.
+    /// The agent supports update replies with a plan, and sends its own reports of update results.
     pub const KNOWS_PLANS: u8 = 8;
 }

@@ -20,7 +20,7 @@ pub struct WriteGuarded {
     pub what: String,
     /// If the write adopts rules: the number of devices and NATS users that automation would act against immediately.
     pub hit_by_rules: u32,
-    /// How many the author may affect within an hour without a second approver; `None` means no limit.
+    /// How many targets the author may affect within an hour without a second approver; `None` means no limit.
     pub alone_max: Option<u32>,
     pub by: String,
     pub reason: String,
@@ -57,7 +57,8 @@ pub struct LargeChangeUndone {
     pub reason: String,
 }
 
-/// The guarded write of this entry is a part of a list. The parts of one list are one change, and no other write joins it.
+/// Marks this entry's guarded write as part of a list. All parts of one list form one bulk change, which includes no
+/// other writes.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct WriteListed {
     /// Chosen by the client.

@@ -11,7 +11,7 @@ impl Event {
         self.level_with(ComponentKind::level)
     }
 
-    /// As [`Event::level`], if components had these levels.
+    /// Like [`Event::level`], but takes the feature level of each component from `level_of`.
     #[must_use]
     pub fn level_with(&self, level_of: impl Fn(ComponentKind) -> u16) -> u16 {
         let components = match self {
@@ -26,7 +26,7 @@ impl Event {
 }
 
 impl ComponentKind {
-    /// The feature level from which members know this component. A new one has the level that is not released yet.
+    /// The feature level that introduced this component. A new component gets the next unreleased level.
     #[must_use]
     pub const fn level(self) -> u16 {
         match self {

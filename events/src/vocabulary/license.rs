@@ -58,7 +58,7 @@ pub struct SaleVoided {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseTransferred {
     pub license: LicenseId,
-    /// The device that owns it now; if another does, nothing is changed.
+    /// The current owner. If another device owns the license, the event changes nothing.
     pub from: DeviceId,
     pub to: DeviceId,
     pub by: String,
@@ -85,7 +85,7 @@ pub struct LicenseCancelled {
     pub reason: String,
 }
 
-/// No lease is given until the license is resumed.
+/// Suspends a license. No lease is granted until it is resumed.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseSuspended {
     pub license: LicenseId,
@@ -111,8 +111,8 @@ pub struct LicenseReissued {
     pub reason: String,
 }
 
-/// The device must delete the token of a license that was transferred or suspended, since the token is valid until
-/// its lease ends. Follows the event that took the license.
+/// The device must delete the token of a license that was transferred or suspended, because the token stays valid until
+/// its lease ends. This event follows the transfer or suspension.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseTokenRecalled {
     pub license: LicenseId,

@@ -5,7 +5,7 @@
 use crate::ids::{CodeDigest, DeviceId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Numbers that are printed on the cases of units, at most [`crate::limits::LABELS_PER_EVENT_MAX`].
+/// Sets the labels that are printed on the housings of units, at most [`crate::limits::LABELS_PER_EVENT_MAX`].
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UnitsLabelled {
     pub labels: Vec<UnitLabel>,

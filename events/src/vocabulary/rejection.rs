@@ -12,11 +12,11 @@ plain_enum! {
         Malformed = 1 => "MALFORMED",
         /// Unknown device or bad tag. One reason for both, so that an attacker cannot distinguish them.
         NotAuthentic = 2 => "NOT_AUTHENTIC",
-        /// Authentic, but a sequence that was answered before, or a stale epoch.
+        /// The message is authentic, but its sequence number was already answered or its epoch is stale.
         Replayed = 3 => "REPLAYED",
         /// The ticket is missing, forged, expired or of another generation.
         TicketRefused = 4 => "TICKET_REFUSED",
-        /// The code is unknown, void, or used by another device: one reason for all.
+        /// The code is unknown, void, or used by another device. All three cases share this reason.
         CodeRefused = 5 => "CODE_REFUSED",
         /// More than the granted rate.
         RateExceeded = 6 => "RATE_EXCEEDED",
@@ -51,7 +51,7 @@ pub struct RejectionSummary {
 pub struct RejectionCount {
     pub source: SourceId,
     pub reason: RejectionReason,
-    /// Only where the device's own signature or tag was verified (`CODE_REFUSED`, `RATE_EXCEEDED`).
+    /// Set only if the device's own signature or tag was verified (`CODE_REFUSED`, `RATE_EXCEEDED`).
     pub device: Option<DeviceId>,
     pub count: u32,
 }

@@ -24,7 +24,7 @@ pub struct UpdatePlanned {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct RolloutPlan {
-    /// Chosen devices that get the offer before any part of the fleet.
+    /// Selected devices that get the offer before the rest of the fleet.
     pub first: Option<FirstPhase>,
     /// When the rollout begins; zero means immediately.
     pub not_before: Timestamp,
@@ -68,19 +68,20 @@ pub struct UpdateWindow {
 pub struct UpdateReported {
     pub device: DeviceId,
     pub rollout: RolloutId,
-    /// The number of the attempt, as the terminal got it.
+    /// The attempt number that the terminal received.
     pub attempt: u16,
-    /// Number of the `UpdateFailure`; 0 if the terminal's hook said "not now" and is asked again.
+    /// The `UpdateFailure` number, or 0 if the terminal's hook deferred the update ("not now") and will be called
+    /// again.
     pub result: u8,
     /// The tail of the install hook's output, or the agent's own description.
     pub words: String,
 }
 
-/// Devices that failed get the offer again, even of an aborted rollout.
+/// Offers the update again to devices that failed, even if the rollout was aborted.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UpdateRetried {
     pub rollout: RolloutId,
-    /// The attempt that begins; the first one was 1.
+    /// The number of the new attempt. The first attempt is 1.
     pub attempt: u16,
     pub by: String,
     pub reason: String,

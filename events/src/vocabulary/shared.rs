@@ -149,7 +149,7 @@ plain_enum! {
         Otp = 1 => "otp",
         /// The hardware's values, read again.
         Hardware = 2 => "hardware",
-        /// The device key, over a fresh ticket.
+        /// A signature over a fresh ticket, made with the device key.
         Signature = 3 => "signature",
         /// The activation code, typed again: proof of purchase.
         Code = 4 => "code",

@@ -1,10 +1,11 @@
-//! Observations of nodes that detectors need besides the messages themselves.
+//! Observations by nodes that detectors need in addition to the messages themselves.
 
 use crate::ids::{CodeDigest, DeviceId, NodeId, SourceId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Existing codes that one node refused in one window, and who tried them. Unknown codes are not listed, so that
-/// guessing cannot grow the log; `RejectionSummary` counts them. Before level 11 it counts the existing ones, too.
+/// Existing codes that one node refused in one window, and the devices that tried them. Unknown codes are not listed,
+/// so that guessing cannot grow the log; `RejectionSummary` counts them. Before feature level 11, that summary also
+/// counts the existing codes.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct CodesRefused {
     pub node: NodeId,
@@ -14,7 +15,7 @@ pub struct CodesRefused {
     pub overflow: u64,
 }
 
-/// A device signed an activation with a code that belongs to another.
+/// A device signed an activation with a code that belongs to another device.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct RefusedCode {
     pub code: CodeDigest,

@@ -5,7 +5,8 @@ use crate::ids::{CodeDigest, DeviceId, LicenseId, LogIndex};
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A license gets another plan name and other entitlements. Its end and its lease stay. It replaces a scheduled change.
+/// Changes a license's plan name and entitlements, and replaces any scheduled change. The expiry and the lease are
+/// unchanged.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct PlanChanged {
     pub license: LicenseId,

@@ -71,7 +71,7 @@ fn an_event_that_names_a_newer_component_has_the_level_of_that_component() {
     assert!(named >= 3, "the samples of lots, units and activations name components");
 }
 
-/// Nodes write only the newest shape of an event, and none before all members know it.
+/// Nodes write only the newest version of an event, and only after all members support it.
 #[test]
 fn what_terminals_and_the_emergency_stop_need_during_an_upgrade_keeps_the_first_level() {
     let needed = [

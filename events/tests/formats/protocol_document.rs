@@ -42,12 +42,12 @@ fn cells(line: &str) -> Vec<String> {
     inner.split('|').map(|cell| cell.trim().trim_matches('`').to_owned()).collect()
 }
 
-/// First column a number, second a name.
+/// Reads a table with a number in the first column and a name in the second.
 fn numbered(heading: &str) -> Vec<(u64, String)> {
     table(heading).into_iter().map(|row| (row[0].parse().unwrap(), row[1].clone())).collect()
 }
 
-/// First column a name, second a number.
+/// Reads a table with a name in the first column and a number in the second.
 fn named(heading: &str) -> Vec<(String, u64)> {
     table(heading).into_iter().map(|row| (row[0].clone(), row[1].parse().unwrap())).collect()
 }

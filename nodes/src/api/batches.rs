@@ -17,7 +17,7 @@ use projector::names::same;
 use projector::view::{CodeBatchView, CodeKind, ResellerView};
 use std::collections::BTreeMap;
 
-/// Codes per read of the state, when only their batch number is compared.
+/// The number of codes examined per read of the state, when only their batch number is compared.
 const CODES_AT_ONCE: u32 = 65_536;
 
 /// Lists code batches, with the number of issued, used and voided codes.

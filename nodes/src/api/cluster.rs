@@ -13,7 +13,7 @@ use events::ids::NodeId;
 use std::time::Duration;
 
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);
-/// A week. For longer, set `raft.leader_regions`.
+/// One week. To keep the leader in place for longer, set `raft.leader_regions`.
 const HOLD_SECONDS_MAX: u32 = 604_800;
 
 /// Transfers leadership to another voter. Any node accepts this request. It ignores `Idempotency-Key`, because nothing is

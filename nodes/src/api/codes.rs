@@ -268,7 +268,8 @@ fn checked(plan: Plan) -> Result<Plan, Refused> {
     Ok(plan)
 }
 
-/// The name and the entitlements for a plan change. Without `entitlements`, the plan must be the license's own or one that was sold.
+/// Returns the plan name and entitlements for a plan change. If `entitlements` is omitted, the plan must be the
+/// license's current plan or one that has been sold.
 pub(super) fn plan_for_change(
     state: &ApiState,
     license: &events::ids::LicenseId,

@@ -24,7 +24,7 @@ pub(super) const PAGE_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct PageRequest<P = u64> {
     pub(super) limit: usize,
-    /// Position of the first item to look at.
+    /// The position of the first item to examine.
     pub(super) from: P,
     query: String,
 }

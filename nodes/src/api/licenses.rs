@@ -239,7 +239,7 @@ pub(super) async fn reissue(
     Ok(Json(LicenseDone { code: made, ..done }))
 }
 
-/// Takes a license from a device, and recalls the device's token.
+/// Removes a license from a device, and recalls the device's token.
 async fn take_away(
     state: &ApiState,
     key: Option<WriteKeyed>,

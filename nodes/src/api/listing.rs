@@ -22,17 +22,17 @@ pub(super) type Of<T> = fn(&Projector, u32) -> T;
 
 pub(super) struct Listing {
     pub(super) ask: PageRequest<ListPosition>,
-    /// The time of the projector when `count` and `among` were read.
+    /// The projector's log time when `count` and `among` were read.
     pub(super) stamp: Timestamp,
     /// How many items there are.
     pub(super) count: u32,
-    /// The only items that can match, if an index knows them.
+    /// The only items that can match, if an index provides them.
     pub(super) among: Option<Vec<u32>>,
     /// The sort key, or `None` to sort by item number.
     pub(super) key: Option<Of<u64>>,
     pub(super) descending: bool,
     pub(super) changed_since: Option<Timestamp>,
-    /// None if it is not known, which counts as changed.
+    /// Returns when an item last changed. `None` means unknown, which counts as changed.
     pub(super) changed_at: Of<Option<Timestamp>>,
 }
 
@@ -91,7 +91,7 @@ impl Listing {
         self.changed_since.map(|_| earlier.map_or(self.stamp, |earlier| earlier.min(self.stamp)))
     }
 
-    /// The numbers to look at.
+    /// The item numbers to examine.
     fn numbers(&mut self) -> Box<dyn Iterator<Item = u32> + Send> {
         let first = if self.key.is_some() { 0 } else { self.ask.from.rank.1 };
         match self.among.take() {

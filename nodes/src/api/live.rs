@@ -81,7 +81,7 @@ pub(super) async fn events(
 struct Watcher {
     /// Used to look up the references of licenses.
     projector: SharedProjector,
-    /// The index after which it begins, if the request names none.
+    /// The index after which the stream starts, if the request does not specify one.
     begins_after: Option<LogIndex>,
     /// Buffered past changes, which are sent before live ones.
     kept: VecDeque<Arc<FeedEntry>>,

@@ -168,7 +168,7 @@ pub struct ApiDeps {
     /// The history on this node's disk, for proofs.
     pub history: Arc<NodeHistory>,
     pub past_changes: PastChanges,
-    /// The fill levels of ingress.
+    /// Returns the current depths of the ingress queues.
     pub ingress_levels: Arc<dyn Fn() -> IngressLevels + Send + Sync>,
 }
 
@@ -339,7 +339,7 @@ async fn tell_leadership(raft: MusterRaft, projector: SharedProjector, measures:
             let metrics = metrics.borrow_watched();
             (metrics.current_leader, metrics.current_term)
         };
-        // The terms up to the first one that this process sees began before it.
+        // Do not count the first term that this process sees, or earlier ones: they began before the process started.
         if last.1 > 0 {
             measures.elections.inc_by(now.1.saturating_sub(last.1));
         }

@@ -77,7 +77,7 @@ pub(super) async fn order_many(
     for_each_device(&state, key, devices, |device| event(&order, device, &given), Some(&order)).await
 }
 
-/// Commits one event for each device, in one entry. `order` is the operation, if the events are one.
+/// Commits one event for each device, all in one entry. `order` is set if the events represent an operator's command.
 pub(super) async fn for_each_device(
     state: &ApiState,
     key: Option<WriteKeyed>,

@@ -23,7 +23,8 @@ use projector::view::{Charts, FlagSubject, LicenseView, OperationView, PLAYS, Se
 use projector::{DeviceView, Flag, Order, Projector};
 use std::collections::BTreeMap;
 
-/// Devices per read of the projector, when only their rows (the state that heartbeats update) are examined.
+/// The number of devices examined per read of the projector, when only their rows (the state that heartbeats update)
+/// are needed.
 const ROWS_AT_ONCE: u32 = 16_384;
 /// The number of commands in a device's detail view. The operations list has them all.
 const OPERATIONS_SHOWN: usize = 100;

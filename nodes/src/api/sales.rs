@@ -110,7 +110,8 @@ pub(super) async fn void(
     Ok(Json(answer))
 }
 
-/// Each item is a license and a code: top-ups of other orders, and refunded top-ups whose time is in a new code.
+/// Builds the warning for a refund. Each item is a (license, code) pair. `foreign` lists top-ups from other orders, and
+/// `converted` lists refunded top-ups whose time was converted to a new code.
 fn refund_warning(
     foreign: &[(LicenseId, LicenseId)],
     converted: &[(LicenseId, LicenseId)],
@@ -139,7 +140,7 @@ fn is_converted(license: &LicenseView) -> bool {
     last == Some(LicenseOperation::ConvertedToCode)
 }
 
-/// The license that this code has extended, and the code that the license was converted to afterwards.
+/// Returns the license that this code extended, and the code to which that license was later converted.
 fn converted_top_up(fold: &Projector, code: &CodeDigest) -> Option<(LicenseId, LicenseId)> {
     let CodeUse::Extended(license) = fold.code_use(code)? else { return None };
     let moves = fold.license(&license)?.moves;
@@ -149,7 +150,7 @@ fn converted_top_up(fold: &Projector, code: &CodeDigest) -> Option<(LicenseId, L
     conversions.filter_map(|done| done.code).find(is_valid).map(|rest| (license, rest))
 }
 
-/// The license of this code with each top-up on it that was sold under another reference.
+/// Returns a (license, top-up code) pair for each top-up on this code's license that was sold under another reference.
 fn foreign_top_ups(fold: &Projector, code: &CodeDigest, reference: &str) -> Vec<(LicenseId, LicenseId)> {
     let license = license_of(code);
     let moves = fold.license(&license).map(|license| license.moves).unwrap_or_default();

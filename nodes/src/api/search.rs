@@ -21,7 +21,7 @@ use projector::find::{Hit, SearchWords};
 use projector::view::{CodeState, CodeUse, FlagSubject};
 use zeroize::Zeroizing;
 
-/// Items that are looked at in one read of the projector.
+/// The number of items examined per read of the projector.
 const LOOKED_AT_ONCE: u32 = 4_000;
 /// The maximum number of results per response, for exact and for partial matches each.
 const FOUND_MAX: usize = 50;
@@ -260,7 +260,7 @@ fn of_case(fold: &Projector, words: &str) -> Option<SearchResult> {
     Some(SearchResult { device, source, case: Some(case.case), ..plain_find(FoundBy::Case) })
 }
 
-/// Cases, licenses and sources by their ids.
+/// Finds cases, licenses and sources by their exact ids.
 fn named_whole(fold: &Projector, words: &str) -> Vec<SearchResult> {
     let license = words.parse::<LicenseId>().ok();
     let license = license.map(|license| CodeDigest::from_bytes(*license.as_bytes()));

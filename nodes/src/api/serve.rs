@@ -26,7 +26,7 @@ use tower::Layer;
 
 /// A client that does not finish its handshake or its request headers in this time is disconnected.
 pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(10);
-/// Streams of one HTTP/2 connection.
+/// The maximum number of concurrent streams per HTTP/2 connection.
 const STREAMS_MAX: u32 = 32;
 
 /// A server's TLS files, which are reloaded when they change.

@@ -141,7 +141,7 @@ impl std::fmt::Debug for Base64 {
 }
 
 impl Drop for Base64 {
-    /// Some of these are keys.
+    /// Zeroizes the bytes, since some values are keys.
     fn drop(&mut self) {
         zeroize::Zeroize::zeroize(&mut self.0);
     }
@@ -339,20 +339,20 @@ pub struct Done {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateLot {
-    /// `LotDeclaration::encode`.
+    /// The lot declaration, as encoded by `LotDeclaration::encode`.
     pub declaration: Base64,
-    /// `LotSecret::tamper_key`, 32 bytes; the lot secret itself never leaves the factory.
+    /// The lot's 32-byte tamper key (`LotSecret::tamper_key`). The lot secret itself never leaves the factory.
     pub tamper_key: Base64,
-    /// The factory's public key that signed it (see [`ImportManifest::factory_key`]).
+    /// The factory public key that signed the declaration (see [`ImportManifest::factory_key`]).
     pub factory_key: Base64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CertifyStation {
-    /// `StationCertificate::encode`.
+    /// The station certificate, as encoded by `StationCertificate::encode`.
     pub certificate: Base64,
-    /// The factory's public key that signed it (see [`ImportManifest::factory_key`]).
+    /// The factory public key that signed the certificate (see [`ImportManifest::factory_key`]).
     pub factory_key: Base64,
 }
 

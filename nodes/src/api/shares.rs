@@ -30,7 +30,7 @@ pub(super) struct SharePlace {
 /// Why no slot is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NoPlace {
-    /// All are taken.
+    /// All slots are in use.
     All,
     /// Slots are free, but the caller has reached its limit of this many.
     Share(usize),

@@ -19,7 +19,7 @@ use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use projector::{Decline, names};
 use std::collections::BTreeSet;
 
-/// Devices that are looked at in one read of the projector.
+/// The number of devices examined per read of the projector.
 const SLOTS_AT_ONCE: u32 = 16_384;
 /// A page of groups ends once it lists this many devices.
 const GROUPED_DEVICES_TARGET: usize = 10_000;

@@ -49,7 +49,7 @@ pub(super) async fn mark_stolen(
     Ok(Json(answer))
 }
 
-/// The license of `from`. If the request is repeated, `to` has it already.
+/// Returns the license of `from`. On a repeated request, `to` already has that license.
 fn license_to_move(fold: &Projector, from: DeviceId, to: DeviceId) -> Result<LicenseId, Refused> {
     let license_of = |device: DeviceId| {
         let view = fold.slot_of(&device).and_then(|slot| fold.device(slot));

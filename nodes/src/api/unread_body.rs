@@ -57,7 +57,7 @@ fn closing(mut response: Response) -> Response {
     response
 }
 
-/// True if all of it arrived.
+/// Returns true if the whole body arrived.
 async fn read_away(rest: &mut Body, bytes_max: usize) -> bool {
     let mut bytes = 0;
     while bytes <= bytes_max {

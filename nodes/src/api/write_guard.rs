@@ -41,11 +41,12 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
     let list = list(state);
     let mut what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
     let only_gives = what.is_empty();
-    // Without a list id, parts are grouped by their description, which a renewal among cancellations must not change.
+    // Without a list id, parts are grouped by their description, so a renewal among cancellations must not change the
+    // description.
     if (only_gives || list.is_some()) && state.read(|fold| fold.has_level(features::BULK_LISTS)) {
         what.extend(events.iter().filter_map(gift_in_words).map(ToOwned::to_owned));
     }
-    // A part of a list that removes no service may still have to await approval with the other parts.
+    // A part of a list may have to await approval together with the other parts, even if it removes no service itself.
     let first = events.iter().find(|event| in_words(event, now).is_some() || gift_in_words(event).is_some());
     let Some(first) = first.or(events.first()).filter(|_| !what.is_empty() || list.is_some()) else {
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);

@@ -87,7 +87,7 @@ pub(super) async fn read(
     let write = Arc::new(WriteRequest { is_dry_run, confirmed, list, noted });
     request.extensions_mut().insert(write.clone());
     let response = next.run(request).await;
-    // A handler may find by itself that there is nothing to write.
+    // The handler may have determined on its own that there is nothing to write.
     let had_no_write = is_dry_run && response.status().is_success();
     let impact = write.noted.lock().impact.take().or_else(|| had_no_write.then(Impact::none));
     Ok(impact.map_or(response, |impact| (StatusCode::ACCEPTED, Json(impact)).into_response()))

@@ -31,9 +31,10 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 const SERVER_VERSION_MIN: (u64, u64, u64) = (2, 12, 7);
 const SERVER_VERSION_MIN_TEXT: &str = "2.12.7";
 
-/// Messages of one subscription that may wait in memory, each little more than 2 KiB; the client drops further ones.
+/// The maximum number of buffered messages per subscription, each at most slightly over 2 KiB. The client drops further
+/// ones.
 const SUBSCRIPTION_MESSAGES_MAX: usize = 16_384;
-/// Commands that may wait for the connection; beyond that a publisher waits.
+/// The maximum number of commands queued for the connection. Beyond that, a publisher waits.
 const COMMANDS_MAX: usize = 16_384;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// After two pings without an answer the connection counts as broken. Otherwise a link that was cut silently would
@@ -62,7 +63,7 @@ pub struct NatsBus {
     health: watch::Receiver<BusHealth>,
     watcher: AbortHandle,
     relay: Relay,
-    /// Since the last probe.
+    /// Whether the server has dropped a reply since the last probe.
     dropped_answer: Arc<AtomicBool>,
 }
 
@@ -74,7 +75,7 @@ impl NatsBus {
         NatsBus::connect_to(options, Writers::Terminals).boxed()
     }
 
-    /// A connection for messages of the servers themselves, not of terminals.
+    /// Opens a connection for messages that the servers themselves send, as opposed to terminals.
     pub(crate) async fn connect_to_servers(options: &NatsOptions) -> Result<NatsBus, BusError> {
         NatsBus::connect_to(options, Writers::Servers).await
     }
@@ -239,8 +240,7 @@ fn client_options(
         let (events, slow) = (events.clone(), slow.clone());
         async move {
             match event {
-                // There is one such event for each dropped message. They must not push out the events of the
-                // connection's state.
+                // There is one such event for each dropped message. They must not displace the connection state events.
                 Event::SlowConsumer(_) => {
                     if let Some(more) = slow.may_speak() {
                         tracing::warn!(

@@ -19,7 +19,7 @@ use events::limits::MESSAGE_BYTES_MAX;
 use std::io;
 use std::sync::Arc;
 
-/// A line of the server itself, its list of servers included, is far shorter.
+/// The line length limit. The server's own lines, including its server list, are far shorter.
 const LINE_BYTES_MAX: usize = 256 * 1024;
 /// Longer header blocks are skipped.
 const HEADERS_BYTES_MAX: usize = 4 * 1024;
@@ -81,7 +81,7 @@ enum Expectation {
     Headers(Delivery),
     /// The payload of a delivery: bytes to keep, then bytes to drop, then the line end.
     Payload { keep: usize, leave_out: usize },
-    /// Header bytes that are not looked at, before the payload.
+    /// Header bytes to skip before the payload.
     Skip(usize, Delivery),
 }
 
@@ -228,7 +228,7 @@ impl Delivery {
         Ok(Delivery { texts, headers, payload })
     }
 
-    /// Writes its line, and the headers that are kept; the payload follows.
+    /// Writes the delivery's control line and the headers that are kept. The payload follows.
     fn begin(self, writers: Writers, headers: Option<Vec<u8>>, to: &mut BytesMut) -> Expectation {
         let keep = self.payload.min(writers.payload_bytes_max());
         to.extend_from_slice(if headers.is_some() { b"HMSG " } else { b"MSG " });
@@ -385,7 +385,7 @@ mod tests {
             ),
             cuts in proptest::collection::vec(1usize..50, 1..20),
         ) {
-            // The server never lets these into a subject.
+            // The server never allows these bytes in a subject.
             let word = |bytes: &[u8]| -> Vec<u8> {
                 bytes.iter().map(|&b| if b" \t\r\n".contains(&b) { b'x' } else { b }).collect()
             };

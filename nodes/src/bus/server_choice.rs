@@ -22,7 +22,7 @@ pub struct UsedServer {
 }
 
 pub(super) struct ServerChoice {
-    /// The nearest first.
+    /// Servers in other regions, nearest first.
     far: Vec<ServerAddr>,
     refused: Mutex<Vec<(ServerAddr, Instant)>>,
     used: watch::Sender<Option<UsedServer>>,

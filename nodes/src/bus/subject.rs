@@ -44,7 +44,8 @@ impl UpKind {
         self.into_str()
     }
 
-    /// The subjects of this kind, of every region and source: regions fail over to each other's nodes.
+    /// The subject pattern for this kind. It covers every region and source, since regions fail over to each other's
+    /// nodes.
     #[must_use]
     pub fn pattern(self) -> String {
         format!("muster.v1.*.up.*.*.{}", self.as_str())
@@ -174,7 +175,7 @@ impl ReplyInbox {
     }
 }
 
-/// Bytes that may follow the inbox's prefix; legitimate clients use fewer.
+/// The maximum number of bytes after the inbox prefix. Legitimate clients use fewer.
 const INBOX_REST_BYTES_MAX: usize = 64;
 /// Nodes have no permission to publish on longer subjects (`muster source`), so that a terminal cannot make them
 /// publish messages to other nodes.

@@ -22,10 +22,10 @@ pub(super) const NOW: u64 = 1 << 62;
 /// The subject of the empty message that ends a subscription. No terminal may publish on it.
 pub(super) const LEFT: &str = "muster.left";
 
-/// Far above every line that the library writes.
+/// The line length limit, far above any line that the library writes.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
-/// Pings and pongs of one connection, and the subscriptions that wait for one.
+/// Tracks the pings and pongs of one connection, and the subscriptions that are waiting for a pong.
 #[derive(Debug, Default)]
 pub(super) struct PendingUnsubscribes(Mutex<Counts>);
 
@@ -33,7 +33,7 @@ pub(super) struct PendingUnsubscribes(Mutex<Counts>);
 struct Counts {
     pings: u64,
     pongs: u64,
-    /// The number of the ping after which the subscription is over.
+    /// Each ending subscription, with the number of the ping after which it has ended.
     leaving: VecDeque<(u64, String)>,
 }
 
@@ -45,7 +45,8 @@ impl PendingUnsubscribes {
         counts.leaving.extend(leaving.map(|subscription| (number, subscription)));
     }
 
-    /// The server answered a ping. If the relay had sent it, returns the subscription that is over.
+    /// Records a pong from the server. If it answers a ping that the relay sent, returns the subscription that has now
+    /// ended.
     pub fn pong(&self) -> Option<String> {
         let mut counts = self.0.lock();
         counts.pongs += 1;
@@ -57,12 +58,12 @@ impl PendingUnsubscribes {
 /// Parses the stream that the client sends on one connection.
 #[derive(Debug, Default)]
 pub(super) struct ClientStream {
-    /// Bytes of the present payload, its line end included, that are still to come.
+    /// The remaining bytes of the current payload, including its line ending.
     payload: usize,
 }
 
 impl ClientStream {
-    /// Moves what is complete from `from` to `to`.
+    /// Moves complete data from `from` to `to`.
     pub fn pass(
         &mut self,
         from: &mut BytesMut,
@@ -106,7 +107,7 @@ fn left(line: &[u8]) -> Option<String> {
     after.parse().is_ok_and(|after: u64| after >= NOW / 2).then(|| subscription.to_owned())
 }
 
-/// Bytes of the payload that follows a line, with its end.
+/// The length of the payload that follows a line, including its line ending.
 fn payload_after(line: &[u8]) -> io::Result<usize> {
     if !line.starts_with(b"PUB ") && !line.starts_with(b"HPUB ") {
         return Ok(0);

@@ -8,10 +8,10 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 const PREFIX: &str = "whsec_";
-/// Bytes of a secret.
+/// The size limits of a secret, in bytes.
 const SECRET_BYTES_MIN: usize = 24;
 const SECRET_BYTES_MAX: usize = 64;
-/// The new one, the old one, and one that was left over.
+/// Allows for the new secret, the old one, and one leftover.
 const SECRETS_MAX: usize = 3;
 
 /// The secrets that sign deliveries, the newest first.

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// Bursts that may wait for a saturated connection; further senders wait.
+/// The maximum number of bursts queued for a saturated connection. Further senders wait.
 const BURSTS_MAX: usize = 64;
 
 /// Answers that the bus does not accept within this time are dropped, since terminals ask again by then.
@@ -33,7 +33,7 @@ impl Outbox {
         (Outbox(sender), bursts)
     }
 
-    /// Sends a burst, after those that wait. An empty one costs nothing.
+    /// Queues a burst behind the pending ones. An empty burst costs nothing.
     pub async fn send(&self, burst: Vec<Outgoing>) {
         if !burst.is_empty() {
             // The writer outlives every handle.

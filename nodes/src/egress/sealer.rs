@@ -13,7 +13,7 @@ const SHARED: std::ops::RangeInclusive<usize> = 8..=512;
 pub struct Sealer {
     nonces: Nonces,
     room: BytesMut,
-    /// For how many verdicts the buffer was made.
+    /// The number of verdicts that the current buffer was allocated for.
     shared: usize,
 }
 

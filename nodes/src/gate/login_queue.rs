@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 /// The servers wait two seconds (`timeout` in their configuration), part of which is spent on the round trip.
 const WAITS_MILLIS_MAX: u64 = 1_000;
-/// More than a node answers in that time.
+/// The queue's capacity, which is more than a node can answer within that wait.
 const WAITING_MAX: usize = 8_192;
 
 pub(super) struct LoginQueue<T> {

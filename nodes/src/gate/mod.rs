@@ -116,7 +116,7 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let recent_logins = Arc::<RecentLogins>::default();
     let name = format!("muster node {} ({}), gate", config.node, config.name);
     let options = NatsOptions { config: with_login(&config.nats, &keyring), name };
-    // Watches the connection as long as it lives.
+    // The bus monitors the connection for as long as it exists.
     let link = match NatsBus::connect_to_servers(&options).await {
         Ok(link) => link,
         Err(error) => {

@@ -114,7 +114,7 @@ impl<S: Settle> Batcher<S> {
         queue.applied(applied);
         let before = (!queue.is_empty()).then(|| queue.budget());
         let filled = fill(&mut queue);
-        // One more heartbeat in a batch that waits changes nothing for the dispatcher.
+        // Adding a heartbeat to a batch that is already waiting does not affect the dispatcher.
         let budget = queue.budget();
         let is_same = before == Some(budget) && !budget.is_zero() && queue.waiting().0 < ENOUGH_ROWS;
         let wake = !queue.is_empty() && !is_same;
@@ -357,7 +357,7 @@ mod tests {
                 });
             }
         };
-        // The wait in milliseconds, and the heartbeats of the batch.
+        // Returns the wait in milliseconds, and the number of heartbeats in the batch.
         let next = async |bench: &mut Bench| {
             let began = Instant::now();
             let (batch, answer) = bench.proposals.recv().await.unwrap();

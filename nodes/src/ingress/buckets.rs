@@ -116,7 +116,8 @@ impl SlotBuckets {
             self.buckets.resize(at + 1, Bucket::default());
         }
         let bucket = &mut self.buckets[at];
-        // Only a slower rate can have left more debt than this one allows. The device has been granted a shorter interval since.
+        // More debt than this rate allows can only come from a slower rate, so the device has since been granted a
+        // shorter interval.
         if bucket.full_at.saturating_sub(now)
             > rate.every_millis.max(1).saturating_mul(rate.burst.max(1).into())
         {

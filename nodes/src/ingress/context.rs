@@ -188,7 +188,7 @@ impl IngressContext {
     pub fn look_ahead(&self) {
         let (now, due) = (self.now_millis(), self.looks_ahead_at.load(Ordering::Relaxed));
         if due > now {
-            // The planned check begins after this message came.
+            // The scheduled check starts after this message arrived.
             return;
         }
         let next = if due == 0 { 0 } else { due + LOOKS_APART_MILLIS };

@@ -25,13 +25,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-/// Proposals that one node has in flight at most. Each lane counts as a boot of the node in the projector's memory.
+/// The maximum number of proposals that one node has in flight. The projector tracks each lane as a separate boot of
+/// the node.
 pub const LANES: usize = 4;
-/// Batches that are in flight or being answered.
+/// The maximum number of batches that are in flight or being answered.
 const UNDER_WAY_MAX: usize = 2 * LANES;
 /// A batch with at least this many heartbeats is proposed even while others are in flight.
 pub(super) const ENOUGH_ROWS: usize = 1024;
-/// The same for events, which are larger and cost more each.
+/// The equivalent threshold for events, which are larger and more expensive than heartbeats.
 pub(super) const ENOUGH_EVENTS: usize = 64;
 /// The minimum time between a small batch and the previous one, while that one is in flight.
 pub(super) const APART_IN_FLIGHT: Duration = Duration::from_millis(20);
@@ -44,7 +45,7 @@ pub(super) const APART: Duration = Duration::from_millis(5);
 /// The longest that a routine heartbeat waits for others: a tenth of the time after which agents repeat it by default.
 const BUDGET_MAX: Duration = Duration::from_millis(500);
 
-/// Proposes one batch after the other.
+/// A slot that proposes one batch at a time.
 pub(super) struct Lane {
     boot: u64,
     counter: u64,
@@ -88,7 +89,7 @@ pub(super) struct Dispatcher<S: Settle> {
     under_way: JoinSet<()>,
     /// When the last batch was proposed.
     proposed_at: Option<Instant>,
-    /// How long the proposal took that ended last.
+    /// The duration of the most recently completed proposal.
     lasted: Duration,
 }
 

@@ -18,8 +18,8 @@ pub(super) enum AnswerBasis {
     Refused(Option<CodeDigest>, BootId, Result<(), RejectionReason>),
 }
 
-/// The body of a granted answer. With the device's key it brings a license token, whose signature is P-384 work; a
-/// lease number without its token would make the device believe that it has the token.
+/// Builds the body of a grant. Given the device's key, it includes a license token, whose signature is a P-384
+/// operation. A lease number without its token would make the device believe that it has the token.
 pub(super) fn grant_body(
     context: &IngressContext,
     stamp: Timestamp,

@@ -19,7 +19,7 @@ use events::vocabulary::{Event, HardwareKeyProven, HardwareKeyRefused};
 use projector::{Projector, features};
 use std::sync::Arc;
 
-/// Refusals of one device that this node proposes while the log does not have one yet.
+/// The rate at which this node proposes key refusal events for one device, while the log does not contain one yet.
 const LOGGED_RATE: Rate = Rate { burst: 3, every_millis: 60_000 };
 const DEVICES_MAX: usize = 65_536;
 
@@ -79,7 +79,8 @@ impl KeyCheck {
         if is_news && self.logged.take(device, now) {
             context.propose_for_nobody(&HardwareKeyRefused { device, cause }.into(), None);
         }
-        // An agent before 0.2.0 cannot read a key refusal. It repeats an unavailable request, and changes nothing else.
+        // Agents before 0.2.0 cannot parse a key refusal. On an `Unavailable` rejection, they retry and change nothing
+        // else.
         let answer = match offered.extensions() & READS_SERVICE_NOTICES {
             0 => crate::egress::refusal::refusal(RejectionReason::Unavailable),
             _ => encode_key_refusal(&pre_shared, &whole, cause).into(),

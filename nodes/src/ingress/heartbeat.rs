@@ -57,7 +57,7 @@ pub(super) struct Heartbeats {
 #[derive(Default)]
 struct HeartbeatBudget {
     heartbeats: SlotBuckets,
-    /// Bodies from spools.
+    /// Limits the heartbeat bodies that come from terminals' spools.
     spooled: SlotBuckets,
 }
 
@@ -203,8 +203,9 @@ impl Heartbeats {
         };
         let reason = match patience {
             Patience::Waits => {
-                // Its epoch may have been lost by a restore from a backup. Anybody can claim that, so it is
-                // considered only if this cluster was restored, and cannot make the log of others grow.
+                // The heartbeat's epoch may have been lost in a restore from a backup. Anyone can claim that, so the
+                // claim is considered only if this cluster was restored. It cannot make the log of any other cluster
+                // grow.
                 if self.context.projector.read(|fold| fold.generation()) > 1 {
                     self.context.look_ahead();
                 }
@@ -342,8 +343,8 @@ impl Heartbeats {
         admitted.answers.extend(self.context.refuse_device(refused, device));
     }
 
-    /// Rejects a replay of a heartbeat that was already answered. A few through the device's own source are normal, and
-    /// are not charged: they were delayed while the device retried on another node.
+    /// Rejects a replay of a heartbeat that was already answered. A few replays through the device's own source are
+    /// normal, and are not charged: they were delayed while the device retried on another node.
     fn refuse_replay(
         &mut self,
         heartbeat: VerifiedHeartbeat,
@@ -359,7 +360,8 @@ impl Heartbeats {
         admitted.answers.extend(answer);
     }
 
-    /// Like [`Heartbeats::refuse_replay`], but as long as the source has answers left, the sender is told to resume.
+    /// Like [`Heartbeats::refuse_replay`], but tells the sender to resume as long as the source is within its reply
+    /// rate limit.
     fn answer_outdated(
         &mut self,
         heartbeat: VerifiedHeartbeat,

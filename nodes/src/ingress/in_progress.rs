@@ -9,28 +9,28 @@ use std::fmt;
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// Repetitions that may wait with the first one: retries of one terminal. Further ones get no answer and are sent
-/// again.
+/// The maximum number of duplicates (retries by one terminal) that wait with the first request. Further ones get no
+/// reply, and the terminal sends them again.
 const COMPANIONS_MAX: usize = 4;
 
 type Companions<K, T> = Arc<Mutex<HashMap<K, Vec<T>>>>;
 
-/// Requests in progress, and the repetitions that wait for them.
+/// Requests in progress, and the duplicates that are waiting for them.
 pub(super) struct RequestsInProgress<K: Eq + Hash, T>(Companions<K, T>);
 
-/// The first of equal requests. If it is dropped, its repetitions get no answer.
+/// The first of a set of identical requests. If it is dropped, its duplicates get no reply.
 pub struct FirstRequest<K: Eq + Hash, T> {
     waiting: Companions<K, T>,
     key: K,
 }
 
-/// How a request joined.
+/// The result of registering a request.
 pub(super) enum JoinResult<K: Eq + Hash, T> {
     /// It is the first, so the caller does the work.
     First(FirstRequest<K, T>, T),
-    /// It will be answered with the first.
+    /// The request is a duplicate, and will be answered together with the first one.
     Companion,
-    /// Too many repetitions wait already.
+    /// Too many duplicates are already waiting.
     Full(T),
 }
 
@@ -59,7 +59,7 @@ impl<K: Eq + Hash + Clone, T> RequestsInProgress<K, T> {
 }
 
 impl<K: Eq + Hash, T> FirstRequest<K, T> {
-    /// Ends the work and returns the repetitions.
+    /// Marks the work as finished, and returns the waiting duplicates.
     pub fn companions(self) -> Vec<T> {
         self.waiting.lock().remove(&self.key).unwrap_or_default()
     }

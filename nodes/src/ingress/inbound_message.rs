@@ -36,7 +36,7 @@ pub struct InboundMessage {
 #[derive(Debug)]
 pub struct SignedMessage {
     pub bytes: Bytes,
-    /// The CPU time for its signature was spent.
+    /// Whether the CPU time to verify its signature has already been spent.
     pub was_checked: bool,
     /// The key, once its signature is verified.
     pub proven: Option<HardwareKey>,
@@ -81,7 +81,7 @@ impl InboundMessage {
             });
         };
         let terminal = subject.terminal().filter(|_| gate);
-        // Only refusals need it, so that a good message costs no allocation.
+        // Only rejections need the source id, so a valid message costs no allocation.
         let refuse = |reason, inbox| {
             let source = match &terminal {
                 Some(_) => terminal_of(message.subject.as_str()),

@@ -7,9 +7,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
-/// Heartbeats taken at once: enough to share a lock, few enough to answer soon.
+/// The maximum number of heartbeats taken at once: enough to amortize locking, and few enough to reply quickly.
 const HEARTBEATS_MAX: usize = 512;
-/// Messages of another kind taken at once.
+/// The maximum number of messages of any other kind taken at once.
 const OTHERS_MAX: usize = 64;
 
 pub(super) struct Membership {
@@ -20,7 +20,7 @@ pub(super) struct Membership {
 struct QueueMembership {
     kind: UpKind,
     subscription: Box<dyn Subscription>,
-    /// It left the group; what was delivered before still comes.
+    /// The subscription has left the queue group, but messages that were already delivered still arrive.
     left: bool,
 }
 
@@ -29,7 +29,7 @@ impl Membership {
         Membership { bus, places: Vec::new() }
     }
 
-    /// Whether this node is in the group with every kind.
+    /// Whether this node is in the queue group for every kind of message.
     pub fn is_member(&self) -> bool {
         UpKind::ALL.iter().all(|kind| self.places.iter().any(|place| place.kind == *kind && !place.left))
     }

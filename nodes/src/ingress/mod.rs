@@ -143,7 +143,7 @@ pub struct IngressLimits {
     pub parked_per_source: usize,
     /// Threads on which P-384 runs.
     pub activations_parallel: usize,
-    /// Activations that may wait for them; further ones are refused as `UNAVAILABLE`.
+    /// The maximum number of activations waiting for a P-384 thread. Further ones are rejected as `UNAVAILABLE`.
     pub activations_waiting: usize,
     /// Sessions whose keys are kept ready, about 1.4 kB each; up to twice as many are in memory.
     pub sessions_kept: usize,
@@ -168,7 +168,7 @@ impl From<&Limits> for IngressLimits {
             activations_parallel,
             danger_explain_refusals,
             logins_per_second,
-            // The node reads these for the leader and the disk.
+            // Ingress does not use these. The node reads them for the leader's duties and the disk.
             heartbeat_ms: _,
             checkpoint_ms: _,
             adopt_shipped: _,
@@ -214,7 +214,7 @@ enum Patience {
     Waits,
     /// This node has applied everything that was committed when the message arrived, so it can evaluate it.
     CaughtUp,
-    /// It waited long enough.
+    /// The message has reached its wait limit.
     Over,
 }
 
@@ -261,7 +261,7 @@ impl Ingress {
         self.context.read_counters()
     }
 
-    /// Whether it is in the queue group with every kind of message.
+    /// Whether this node is in the queue group for every kind of message.
     #[must_use]
     pub fn joined(&self) -> watch::Receiver<bool> {
         self.joined.clone()
@@ -286,7 +286,8 @@ impl Ingress {
         for task in [intake, window, spread] {
             ended(task).await;
         }
-        // Activations on the P-384 threads still go into a batch; grants come back to those threads.
+        // Activations that are running on the P-384 threads are still added to a batch, and their grants then return to
+        // those threads.
         idle(&context).await;
         context.batcher.close();
         ended(batcher).await;

@@ -37,9 +37,9 @@ pub struct ParkingLot {
 /// The messages that stop waiting.
 #[derive(Debug, Default)]
 pub struct ParkingExit {
-    /// What they waited for has happened.
+    /// Messages whose wait condition is now met.
     pub ready: Vec<InboundMessage>,
-    /// They waited long enough.
+    /// Messages that reached the wait limit.
     pub expired: Vec<InboundMessage>,
 }
 
@@ -49,7 +49,7 @@ impl ParkingLot {
         ParkingLot { per_source_max, parked: Vec::new(), per_source: HashMap::new() }
     }
 
-    /// Lets a message wait; gives it back if its source has too many waiting already.
+    /// Parks a message. Returns it if its source already has too many parked messages.
     #[must_use]
     pub fn park(&mut self, received: InboundMessage, until: WaitCondition) -> Option<InboundMessage> {
         let waiting = self.per_source.get(received.source()).copied().unwrap_or(0);
@@ -61,7 +61,7 @@ impl ParkingLot {
         None
     }
 
-    /// Milliseconds until the next one waited long enough, if anybody waits.
+    /// Milliseconds until the next parked message expires, or `None` if none is parked.
     #[must_use]
     pub fn due_in_millis(&self, now: u64) -> Option<u64> {
         // The list is not quite sorted, since a message that was parked twice keeps its time of arrival.
@@ -74,7 +74,7 @@ impl ParkingLot {
     pub fn leave(&mut self, applied: LogIndex, has_caught_up: impl Fn(u64) -> bool, now: u64) -> ParkingExit {
         let mut leaving = ParkingExit::default();
         for ParkedMessage { received, until } in std::mem::take(&mut self.parked) {
-            // If this node caught up, a sender that names a later entry is wrong.
+            // If this node has caught up, a sender that claims to have seen a later entry is wrong.
             let is_applied = matches!(until, WaitCondition::Applied(index) if applied >= index);
             if is_applied || has_caught_up(received.arrived_millis) {
                 leaving.ready.push(received);

@@ -21,15 +21,16 @@ use std::time::Duration;
 const EVENT_OVERHEAD_BYTES: usize = 16;
 /// Bytes of a batch that events may take; the rest is for rows and the batch's own structure.
 const EVENTS_BYTES_MAX: usize = BATCH_BYTES_MAX - BATCH_HEARTBEATS_MAX * 24;
-/// Repetitions that may wait for an equal message, in one batch.
+/// The maximum number of duplicates per batch that wait for an identical message.
 const JOINED_MAX: usize = 1024;
-/// The same for one message. A terminal repeats it only a few times while a batch is committed.
+/// The maximum number of waiting duplicates per message. A terminal retries only a few times while a batch is being
+/// committed.
 const JOINED_PER_ROW_MAX: u8 = 4;
 
 /// Identifies an authentic message by its authentication tag, which only its sender can produce.
 pub type MessageTag = [u8; 16];
 
-/// How much may wait.
+/// The queue's capacity limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
     pub rows_max: usize,
@@ -56,15 +57,15 @@ pub enum Favour {
 #[derive(Debug, PartialEq, Eq)]
 pub enum RowPlace<R> {
     Placed,
-    /// The same bytes are in progress; this message will get their answer.
+    /// An identical message is in progress, and this one will get the same reply.
     Joined,
-    /// The same bytes are committed, but not applied here yet.
+    /// An identical message is committed, but this node has not applied it yet.
     Settling(LogIndex, R),
-    /// The same sequence with other content is in progress.
+    /// A message with the same sequence number but different content is in progress.
     Contradicts(R),
-    /// The same bytes are in progress, and they are repeated too often.
+    /// An identical message is in progress, and has been repeated too often.
     TooOften(R),
-    /// It is new, but its device has no token left.
+    /// The message is new, but its device has exceeded its rate limit.
     TooFast(R),
     Full(R),
 }
@@ -72,9 +73,10 @@ pub enum RowPlace<R> {
 /// Charges the rate limits for a queue slot. It is called only if there is space, so that a rejected message costs
 /// nothing.
 pub struct RateCharge<N, A> {
-    /// Takes a token of the device, for what is new.
+    /// Takes a token from the device's bucket, for a new message.
     pub new: N,
-    /// Takes a token of the repeating source, so that repetitions do not use up the device's rate.
+    /// For a duplicate, takes a token from the sending source's bucket, so that duplicates do not use up the device's
+    /// rate limit.
     pub again: A,
 }
 
@@ -122,7 +124,7 @@ struct RowInProgress {
     epoch_low: u16,
     batch: u64,
     row: u32,
-    /// How many repetitions joined it.
+    /// The number of duplicates that joined this row.
     joined: u8,
     /// Zero until its batch is settled.
     index: LogIndex,
@@ -246,7 +248,7 @@ impl<R, E> Queue<R, E> {
         }
     }
 
-    /// [`Queue::event`] of one that is encoded already.
+    /// Like [`Queue::event`], for an event that is already encoded.
     pub fn encoded(
         &mut self,
         event: EncodedEvent,
@@ -268,7 +270,7 @@ impl<R, E> Queue<R, E> {
         Ok(())
     }
 
-    /// Takes the batch that filled and begins the next.
+    /// Takes the current batch, and starts the next one.
     pub fn take(&mut self, id: BatchId) -> TakenBatch<R, E> {
         let filled = std::mem::replace(&mut self.filling, OpenBatch::new());
         let columns = &filled.batch.heartbeats;

@@ -16,7 +16,7 @@ use events::vocabulary::RejectionSummary;
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
 use std::collections::BTreeMap;
 
-/// How many distinct (source, reason) are counted in one window; the largest are in the summary.
+/// The maximum number of distinct (source, reason) pairs counted per window. The summary contains the largest.
 const PLACES_MAX: usize = 4 * REJECTION_ENTRIES_MAX;
 /// The same limit for rejections attributed to a device, whose own tag or signature was verified. They have separate
 /// counters, so that garbage, which costs an attacker nothing, cannot hide a device that guesses codes.
@@ -38,7 +38,7 @@ struct Charge {
 pub struct RejectionCounts {
     opened: Timestamp,
     counts: BTreeMap<Charge, u32>,
-    /// How many of them name a device.
+    /// The number of counters that name a device.
     proven: usize,
     overflow: u64,
 }

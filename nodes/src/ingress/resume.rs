@@ -40,9 +40,9 @@ use projector::outcome::{Grant, Outcome};
 use projector::{Projector, features};
 use std::sync::Arc;
 
-/// Authentic resumes of one device: after reboots and lost answers.
+/// The rate limit for authentic resumes of one device, which follow reboots and lost replies.
 const RATE: Rate = Rate { burst: 12, every_millis: 30_000 };
-/// Repetitions of a resume, which anybody can send while its ticket is valid.
+/// The rate limit for duplicates of a resume, which anyone can send while its ticket is valid.
 const REPEATED_RATE: Rate = Rate { burst: 8, every_millis: 5_000 };
 const DEVICES_MAX: usize = 262_144;
 
@@ -71,7 +71,7 @@ enum Failure {
     NoKey,
 }
 
-/// The first of equal resumes: device, epoch, the client's nonce.
+/// The first of a set of identical resumes, keyed by device, epoch and client nonce.
 type FirstResume = FirstRequest<(Slot, Epoch, [u8; 16]), ResumeWaiter>;
 
 /// A verified resume that waits to be committed.
@@ -290,7 +290,7 @@ impl ResumeWaiter {
         &self.received
     }
 
-    /// What was granted for the same message before, and the log's time.
+    /// The earlier grant for the same message, and the log time.
     fn kept(&self, context: &IngressContext) -> Option<(Timestamp, Box<Grant>)> {
         let head = &self.verified.head;
         context.projector.read(|fold| {
@@ -309,7 +309,7 @@ impl ResumeWaiter {
             return self.unavailable(context);
         };
         let event = Event::from(self.event(context, epoch));
-        // The first proposal of a message that lost a race is still in the queue's memory.
+        // If the message lost a race, the queue still remembers its first proposal.
         let tag = (self.attempts == 0).then(|| self.received.tag());
         if self.attempts == 0 {
             context.tell_connection(self.slot, self.verified.head.device, &self.received);
@@ -425,7 +425,7 @@ fn answer(
     stamp: Timestamp,
     grant: Box<Grant>,
 ) -> Vec<Outgoing> {
-    // All of them wait with the same message.
+    // All waiters sent the same message.
     let spread = waiters
         .first()
         .and_then(|first| context.spread_for(first.verified.head.offered, &first.received.source_id()));

@@ -162,7 +162,7 @@ impl<'a> AnswerPass<'a> {
 
     fn heartbeat(&mut self, mut heartbeat: VerifiedHeartbeat, outcome: &HeartbeatOutcome) {
         if outcome.status == HeartbeatStatus::Again {
-            // Together with its repetitions, it is proposed once.
+            // The heartbeat is proposed once, on behalf of itself and its duplicates.
             return self.again.push(heartbeat);
         }
         for companion in std::mem::take(&mut heartbeat.companions) {
@@ -216,7 +216,8 @@ impl<'a> AnswerPass<'a> {
             let key = (heartbeat.session.slot, heartbeat.heard.epoch, heartbeat.heard.sequence);
             match self.context.heartbeats_under_way.join(key, ()) {
                 JoinResult::First(first, ()) => heartbeat.under_way = Some(first),
-                // Another content of the same sequence is in progress, so the sender must ask again.
+                // A heartbeat with the same sequence number but different content is in progress, so the sender must
+                // retry.
                 JoinResult::Companion | JoinResult::Full(()) => continue,
             }
             let (event, tag) = (heartbeat.event(), heartbeat.received.tag());

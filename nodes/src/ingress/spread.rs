@@ -25,7 +25,7 @@ pub(super) async fn run(
     loop {
         let frozen = context.projector.read(Projector::freeze);
         let Ok(regions) = spawn_blocking(move || frozen.terminals_by_region()).await else { return };
-        // After an outage all of them are silent.
+        // Count silent terminals too, since all terminals are silent after an outage.
         let sizes =
             regions.into_iter().map(|(region, terminals)| (region, terminals.heard + terminals.silent));
         let sizes: Vec<_> = sizes.collect();

@@ -23,7 +23,7 @@ pub(super) const ACKNOWLEDGEMENT: &[u8] = &[PROTOCOL_VERSION, MessageKind::Tampe
 /// The rate limit per source. An attacker with a lot's firmware can invent records, so this is the only bound on what
 /// they can log. A rejected terminal reports again at its next boot.
 const SOURCE_RATE: Rate = Rate { burst: 16, every_millis: 60_000 };
-/// Reports of one record, which hardly change, so a few a day are enough.
+/// The rate limit per record. Reports about one record hardly change, so a few per day are enough.
 const RECORD_RATE: Rate = Rate { burst: 4, every_millis: 3_600_000 };
 const SOURCES_MAX: usize = 4_096;
 const RECORDS_MAX: usize = 16_384;

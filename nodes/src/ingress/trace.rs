@@ -41,7 +41,7 @@ impl Trace {
         self.proposal = Some(tracing::info_span!(parent: &self.message, "proposal"));
     }
 
-    /// The span of the wait, for the batch to join.
+    /// The span that covers the wait for the log, which the batch joins.
     #[must_use]
     pub fn proposal(&self) -> Option<&Span> {
         self.proposal.as_ref()

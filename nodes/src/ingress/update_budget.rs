@@ -21,7 +21,7 @@ use std::hash::{BuildHasher as _, RandomState};
 /// Requests of one device through one source. A rollout needs a few: which offer, whether it is still valid, and once
 /// more after a restart.
 const PAIR_RATE: Rate = Rate { burst: 16, every_millis: 5_000 };
-/// About 24 bytes each, while they are not full.
+/// The maximum number of (device, source) buckets. Each takes about 24 bytes while it is not full.
 const PAIRS_MAX: usize = 262_144;
 /// Requests of one source for known devices: three for each terminal of a large gateway at once, then a thousand a
 /// second, which cost a node about one hundredth of a core.

@@ -18,7 +18,7 @@ pub struct VerifiedHeartbeat {
     pub session: Arc<Session>,
     pub heard: HeardHeader,
     pub body: HeartbeatBody,
-    /// What it brings from the terminal's spool.
+    /// The heartbeat bodies that it carries from the terminal's spool.
     pub spooled: Vec<SpooledBody>,
     pub received: InboundMessage,
     /// Held while this is being committed as an event.
@@ -87,7 +87,7 @@ impl VerifiedHeartbeat {
         }
     }
 
-    /// From here on it waits for the log.
+    /// Marks the start of the heartbeat's wait for the log.
     pub fn wait_for_the_log(&mut self) {
         if let Some(trace) = &mut self.received.trace {
             trace.propose();

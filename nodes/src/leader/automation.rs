@@ -22,7 +22,7 @@ pub enum Automation {
     CheckpointForged { index: LogIndex, why: CheckpointError },
 }
 
-/// The switch; on until a difference is seen.
+/// The automation switch, which stays on until a difference is detected.
 #[derive(Clone, Default)]
 pub struct AutomationSwitch(watch::Sender<Automation>);
 
@@ -60,7 +60,7 @@ impl AutomationSwitch {
         }
     }
 
-    /// Keeps the first reason.
+    /// Stops automation. If it is already stopped, the first reason is kept.
     fn stop(&self, why: Automation) {
         self.0.send_if_modified(|now| {
             let first = *now == Automation::Running;

@@ -72,7 +72,7 @@ impl CheckpointSigner {
         match (outcomes.events.first(), signed) {
             (Some(Outcome::Declined(decline)), _) => Err(SignCheckpointError::Declined(*decline)),
             (_, None) => Err(SignCheckpointError::TreeUnknown),
-            // Another node may have signed a larger one a moment ago; this one is in the log nevertheless.
+            // Another node may have just signed a larger checkpoint, but this one is in the log anyway.
             (_, Some(CheckpointSigned { generation, size, root, signature })) => Ok(CheckpointView {
                 index: outcomes.index,
                 at: outcomes.stamp,

@@ -96,7 +96,7 @@ impl Duties {
         self.projector.read(|fold| fold.applied())
     }
 
-    /// The first event of every log.
+    /// Proposes the event that names the cluster, which is the first event of every log.
     async fn name_the_cluster(&self) {
         if self.projector.read(|fold| fold.cluster().is_some()) {
             return;
@@ -130,7 +130,7 @@ impl Duties {
         }
     }
 
-    /// When the next checkpoint is due; not at once, so that a failure is not repeated without a pause.
+    /// When the next checkpoint is due. It is never due immediately, so that a failure is not retried without a pause.
     fn checkpoint_due(&self) -> Option<Instant> {
         let every = self.checkpoint_every?;
         Some(Instant::now() + self.checkpoint_signer.due_within(every).max(every.min(CHECKPOINT_AGAIN_AFTER)))

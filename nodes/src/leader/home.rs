@@ -57,7 +57,7 @@ pub struct LeaderHome {
 }
 
 impl LeaderHome {
-    /// Checks with each round of reports, until these end.
+    /// Runs a check after each round of peer reports, until the reports end.
     pub async fn run(mut self) {
         let mut waits: Option<(NodeId, Instant)> = None;
         while self.reports.changed().await.is_ok() {
@@ -72,7 +72,7 @@ impl LeaderHome {
                 (None, _) => None,
             };
             let Some((node, _)) = waits.filter(|(_, since)| since.elapsed() >= WELL_FOR) else { continue };
-            // If it does not become leader, it has to be healthy for that time again.
+            // If the member does not become leader, it must be healthy for the full period again.
             waits = None;
             if !self.lacks_room(node).await {
                 tracing::info!(node, "transferring leadership to the preferred region");

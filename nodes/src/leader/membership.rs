@@ -45,9 +45,9 @@ struct MembershipState {
     learners: BTreeSet<NodeId>,
     /// The membership is in joint consensus: a leader failed between the two steps of a change.
     is_joint: bool,
-    /// Members that answer, this one among them.
+    /// Members that respond, including this one.
     alive: BTreeSet<NodeId>,
-    /// Members that have the log except for its latest entries, this one among them.
+    /// Members that have all but the latest log entries, including this one.
     caught_up: BTreeSet<NodeId>,
 }
 
@@ -70,7 +70,7 @@ enum NextStep {
 }
 
 impl MembershipKeeper {
-    /// Checks with each round of reports, until these end.
+    /// Runs a check after each round of peer reports, until the reports end.
     pub async fn run(mut self) {
         let waits = RareLog::default();
         while self.reports.changed().await.is_ok() {
@@ -107,7 +107,7 @@ impl MembershipKeeper {
                 transfer::hand_over(&self.raft, reports).await;
                 return;
             }
-            // Adds nothing; it completes a change that was half done.
+            // This adds no voter. It only completes a half-finished membership change.
             Step::Flatten => ChangeMembers::AddVoterIds(BTreeSet::new()),
             Step::Teach(node, place) => {
                 let MemberPlace { name, region, address, .. } = place.clone();
@@ -186,8 +186,8 @@ fn next(decided: &MemberDecisions, now: &MembershipState) -> NextStep {
 }
 
 impl MembershipState {
-    /// Whether a majority of these answers and has the log. A member that is far behind acknowledges nothing new for
-    /// a while, and a change that has begun cannot be undone.
+    /// Whether a majority of `voters` is responding and caught up. A member that is far behind acknowledges no new
+    /// entries for a while, and a change cannot be undone once it has begun.
     fn carry(&self, voters: &BTreeSet<NodeId>) -> bool {
         let able = voters.iter().filter(|node| self.alive.contains(node) && self.caught_up.contains(node));
         !voters.is_empty() && 2 * able.count() > voters.len()

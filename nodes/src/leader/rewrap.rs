@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// The number of devices examined in one step, during which no entries are applied.
 const LOOKED_AT: Slot = 4096;
-/// Devices rewrapped by one event.
+/// The number of devices rewrapped by one event.
 const REWRAPPED_AT_ONCE: usize = 512;
 /// The pause between two steps, so that devices are served first.
 pub const REST: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ pub struct Rewrapper {
     pub proposer: Proposer,
 }
 
-/// The secrets to wrap again, and the slot to continue with; none at the end.
+/// The secrets to rewrap, and the slot to continue from (`None` at the end).
 struct StaleSecrets {
     devices: Vec<(DeviceId, Wrapped)>,
     lots: Vec<(LotId, Wrapped)>,

@@ -20,7 +20,7 @@ pub struct LeaderRoom {
 }
 
 impl LeaderRoom {
-    /// Checks with each round of reports, until these end.
+    /// Runs a check after each round of peer reports, until the reports end.
     pub async fn run(mut self) {
         while self.reports.changed().await.is_ok() {
             let reports = self.reports.borrow_and_update().clone();

@@ -94,7 +94,7 @@ impl BackfillTask {
             tokio::time::sleep(REST).await;
         }
         let gaps = self.gaps.clone();
-        // The file is closed before the gap is, so that readers find it complete.
+        // Close the file before marking the gap as filled, so that readers find the file complete.
         blocking(move || {
             drop(backfill);
             gaps.close(gap)

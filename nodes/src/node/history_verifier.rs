@@ -19,7 +19,7 @@ use projector::view::CheckpointView;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Seconds of pause for each second of reading, so that ingest is not disturbed.
+/// Seconds to pause for each second of reading, so that ingress is not slowed down.
 const REST_RATIO: u32 = 9;
 /// Bytes of history that are read at once.
 const HELD_BYTES: usize = 1024 * 1024;

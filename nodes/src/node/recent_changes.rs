@@ -15,7 +15,7 @@ use events::keyring::Keyring;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
 
-/// Within the data directory.
+/// The folder's name within the data directory.
 const FOLDER: &str = "changes";
 
 pub(super) struct RecentChanges {

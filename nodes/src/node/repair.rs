@@ -158,7 +158,7 @@ impl Repair {
                 }
                 None if rebuild.reaches() => return Ok(blocking(move || rebuild.finish()).await?),
                 None => {
-                    // The refused peer may be right, and earlier entries wrong.
+                    // The rejected peer may be right, in which case the entries fetched earlier are wrong.
                     if refused.is_empty() {
                         self.begun = Some(rebuild);
                     }

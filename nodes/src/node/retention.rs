@@ -91,7 +91,7 @@ impl RetentionTask {
         let identity = self.identity.clone();
         blocking(move || identity.check()).await.map_err(|e| e.to_string())?;
         let mut holdings = Vec::new();
-        // The node's own log goes first, since it moves an earlier history aside on behalf of both logs.
+        // The node's own log is processed first, since it moves an earlier history aside on behalf of both logs.
         for (number, log) in self.logs.iter().enumerate().rev() {
             let (log, waits) = (log.clone(), number == FETCHED && *self.unproven.borrow() > 0);
             holdings.insert(

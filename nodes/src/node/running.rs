@@ -311,7 +311,7 @@ async fn open_core(
         Err(failed) => failed,
     };
     let Some(repair) = Repair::after(failed, &deps).await? else {
-        // An earlier process had finished all but the last step.
+        // An earlier process had finished all but the last step of the repair.
         let core = Core::open(deps).await?;
         let peers = serve_peers(core.receiver());
         return Ok((core, peers));

@@ -161,12 +161,12 @@ impl ScrubTask {
     async fn check_snapshots(&self) -> usize {
         let (mut goes_on, _stop) = at_leisure(REST_RATIO);
         let snapshots = self.snapshots.clone();
-        // Each was logged when it was set aside.
+        // Each damaged snapshot was already logged when it was set aside.
         let checked = blocking(move || snapshots.0.check_all(&mut goes_on)).await;
         checked.inspect_err(|error| tracing::warn!(%error, "the snapshots could not be checked")).unwrap_or(0)
     }
 
-    /// Whether an earlier check, or the open of the log, found damage.
+    /// Whether damage was found by an earlier check, or when the log was opened.
     async fn is_suspected(&self) -> bool {
         let own = self.own.clone();
         matches!(blocking(move || DamageNote::read(&*own.disk, &own.dir)).await, Ok(Some(_)))

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// The pause before each round. Entries that were applied before it are marked as committed in the files after it.
+/// The pause before each round. By the end of the pause, the log files mark all entries applied before it as committed.
 const PAUSE: Duration = Duration::from_secs(2);
 /// A round reads for this long at most, so that a long history does not keep new entries waiting.
 const READ_FOR: Duration = Duration::from_secs(10);

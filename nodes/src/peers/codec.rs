@@ -24,7 +24,7 @@ const MALFORMED: u8 = 1;
 /// The answer to a call.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum PeerResponse {
-    /// Postcard of a reply.
+    /// A postcard-encoded reply.
     Reply(Bytes),
     /// The peer could not decode the call, or could not encode its reply.
     Malformed(String),

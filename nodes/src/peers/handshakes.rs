@@ -40,9 +40,9 @@ impl PendingHandshakes {
     ) -> bool {
         let address = network_of(address);
         let mut limiter = self.0.lock();
-        // The connection that waits longest is replaced.
+        // Evict the connection that has waited longest.
         let pushed_out = limiter.make_room(address, |_| ());
-        // The handshake may be over before it is added here. Then it waits for this lock before it is removed.
+        // The handshake may finish before it is added here. Its removal then waits for this lock.
         limiter.enter(address, |number| handshake(HandshakeSlot { handshakes: self.clone(), number }));
         drop(limiter);
         // Drop it outside the lock, since an aborted handshake needs the lock to release its slot.

@@ -47,7 +47,7 @@ pub enum PeerRequest {
         to: Option<NodeId>,
     },
     Status,
-    /// Asks for the term and the committed index of this member's log, for a member that repairs its log.
+    /// Requests the term and the committed index of this member's log, for a member that is repairing its own log.
     LogStanding,
     /// Requests committed entries starting at this index, for a member that is repairing its log.
     LogRange {
@@ -137,9 +137,9 @@ pub struct LogStanding {
     pub term: u64,
     /// Whether it leads in that term.
     pub leads: bool,
-    /// (term, index) of the last entry that it knows committed.
+    /// The term and index of the last entry that the member knows to be committed.
     pub committed: Option<(u64, LogIndex)>,
-    /// The last entry of its log, or one after it.
+    /// The index of the last entry in its log, or a later index.
     pub last: Option<LogIndex>,
 }
 
@@ -204,8 +204,8 @@ pub struct SnapshotChunk {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum SnapshotReceipt {
-    /// The piece was kept, and the next one starts here. This may be beyond the piece that was answered, since pieces
-    /// from before an interruption are kept.
+    /// The chunk was stored, and the next one must start at this offset. The offset may lie beyond the acknowledged
+    /// chunk, since chunks from before an interruption are kept.
     Kept {
         offset: u64,
     },

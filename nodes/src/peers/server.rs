@@ -126,7 +126,7 @@ async fn accept(
                     continue;
                 }
             },
-            // It changes once: to stop, or because the server was dropped.
+            // The value changes only once: on a stop request, or when the server is dropped.
             _ = stopping.changed() => return,
         };
         let (acceptor, own_gate, proven) = (TlsAcceptor::from(tls.current()), gate.clone(), proven.clone());

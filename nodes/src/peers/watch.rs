@@ -17,7 +17,8 @@ const ASK_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
 const ROUNDS_AT_FIRST: u32 = 50;
 /// The latency to a peer is the minimum of this many round trips.
 const DISTANCE_ROUNDS: usize = 300;
-/// The first round trips include a handshake, and wait for nodes that are busy with their start.
+/// The minimum number of round trips to measure. The first ones include a handshake, and are delayed by nodes that are
+/// busy starting.
 const DISTANCE_ROUNDS_MIN: usize = 60;
 
 /// A new leader sends entries at once, and over a long distance a new connection takes many round trips. So the
@@ -29,11 +30,12 @@ const ROUNDS_PER_USE: u32 = 5;
 pub struct PeerReport {
     /// Whether it answered in the last round.
     pub reachable: bool,
-    /// Why it did not.
+    /// Why the peer did not answer.
     pub why: Option<String>,
     /// Its last status.
     pub status: Option<PeerStatus>,
-    /// How far its clock was ahead of this node's, in milliseconds; only of the last round.
+    /// How far the peer's clock was ahead of this node's, in milliseconds. Set only if it was measured in the last
+    /// round.
     pub ahead_millis: Option<i64>,
     pub round_trip_micros: Option<u64>,
     /// The shortest round trip in about the last five minutes, which measures network latency without the delays of
@@ -105,7 +107,7 @@ async fn ask_for_ever(
     }
 }
 
-/// Entries are sent in order, and have a connection for that.
+/// Keeps the connection for entries open. Entries are sent in order, and use a separate connection for that.
 fn keep_open(peer: PeerAddress, transport: Arc<dyn PeerTransport>) {
     tokio::spawn(async move {
         let _ = transport.call_in_order(&peer, PeerRequest::Status, ASK_EVERY).await;

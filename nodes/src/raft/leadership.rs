@@ -78,7 +78,7 @@ impl LeadershipWatch {
         self.0.borrow().is_here()
     }
 
-    /// Resolves once this node leads and knows all that was committed; false if Raft ended.
+    /// Resolves once this node is the leader and has applied all committed entries. Returns false if Raft has stopped.
     pub async fn leads(&mut self) -> bool {
         self.0.wait_for(|now| matches!(now, Leadership::Here { .. })).await.is_ok()
     }

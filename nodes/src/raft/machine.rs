@@ -33,7 +33,7 @@ use std::sync::Arc;
 pub struct Machine {
     projector: SharedProjector,
     shelf: Arc<SnapshotStore>,
-    /// How far Raft's log is purged. A snapshot below that is useless.
+    /// Returns the index up to which Raft's log is purged. A snapshot below that index is useless.
     floor: Floor,
     refused: RefusedSnapshots,
     grown: LogGrowth,
@@ -43,7 +43,7 @@ pub struct Machine {
     folds_anew: bool,
 }
 
-/// Returns how far Raft's log is purged; 0 for not at all.
+/// Returns the index up to which Raft's log is purged, or 0 if nothing is purged.
 pub type Floor = Arc<dyn Fn() -> LogIndex + Send + Sync>;
 
 /// Bytes of history that are read at once.
@@ -272,7 +272,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let kept = off_the_runtime(move || shelf.newest()).await.map_err(|e| self.refused.end_log(e))?;
         let index = kept.as_ref().map_or(0, |kept| kept.meta.last_log_id.map_or(0, |log_id| log_id.index));
         if index < floor && self.applied_index() >= floor {
-            // The newest one was damaged. With an older one, the member would ask for purged entries.
+            // The newest snapshot was damaged. If the member received an older one, it would ask for purged entries.
             let made = self.get_snapshot_builder().await.make_or_show().await;
             return made.map(Some).map_err(|error| self.refused.end_log(error));
         }
@@ -289,7 +289,7 @@ pub struct Builder {
     shelf: Arc<SnapshotStore>,
     refused: RefusedSnapshots,
     grown: LogGrowth,
-    /// How much of the log it contains.
+    /// The amount of log growth that this snapshot covers.
     mark: u64,
 }
 
@@ -305,7 +305,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             }
             Err(full) if is_full(&full) => {
                 self.refused.skip(&full);
-                // An error would stop Raft, but it ignores a snapshot that is not newer than the last one.
+                // Returning an error would stop Raft. Return an empty snapshot instead: Raft ignores one that is not
+                // newer than the last.
                 let (meta, snapshot) = (SnapshotMeta::default(), SnapshotBytes::Here(Bytes::new()));
                 Ok(SnapshotOf::<TypeConfig, _> { meta, snapshot })
             }
@@ -321,7 +322,8 @@ impl Builder {
         Ok(SnapshotOf::<TypeConfig, _> { meta: snapshot.meta, snapshot: snapshot.data })
     }
 
-    /// Like [`Builder::make`], for a member that waits for it. Without disk space it is sent from memory.
+    /// Like [`Builder::make`], for a member that is waiting for the snapshot. If there is no disk space, the snapshot
+    /// is sent from memory.
     async fn make_or_show(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotBytes>, io::Error> {
         let snapshot = self.encode().await?;
         match self.keep(&snapshot).await {

@@ -90,7 +90,7 @@ fn another_kind<T>() -> Rpc<T> {
     Err(NetworkError::from_string("the peer's reply has an unexpected type").into())
 }
 
-/// How many of `entries` go into one message: as many as stay below the target, at least one.
+/// The number of `entries` that go into one message: as many as fit below the target size, but at least one.
 fn entries_that_fit(entries: &[crate::raft_types::Entry]) -> usize {
     let mut bytes = 0;
     let fit = entries.iter().take_while(|entry| {

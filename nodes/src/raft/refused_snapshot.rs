@@ -45,12 +45,12 @@ impl RefusedSnapshots {
         self.rest.lock().until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// A snapshot was made.
+    /// Records that a snapshot was created.
     pub(super) fn made(&self) {
         *self.rest.lock() = Rest::default();
     }
 
-    /// A snapshot is skipped.
+    /// Records that a snapshot was skipped.
     pub(super) fn skip(&self, why: &Error) {
         let mut rest = self.rest.lock();
         let again_after = rest_after(rest.skipped_in_a_row);

@@ -27,7 +27,7 @@ pub struct LogGrowth(Arc<Counts>);
 #[derive(Debug, Default)]
 struct Counts {
     applied: AtomicU64,
-    /// The part of it that the last snapshot contains.
+    /// The part of `applied` that the last snapshot covers.
     held: AtomicU64,
     size: AtomicU64,
     /// A stored snapshot is damaged, and none was made since.
@@ -35,24 +35,24 @@ struct Counts {
 }
 
 impl LogGrowth {
-    /// An entry of this size was applied.
+    /// Records that an entry of this size was applied.
     pub(super) fn apply(&self, bytes: usize) {
         self.0.applied.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// The growth that a snapshot will contain if it is begun now.
+    /// The amount of log growth that a snapshot would cover if it started now.
     pub(super) fn mark(&self) -> u64 {
         self.0.applied.load(Ordering::Relaxed)
     }
 
-    /// There is a snapshot of `size` bytes that was begun at `mark`.
+    /// Records a stored snapshot of `size` bytes that was started at `mark`.
     pub(super) fn kept(&self, mark: u64, size: u64) {
         self.0.held.fetch_max(mark, Ordering::Relaxed);
         self.0.size.store(size, Ordering::Relaxed);
         self.0.is_one_lost.store(false, Ordering::Relaxed);
     }
 
-    /// A stored snapshot is damaged.
+    /// Records that a stored snapshot is damaged.
     pub fn lost_one(&self) {
         self.0.is_one_lost.store(true, Ordering::Relaxed);
     }

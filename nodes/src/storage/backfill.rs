@@ -137,7 +137,7 @@ impl BackfillPlace {
     fn set_aside(&self, damage: &Corruption) -> Result<(), StorageError> {
         match repair::note_damage(&*self.disk, &self.options, damage) {
             Ok(_) => self.cut(),
-            // No intact file names the log's owner.
+            // No intact file identifies the log's owner.
             Err(StorageError::Corrupt(_)) => repair::set_all_aside(&*self.disk, &self.options),
             Err(other) => Err(other),
         }
@@ -211,7 +211,7 @@ impl Backfill {
     fn wait(&self, change: impl FnOnce(Completion) -> Result<(), StorageError>) -> Result<(), StorageError> {
         let (sender, durable) = mpsc::channel();
         change(Box::new(move |result| {
-            // The receiver is below.
+            // The receiver is waiting below, in this function.
             let _ = sender.send(result);
         }))?;
         durable.recv().map_err(|_| StorageError::Closed)?.map_err(StorageError::from)

@@ -38,7 +38,7 @@ impl DamageNote {
             what: damage.what.to_string(),
         };
         let path = dir.join(DAMAGE_NOTE_FILE);
-        // Only the earliest is kept, since the segments after it are read anyhow.
+        // Only the earliest damage is recorded, since the segments after it are read anyway.
         if DamageNote::read(disk, dir)?.is_none_or(|noted| noted.segment > segment) {
             json_file::persist(disk, &path, &suspect)?;
         }

@@ -27,7 +27,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Creates a file that must not exist yet, readable by the owner only.
     fn create_new(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Renames a file; one that has the new name is replaced.
+    /// Renames a file, replacing any file that already has the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Creates a hard link, which must not exist yet. Not every file system supports this.

@@ -39,7 +39,7 @@ pub(super) fn names_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Stora
     }
 }
 
-/// Writes and syncs a new file, in place of one of that name.
+/// Writes and syncs a new file, replacing any existing file with that name.
 pub(super) fn write_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     remove_if_there(disk, path)?;
     let file = disk.create_new(path).map_err(StorageError::io("creating", path))?;

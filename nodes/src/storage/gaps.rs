@@ -78,13 +78,13 @@ impl GapTracker {
     /// Records a gap; when this returns the record is durable. Blocks on disk I/O.
     pub fn note(&self, gap: Gap) -> Result<(), StorageError> {
         self.change(|gaps| {
-            // An earlier record may be of a gap that never arose, and is part of this one.
+            // An earlier record may describe a gap that never occurred, and that is part of this one.
             gaps.open.retain(|known| known.through < gap.from || gap.through < known.from);
             gaps.open.push(gap);
         })
     }
 
-    /// A gap is filled. Blocks on disk I/O.
+    /// Records that a gap was filled. Blocks on disk I/O.
     pub fn close(&self, filled: Gap) -> Result<(), StorageError> {
         self.change(|gaps| {
             gaps.open.retain(|gap| *gap != filled);

@@ -25,7 +25,7 @@ pub enum History {
 pub struct HistoryEntry {
     pub entry: LogEntry,
     pub file: Arc<Path>,
-    /// Of its frame, in bytes.
+    /// The offset of the entry's frame, in bytes.
     pub offset: u64,
 }
 

@@ -20,10 +20,10 @@ use sha2::{Digest, Sha256};
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// These files are far smaller; a larger one is not muster's.
+/// The file size limit. Real files are far smaller, so a larger one was not written by muster.
 const BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The last line.
+/// The integrity check in the file's last line.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
 enum Proof {
@@ -99,7 +99,7 @@ pub(super) fn examine(disk: &dyn Disk, path: &Path, keys: &SegmentKeys) -> Resul
     let Some((text, proof)) = take_apart(disk, path)? else { return Ok(()) };
     let holds = match proof {
         Proof::Sha256(digest) => digest == HEXLOWER.encode(&Sha256::digest(&text)),
-        // The key's number may be damaged too.
+        // The stored key number may be damaged too.
         Proof::Sealed(sealed) => keys
             .find(sealed.key)
             .is_some_and(|key| sealed.tag == tag(key, path, (sealed.cluster, sealed.node), &text)),

@@ -42,9 +42,9 @@ pub struct LogReader {
     /// The first segment that is here.
     first_segment: u64,
     last_segment: u64,
-    /// The next segment's header says where it begins, since earlier segments are missing or were skipped.
+    /// Trust the next segment's header for its starting position, since earlier segments are missing or were skipped.
     trusts_next: bool,
-    /// The first entry that was not returned yet, if the next one need not follow the last one.
+    /// The first entry not returned yet. Set only if a gap is allowed before the next entry.
     gap_from: Option<LogIndex>,
     /// The last entry that was returned.
     given: Option<LogIndex>,
@@ -55,7 +55,7 @@ pub struct LogReader {
     /// For an archive: entries up to this index were committed.
     sure: Option<LogIndex>,
     current: Option<SegmentStream>,
-    /// Where the frames of the previous segment end.
+    /// The offset at which the previous segment's frames end.
     before: u64,
     pending: VecDeque<HistoryEntry>,
     ready: VecDeque<History>,
@@ -132,13 +132,13 @@ impl LogReader {
         Ok(LogReader { past_damage: true, ..LogReader::open(disk, dir, keys)? })
     }
 
-    /// Compares the log's end with the node's record of it, since a lost last file is noticed only by that.
+    /// Compares the end of the log with the node's record of it, since that is the only way to detect a lost last file.
     #[must_use]
     pub fn checking_end(self) -> LogReader {
         LogReader { checks_end: true, ..self }
     }
 
-    /// The next entry need not follow the last one.
+    /// Skips the retired segments, allowing a gap before the next entry.
     fn leave_out(&mut self, retired: &RetiredSegments) {
         self.trusts_next = true;
         self.pending.clear();
@@ -146,7 +146,7 @@ impl LogReader {
         self.report.retired_through = retired.standing().last.map(|last| last.index);
     }
 
-    /// Refuses another cluster's log by name.
+    /// Makes the reader reject another cluster's log, with an error that names the cluster.
     #[must_use]
     pub fn of_cluster(mut self, cluster: ClusterId) -> Self {
         self.owner.cluster = Some(cluster);
@@ -211,7 +211,7 @@ impl LogReader {
         let mut newest = NewestSegment::examine(&*self.disk, &self.dir, &self.owner)?;
         while let Some(said) = newest {
             let Some(damage) = self.contradiction(&said) else { return Ok(()) };
-            // Its node may be writing both files now, and writes this one first.
+            // The node may be writing both files right now, and it writes this one first.
             newest = NewestSegment::examine(&*self.disk, &self.dir, &self.owner)?;
             if newest == Some(said) {
                 return Err(damage);
@@ -375,7 +375,7 @@ impl LogReader {
             return Err(StorageError::corrupt(&before, found.min(header.previous_length), what));
         }
         if header.standing != self.report.standing {
-            // This header belongs to another version of the previous file, so nothing of that is certain.
+            // This header follows a different version of the previous file, so nothing read from that file is certain.
             self.lose_track();
             return Err(StorageError::corrupt(path, 0, CorruptionKind::Standpoint));
         }
@@ -428,7 +428,7 @@ impl LogReader {
         }
     }
 
-    /// Returns everything up to `through`, which is committed.
+    /// Returns all entries up to `through`, which is known to be committed.
     fn release(&mut self, through: LogIndex) {
         while let Some(entry) = self.pending.pop_front_if(|entry| entry.entry.at.index <= through) {
             self.report.entries += 1;

@@ -104,7 +104,7 @@ impl NewestSegment {
     ) -> Result<Option<NewestSegment>, StorageError> {
         let path = dir.join(FILE);
         json_file::read_sealed(disk, &path, owner).map_err(|error| match error {
-            // The key's number may be damaged too.
+            // The stored key number may be damaged too.
             StorageError::Key { .. } => StorageError::corrupt(&path, 0, CorruptionKind::Note),
             // A newer version may write more fields; after a downgrade the file is ignored.
             error if json_file::is_malformed(&error) => StorageError::corrupt(&path, 0, CorruptionKind::Note),

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// Bytes that are read at once when everything is read.
 const READ_BYTES: usize = 4 * 1024 * 1024;
-/// Bytes that are read at once of a span that may be short.
+/// The number of bytes read at once from a range that may be short.
 pub(crate) const SPAN_READ_BYTES: usize = 256 * 1024;
 
 /// The committed history of one node: its own log, its backfill log and its archive.
@@ -74,8 +74,9 @@ impl NodeHistory {
         NodeHistory { running: Some(Arc::clone(running)), ..self.again() }
     }
 
-    /// Entries from `from` on, without a gap, until their bodies exceed `bytes_max`; none if `from` is not held or
-    /// not known committed. Entries that are unreadable in one folder may be in another. Blocks on disk I/O.
+    /// Returns consecutive entries starting at `from`, until their bodies exceed `bytes_max`. Returns none if `from` is
+    /// missing or not known to be committed. Entries that are unreadable in one folder may be readable in another.
+    /// Blocks on disk I/O.
     pub fn range(&self, from: LogIndex, bytes_max: usize) -> Result<Vec<LogEntry>, StorageError> {
         Ok(self.placed_range(from, None, bytes_max)?.into_iter().map(|(entry, _)| entry).collect())
     }
@@ -224,7 +225,7 @@ impl Cursor {
         while bytes <= bytes_max {
             let read = match self.reader.next().transpose() {
                 Err(error) if entries.is_empty() => return Err(error),
-                // The entries before the error are good.
+                // The entries before the error are valid.
                 Err(_) => None,
                 Ok(read) => read,
             };

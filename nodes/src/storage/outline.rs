@@ -52,8 +52,8 @@ pub(super) fn check_begins(
     Ok(outline)
 }
 
-/// The first segment that an open must read: the newest one before which nothing above the purge floor was written.
-/// This is unknown for a segment with a damaged header.
+/// The first segment that must be read when the log is opened: the newest one before which nothing above the purge
+/// floor was written. This cannot be determined for a segment with a damaged header.
 pub(super) fn first_needed<T>(found: &[T], standing: impl Fn(&T) -> Option<Standing>) -> usize {
     let floor = found.iter().rev().find_map(&standing).and_then(|newest| newest.floor);
     let begins_below = |standing: Standing| standing.last.map(|last| last.index) <= floor.map(|at| at.index);

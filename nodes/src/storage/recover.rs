@@ -49,7 +49,7 @@ pub(super) struct RecoveredLog {
 struct Outlines {
     /// The outline of each segment that is there, or its damage.
     found: Vec<Result<Outline, Corruption>>,
-    /// A segment was begun after the last one here, so the last one had been completely durable.
+    /// A later segment was started after the last one present, so the last one must have been completely durable.
     last_is_whole: bool,
 }
 
@@ -96,7 +96,7 @@ pub(super) fn recover(
     Ok(RecoveredLog { view, next, birth })
 }
 
-/// The log's state at a segment's end.
+/// The log's state at the end of a segment.
 pub(super) struct SegmentEnd {
     pub(super) standing: Standing,
     pub(super) previous_length: u64,
@@ -157,7 +157,7 @@ impl Recovery<'_> {
         let last = there.max(begun).max(through + u64::from(self.retired.is_some()));
         let mut found = Vec::<Result<Outline, Corruption>>::new();
         for segment in through + 1..=last {
-            // The only segment may be incomplete at a log's beginning, but not if segments before it were retired.
+            // In a new log, the only segment may be incomplete. That is not possible if earlier segments were retired.
             let may_be_cut =
                 segment == last && segment > begun && (self.retired.is_none() || !found.is_empty());
             let outline = match self.outline(segment, may_be_cut) {

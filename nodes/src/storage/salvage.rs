@@ -10,15 +10,15 @@ pub(super) enum SalvagedPiece<T = Record> {
     Record(T),
     /// Nothing here is intact.
     Hole {
-        /// The most frames that were here; the exact number if an intact one follows.
+        /// An upper bound on the number of frames in the hole. It is exact if an intact frame follows.
         frames: u64,
     },
 }
 
-/// A place in the frames of one segment.
+/// A cursor over the frames of one segment.
 pub(super) struct Salvage<'a> {
     pub(super) identity: SegmentIdentity,
-    /// All of the segment's.
+    /// The segment's complete contents.
     pub(super) bytes: &'a [u8],
     pub(super) offset: u32,
     pub(super) counter: u32,
@@ -42,7 +42,8 @@ impl<'a> Salvage<'a> {
         Some(SalvagedPiece::Hole { frames: self.hole() })
     }
 
-    /// Steps to the next intact frame after the one at the offset, which is not; the number of frames passed over.
+    /// Skips from the damaged frame at the current offset to the next intact frame. Returns the number of frames
+    /// skipped.
     pub(super) fn hole(&mut self) -> u64 {
         let (from, before) = (self.offset as usize, self.counter);
         match next_intact(&self.identity, self.bytes, self.offset) {
@@ -59,7 +60,7 @@ impl<'a> Salvage<'a> {
 }
 
 impl SegmentFile {
-    /// The pieces of this segment, in order. `bytes` are all of it.
+    /// Returns the pieces of this segment, in order. `bytes` must be its complete contents.
     pub(super) fn salvage<'a>(&'a self, bytes: &'a [u8]) -> impl Iterator<Item = SalvagedPiece> + 'a {
         let mut salvage = Salvage::new(*self.cipher.identity(), bytes);
         std::iter::from_fn(move || salvage.step(|frame| self.cipher.open(frame).ok()))

@@ -83,7 +83,7 @@ impl Scrub {
     fn segment_after(&self, damage: &Corruption, from: Option<u64>) -> Result<Option<u64>, StorageError> {
         let Some(damaged) = segment_number_of(&damage.path) else { return Ok(None) };
         let there = numbers_of_segments(&*self.disk, &self.dir)?;
-        // A segment that does not follow the previous one was not read yet.
+        // A segment that does not continue the previous one has not been read yet.
         let is_read = damage.what != CorruptionKind::Standpoint;
         let next = (damaged + u64::from(is_read)).max(from.map_or(0, |from| from + 1));
         Ok(there.into_iter().find(|segment| *segment >= next))

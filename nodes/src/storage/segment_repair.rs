@@ -44,14 +44,14 @@ pub struct SegmentRepair {
     dir: PathBuf,
     keys: SegmentKeys,
     header: SegmentHeader,
-    /// The log's state at its end, and its length, from the next segment's header.
+    /// The log's state at the segment's end, and the segment's length, both from the next segment's header.
     end: (Standing, u64),
     pieces: Vec<Piece>,
     /// None if the file is missing.
     damaged: Option<Vec<u8>>,
 }
 
-/// A repaired segment beside the log.
+/// A repaired segment that is stored next to the log, and not installed yet.
 pub struct RepairedSegment {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -181,7 +181,7 @@ impl SegmentRepair {
 }
 
 impl RepairedSegment {
-    /// History as it would be with this segment in its place.
+    /// The history as it would be with this segment installed.
     #[must_use]
     pub fn history(&self, history: &NodeHistory) -> NodeHistory {
         let (path, with) = (self.path.clone(), self.temporary.clone());

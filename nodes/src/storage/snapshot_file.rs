@@ -94,7 +94,7 @@ impl SnapshotFiles {
         Ok(files)
     }
 
-    /// Neither creates nor tidies the directory.
+    /// Opens the directory without creating it or cleaning it up.
     pub(super) fn untouched(
         disk: Arc<dyn Disk>,
         entropy: Arc<dyn Entropy>,
@@ -112,8 +112,8 @@ impl SnapshotFiles {
         self.save_from(index, meta, state.len() as u64, &piece)
     }
 
-    /// Like [`SnapshotFiles::save`], for a state that is not in memory: `piece` returns a number of its bytes from an
-    /// offset on, and is called for one part at a time.
+    /// Like [`SnapshotFiles::save`], for a state that is not in memory. `piece` returns the state's bytes for a given
+    /// offset and length, and is called for one part at a time.
     pub fn save_from(
         &self,
         index: LogIndex,
@@ -260,7 +260,7 @@ impl SnapshotFiles {
         snapshot.file.sync_data().map_err(StorageError::io("syncing", &snapshot.path))
     }
 
-    /// A new file with only its header, in place of one of that name.
+    /// Creates a file that contains only its header, replacing any existing file with that name.
     pub(super) fn create(
         &self,
         path: PathBuf,
@@ -306,7 +306,7 @@ impl SnapshotFiles {
     pub(super) fn load(&self, index: LogIndex) -> Result<StoredSnapshot, StorageError> {
         let snapshot = self.open_file(index)?;
         let mut state = snapshot.read_all()?;
-        // Removed in place, since copying the state would take as long as reading it.
+        // Remove the metadata in place, since copying the state would take as long as reading it.
         let meta = state.drain(..snapshot.header.meta_length as usize).collect();
         Ok(StoredSnapshot { index, meta, state })
     }
@@ -397,7 +397,7 @@ fn index_of(name: &str, extension: &str) -> Option<LogIndex> {
     name.strip_prefix("snapshot-")?.strip_suffix(extension)?.strip_suffix('.')?.parse().ok()
 }
 
-/// What a snapshot's file holds: meta ‖ state.
+/// The contents of a snapshot file: the metadata followed by the state.
 struct Content<'a> {
     meta: &'a [u8],
     state_length: u64,

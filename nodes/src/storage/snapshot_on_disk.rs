@@ -35,7 +35,7 @@ impl SnapshotOnDisk {
         self.header.index
     }
 
-    /// Bytes of the state.
+    /// The size of the state, in bytes.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.header.state_length
@@ -81,7 +81,7 @@ impl SnapshotOnDisk {
         Ok(true)
     }
 
-    /// Bytes of meta ‖ state.
+    /// The combined size of the metadata and the state, in bytes.
     fn length(&self) -> u64 {
         self.header.meta_length + self.header.state_length
     }
@@ -134,7 +134,7 @@ impl SnapshotOnDisk {
         self.file.write_at(offset, &part).map_err(StorageError::write(&self.path, offset))
     }
 
-    /// Meta ‖ state, read on all cores.
+    /// Reads the metadata followed by the state, using all cores.
     pub(super) fn read_all(&self) -> Result<Vec<u8>, StorageError> {
         let mut content = vec![0; self.length() as usize];
         let mut read: Vec<_> = content.chunks(PART_BYTES).map(|_| Ok(())).collect();

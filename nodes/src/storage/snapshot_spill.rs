@@ -19,7 +19,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Bytes of every piece except the last.
+/// The size of every chunk except the last, in bytes.
 pub const PIECE_BYTES: usize = PART_BYTES;
 
 /// Identifies a snapshot that is being received.
@@ -29,7 +29,7 @@ pub struct TransferName {
     pub id: u64,
     /// The last log index that the state contains.
     pub index: LogIndex,
-    /// Bytes of the state.
+    /// The size of the state, in bytes.
     pub total: u64,
 }
 
@@ -57,7 +57,7 @@ impl SnapshotFiles {
             tracing::warn!(%error, "the previously received snapshot chunks are unusable; fetching them again");
             None
         });
-        // Space is needed for the missing pieces, and once more for the whole snapshot where it is stored.
+        // Space is needed for the missing chunks, and for a second copy of the whole snapshot when it is stored.
         let missing = name.total - adopted.as_ref().map_or(0, |adopted| adopted.kept);
         self.check_room(name.total.saturating_add(missing))?;
         match adopted {

@@ -88,7 +88,7 @@ pub struct Binding {
     pub leaf: TreeHash,
     /// The tree of all entries up to it.
     pub tree: Frontier,
-    /// Where the entry lay, so that a reader need not read its segment from the beginning.
+    /// The entry's location on disk, so that a reader need not read its segment from the beginning.
     pub place: Option<EntryPlace>,
 }
 
@@ -98,7 +98,7 @@ pub struct OpenPoint {
     pub binding: Binding,
 }
 
-/// Where a projector begins: by default before the first entry.
+/// The starting state of a replay. The default is the state before the first entry.
 #[derive(Default)]
 pub struct FoldStart {
     pub state: Projector,
@@ -119,7 +119,8 @@ pub enum PointError {
 }
 
 impl StartingPoints {
-    /// Those in a data directory and in its archives. `reserve_bytes` stay free on the disk.
+    /// Creates a handle for the replay snapshots in a data directory and its archives. `reserve_bytes` must stay free
+    /// on the disk.
     #[must_use]
     pub fn new(
         (disk, entropy): (Arc<dyn Disk>, Arc<dyn Entropy>),
@@ -129,7 +130,8 @@ impl StartingPoints {
     ) -> Self {
         let dir = data.join(STARTING_POINTS_FOLDER);
         let archives = archives.iter().map(|archive| archive.join(STARTING_POINTS_FOLDER)).collect();
-        // The id 0 belongs to no node: every node can read a point, and none takes it for its own snapshot.
+        // No node has the id 0, so every node can read a replay snapshot, and none mistakes it for its own Raft
+        // snapshot.
         let options = SnapshotOptions { dir, cluster, node: 0, keys, reserve_bytes };
         StartingPoints { disk, entropy, options, archives }
     }
@@ -186,7 +188,7 @@ impl StartingPoints {
         Ok(OpenPoint { binding: binding.ok_or(PointError::Malformed)?, file })
     }
 
-    /// Writes a point. `piece` returns a number of the state's bytes from an offset on.
+    /// Writes a replay snapshot. `piece` returns the state's bytes for a given offset and length.
     pub fn save(
         &self,
         name: PointName,
@@ -260,7 +262,7 @@ impl StartingPoints {
 }
 
 impl OpenPoint {
-    /// Refuses the point unless the log's entry at its index is the one that it was made of.
+    /// Rejects the replay snapshot unless the log's entry at its index is the one from which it was created.
     pub fn bound_to(self, entry: &LogEntry) -> Result<Self, PointError> {
         match entry_leaf_hash(entry.at.term, &entry.body) == Ok(self.binding.leaf) {
             true => Ok(self),
@@ -268,7 +270,7 @@ impl OpenPoint {
         }
     }
 
-    /// Reads the state; none if it is not early enough, whatever its name says.
+    /// Loads the state. Returns `None` if the state is not early enough, regardless of its file name.
     pub fn load(
         self,
         is_early: impl Fn(LogIndex, Timestamp) -> bool,

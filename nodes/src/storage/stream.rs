@@ -55,7 +55,7 @@ impl SegmentStream {
         })
     }
 
-    /// Reads `bytes`, which are all of the file's, instead of the file.
+    /// Reads from `bytes`, which must be the file's complete contents, instead of from the file.
     pub(super) fn over(file: SegmentFile, bytes: &[u8]) -> Result<Self, StorageError> {
         let window = bytes.get(HEADER_BYTES..).unwrap_or_default().into();
         Ok(SegmentStream { window, length: bytes.len() as u64, ..SegmentStream::open(file)? })

@@ -15,7 +15,7 @@ const SECTOR: usize = 512;
 /// Pieces of this size are tried first, so that a large file with one bad place is read quickly.
 const STRETCH: usize = 64 * SECTOR;
 
-/// The error codes that kernels and file systems use for it.
+/// The error codes with which kernels and file systems report unreadable bytes.
 const REFUSALS: [Errno; 4] = [Errno::IO, Errno::NODATA, Errno::BADMSG, Errno::UCLEAN];
 
 /// Whether the device failed to read bytes, as opposed to a file that cannot be opened.
@@ -30,7 +30,8 @@ pub(super) struct PartialRead {
     pub(super) first_hole: Option<u64>,
 }
 
-/// Up to `length` bytes from `offset` on; fewer only at the end of the file. Bytes that cannot be read are damage of it.
+/// Reads up to `length` bytes starting at `offset`, and fewer only at the end of the file. Unreadable bytes are
+/// reported as damage to the file.
 pub(super) fn read_whole(
     file: &dyn DiskFile,
     path: &Path,
@@ -90,7 +91,7 @@ fn fill_in_pieces(
     Ok(())
 }
 
-/// `length` bytes from `offset` on, cut where sectors end: ranges within them.
+/// Splits the `length` bytes at `offset` on sector boundaries. The returned ranges are relative to `offset`.
 fn pieces(offset: u64, length: usize, size: usize) -> impl Iterator<Item = Range<usize>> {
     let before = (offset % size as u64) as usize;
     let cuts = (0..length + before).step_by(size);

@@ -31,7 +31,7 @@ impl LogEntry {
     }
 }
 
-/// Identifies one append, so that a late report of its place on disk is not applied to an entry that replaced it.
+/// Identifies one append, so that a late report of its location on disk is not applied to an entry that replaced it.
 pub(super) type Ticket = u64;
 
 pub(super) struct LogView {
@@ -152,8 +152,9 @@ impl LogView {
         Ok(())
     }
 
-    /// Raises the purge floor; `None` if it is there already. If the snapshot is past the log's end, local history
-    /// ends at the last entry known to be committed, since later ones may never have been.
+    /// Raises the purge floor, or returns `None` if it is already that high. If the snapshot is past the end of the
+    /// log, local history ends at the last entry known to be committed, since later entries may never have been
+    /// committed.
     pub(super) fn purge(&mut self, floor: LogPosition) -> Result<Option<PurgeFloor>, StorageError> {
         if self.standing.floor >= Some(floor) {
             return Ok(None);

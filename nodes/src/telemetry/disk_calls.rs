@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub struct DiskCalls {
     next: AtomicU64,
-    /// The oldest first.
+    /// The calls in flight, oldest first.
     running: Mutex<BTreeMap<u64, (Instant, Arc<Path>)>>,
 }
 

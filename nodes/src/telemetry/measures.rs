@@ -33,16 +33,16 @@ pub struct Measures {
     pub apply_seconds: Histogram,
     /// Entries that the projector applied, without those that were written before this start.
     pub entries: Counter,
-    /// Events of those entries.
+    /// The number of events in those entries.
     pub events: Counter,
-    /// Heartbeats of those entries that came as rows.
+    /// The number of heartbeats that those entries contained as rows.
     pub heartbeats: Counter,
     pub heartbeat_rate: Mutex<HeartbeatRate>,
     /// Commands that the projector saw issued or completed.
     pub operations: Family<OperationLabels, Counter>,
     /// The time from a heartbeat's arrival at this node to its encrypted verdict, in seconds.
     pub verdict_seconds: Histogram,
-    /// Those that took longer than a second.
+    /// The number of verdicts that took longer than a second.
     pub slow_verdicts: Counter,
     /// Terms that began while this node ran.
     pub elections: Counter,

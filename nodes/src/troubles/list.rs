@@ -234,7 +234,7 @@ troubles! {
     /// Raft knows no leader; from outside, no majority of the voters names the same one.
     NO_LEADER {
         severity: Outage, unready: Some(NotReadyCode::NoLeader),
-        // A cluster that does not answer at all has no such series.
+        // If no node responds at all, this series does not exist.
         alert: critical("MusterNoLeader", "30s"), expression: Some("(sum(muster_raft_leads) or vector(0)) < 1"),
         cause: "the cluster has no leader, so it cannot commit writes",
         next_step: "check that a majority of the members are running and can reach each other",

@@ -13,7 +13,7 @@ pub struct WebhookCounters {
     pub(super) refused: Counter,
     pub(super) failed: Counter,
     pub(super) gaps: Counter,
-    /// When the oldest event that waits for delivery happened.
+    /// The time of the oldest event that is waiting for delivery.
     pub(super) oldest_waiting: Mutex<Option<Timestamp>>,
 }
 
@@ -29,9 +29,9 @@ pub struct WebhookReading {
     pub failed: u64,
     /// How often events were dropped before they were delivered.
     pub gaps: u64,
-    /// Entries whose changes wait for delivery; on the leader only.
+    /// The number of entries whose changes are waiting for delivery. Reported only on the leader.
     pub waiting: u64,
-    /// When the oldest event that waits for delivery happened; on the leader only.
+    /// The time of the oldest event that is waiting for delivery. Reported only on the leader.
     pub oldest_waiting: Option<Timestamp>,
 }
 

@@ -25,7 +25,7 @@ pub struct Cursors {
     at: watch::Sender<BTreeMap<String, LogIndex>>,
     disk: Arc<dyn Disk>,
     file: PathBuf,
-    /// The file could not be read, so a webhook without a cursor may not be new.
+    /// The file could not be read, so a webhook without a cursor is not necessarily new.
     is_lost: bool,
     /// Where the log ended when this node started.
     began_at: LogIndex,

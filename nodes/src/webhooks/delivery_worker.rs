@@ -55,7 +55,7 @@ impl DeliveryWorker {
             let quiet = Instant::now() + QUIET;
             let until = outbox.due().map_or(quiet, |due| due.min(quiet));
             let Ok(received) = tokio::time::timeout_at(until, live.recv()).await else {
-                // Read first: changes up to this index were published before.
+                // Read the applied index first, since all changes up to it have already been published.
                 let applied = feed.applied();
                 if live.is_empty() && applied > outbox.read() {
                     outbox.came_to(applied);
@@ -63,7 +63,7 @@ impl DeliveryWorker {
                 continue;
             };
             match received {
-                // The gap is reported like any other, and so is a restore.
+                // The resulting gap is reported like any other gap, and so is a restore.
                 Ok(changed)
                     if matches!(changed.content, FeedContent::Replaced | FeedContent::Restored(_)) =>
                 {

@@ -28,9 +28,10 @@ const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 /// A receiver that returned 410 is retried after this time.
 const GONE_FOR: Duration = Duration::from_secs(24 * 3600);
-/// Events that wait in memory; later ones wait in the feed or the log.
+/// The maximum number of pending events in memory. Later ones wait in the feed or the log.
 const WAITING_MAX: usize = 65_536;
-/// How many events of one type are tried when nothing else worked, since the receiver may reject only the first.
+/// The maximum number of events of one type to try when nothing else worked, since the receiver may reject only the
+/// first.
 const OF_ONE_TYPE_MAX: usize = 8;
 
 /// A receiver, and what is needed to send to it.

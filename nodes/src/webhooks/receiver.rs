@@ -114,7 +114,8 @@ impl Receiver {
 fn judge(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> AttemptResult {
     match status.as_u16() {
         200..=299 => AttemptResult::Taken,
-        // These concern the event. Other refusals concern the receiver or its configuration, which may be corrected.
+        // These status codes concern the event. Other rejections concern the receiver or its configuration, which may
+        // be corrected.
         409 | 413 | 415 | 422 => AttemptResult::Refused(status.as_u16()),
         400 => AttemptResult::Doubted,
         410 => AttemptResult::Gone,

@@ -123,7 +123,7 @@ fn field_changes(was: &Fields, now: &Fields) -> Vec<FieldChange> {
     fields.map(change).filter(|change| change.was != change.now).collect()
 }
 
-/// `capacity 5 → 9`
+/// Formats as `capacity 5 → 9`.
 impl std::fmt::Display for FieldChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let word = |value: &Option<String>| value.clone().unwrap_or_else(|| "none".to_owned());

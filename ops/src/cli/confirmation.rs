@@ -22,7 +22,7 @@ impl FromArgMatches for ConfirmationFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let commands = || std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1));
         let has = |flag| commands().any(|command| matches!(command.try_get_one(flag), Ok(Some(true))));
-        // These commands start their own cluster.
+        // These commands start their own cluster, so they never prompt.
         let plays = matches!(matches.subcommand_name(), Some("dev" | "redteam"));
         Ok(ConfirmationFlags(if has("impact_only") {
             Confirmation::DryRun

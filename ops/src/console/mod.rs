@@ -144,7 +144,7 @@ impl Console {
             .layer(axum::middleware::map_request(form::refuse_too_large))
             .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
             .layer(from_fn_with_state(self.clone(), guard::admit))
-            // The page that refuses a visitor needs its stylesheet too.
+            // The error page for an unauthorized visitor also needs the stylesheet.
             .merge(files().layer(axum::middleware::map_response(async |file| guard::protected(file))))
             .with_state(self)
     }

@@ -171,7 +171,7 @@ pub(crate) fn rewrite(author: &Author, to: &Path, change: impl Fn(&mut LogEntry)
     log.close().unwrap();
 }
 
-/// Changes the expiration of this entry's command, which makes it a command that nobody issued.
+/// Changes the expiration time of this entry's command, which turns it into a command that nobody issued.
 fn hide_order(entry: &mut LogEntry) {
     let EntryBody::Batch(payload) = &entry.body else { panic!("no batch") };
     let (stamp, bytes) = split_stamp(payload).unwrap();
@@ -309,7 +309,7 @@ fn a_proof_of_one_device_shows_what_concerns_it_and_nothing_of_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let signed = signed(dir.path());
     let Fleet { author, honest, cloned, quiet, .. } = &signed.fleet;
-    // A batch of two rows: one device each.
+    // A batch of two rows, one for each device.
     let batch = (*quiet - 1).to_string();
     let device = honest.device.to_string();
     let said = shown(author, &[&batch, "--device", &device], &[]);

@@ -64,15 +64,17 @@ impl Step<'_> {
         let Outcome::Activated(mut grant) = outcome else { return outcome };
         self.weigh_answer(slot, place, brings_code);
         let has_same_license = self.state.records.get(slot).is_some_and(|record| record.license == license);
-        // A terminal that is still a secondary holder (not in the device's row) has not won the identity.
+        // A terminal that is still a secondary holder (not in the device's row) has not been recognized as the
+        // identity's owner.
         if self.state.holder_of(slot, grant.epoch).is_none() {
             self.resolve_usage_flags(slot, &usage_flags, brings_code && has_same_license);
         }
-        // This proof may have changed it.
+        // This proof may have changed the terminal's legitimacy.
         if let Some((row, _)) = self.state.speaker(slot, grant.epoch) {
             grant.legitimacy = row.legitimacy;
         }
-        // An owner who has just won needs a new license token, and learns that from the first verdict.
+        // A terminal that was just recognized as the owner needs a new license token, and learns that from the first
+        // verdict.
         if self.state.has_level(features::OWNER_RECOVERY)
             && let Some(Outcome::Activated(now)) = self.activated_before(slot, &transcript)
         {
@@ -166,7 +168,7 @@ impl Step<'_> {
             mismatched: !event.mismatched.is_empty(),
             ..Signal::of_device(kind, event.device)
         };
-        // A customer may type a dozen cards in a row.
+        // Top-ups raise no signal, because a customer may enter a dozen cards in a row.
         if !is_top_up {
             self.signal(signal);
         }
@@ -175,8 +177,8 @@ impl Step<'_> {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
         record.remember_transcript(transcript);
-        // An activation with or without a code satisfies the demand of a restore. Only a re-key delays further
-        // re-keys.
+        // Any activation, with or without a code, counts as the re-key that a restore requires. Only a re-key delays
+        // further re-keys.
         record.incidents.rekeyed_in = self.state.stored.generation;
         if event.code.is_none() && !is_top_up {
             record.incidents.rekeyed_at = self.now;

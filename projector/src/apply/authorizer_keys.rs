@@ -6,7 +6,8 @@ use crate::features;
 use events::limits::ACCESS_TOKEN_SECONDS_MAX;
 use events::vocabulary::AuthorizerKeysRotated;
 
-/// Earlier keys that still verify. With more rotations within an hour, the oldest stops early.
+/// The maximum number of earlier keys that stay valid. With more rotations within an hour, the oldest key expires
+/// early.
 const PREVIOUS_MAX: usize = 8;
 
 impl Step<'_> {
@@ -18,7 +19,8 @@ impl Step<'_> {
         keys.previous.push((keys.current, now.plus_millis(ACCESS_TOKEN_SECONDS_MAX * 1000)));
         keys.previous.retain(|(_, until)| *until > now && !event.revoke_previous);
         keys.previous.drain(..keys.previous.len().saturating_sub(PREVIOUS_MAX));
-        // A counter would go back with a restore, and bring a stolen key into use again. Time does not.
+        // Key numbers are based on time, because a restore would reset a counter and could bring a stolen key back into
+        // use.
         let unused = now.as_millis().saturating_mul(2).max(keys.next.saturating_add(1));
         keys.current = if event.revoke_previous { unused } else { keys.next };
         keys.next = unused.saturating_add(1);

@@ -20,7 +20,7 @@ const LET_IN: &str = "a person let the source in again";
 impl Step<'_> {
     /// A repetition changes nothing; an operator's ban replaces any other.
     pub(crate) fn source_banned(&mut self, event: SourceBanned) -> Outcome {
-        // The auth callout's own name stands for every terminal of the region, so it cannot be banned.
+        // The auth callout's own NATS user represents every terminal in the region, so it cannot be banned.
         if event.source.is_gate() || (event.until > Timestamp::ZERO && event.until <= self.now) {
             return Outcome::Declined(Decline::Malformed);
         }

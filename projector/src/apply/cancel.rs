@@ -41,8 +41,8 @@ impl WorkingState {
         former.filter(|_| !self.is_repaid(at)).unwrap_or(license.expires)
     }
 
-    /// Whether the customer has no claim to the time after the cancellation. Before feature level 12 a refund was
-    /// stored as a cancellation with immediate effect, so each of those counts as a refund.
+    /// Whether the customer was refunded for the time after the cancellation, and so has no claim to it. Before feature
+    /// level 12, a refund was stored as an immediate cancellation, so each of those counts as a refund.
     pub(crate) fn is_repaid(&self, at: u32) -> bool {
         let may_be_refund = |change: &LicenseChange| {
             change.before.is_none() && change.new_end().is_some_and(|end| end <= change.stamp)
@@ -51,7 +51,8 @@ impl WorkingState {
             || self.cancellation(at).is_some_and(may_be_refund)
     }
 
-    /// Until when a token from before the cancellation may be valid. An undo or a refund shortens a license in the same way.
+    /// The latest time at which a token issued before the cancellation may be valid. An undo or a refund shortens a
+    /// license in the same way.
     pub(crate) fn token_before_cancellation_ends(&self, at: u32) -> Option<Timestamp> {
         let (change, batch) = (self.last_new_end(at)?, self.batch_of(self.licenses.get(at)?)?);
         let shortened_from = || {
@@ -76,7 +77,7 @@ impl Step<'_> {
         })
     }
 
-    /// The projector looks at each code, so one that was redeemed a moment ago does not escape.
+    /// The projector checks the current state of each code, so a code that was redeemed a moment ago is included.
     pub(crate) fn sale_voided(&mut self, event: &SaleVoided) -> Outcome {
         if event.codes.len() > CODES_PER_EVENT_MAX {
             return Outcome::Declined(Decline::Malformed);
@@ -117,7 +118,7 @@ impl Step<'_> {
                     Outcome::Declined(Decline::CodeConflict)
                 });
             }
-            // The new code would not be suspended.
+            // Declined for a suspended license, because the new code would bypass the suspension.
             if license.is_withheld() {
                 return Err(Outcome::Declined(Decline::LicenseSuspended));
             }
@@ -159,7 +160,7 @@ impl Step<'_> {
         }
     }
 
-    /// Ends a license that has paid time left, so that no renewal counts from that time.
+    /// Ends a license and marks its remaining paid time as repaid, so that a later renewal does not build on that time.
     fn repay(&mut self, edit: &LicenseEdit<'_>, detail: ChangeDetail) -> Result<(), Outcome> {
         match edit.license.has_ended() {
             true => self.move_end(edit, (edit.license.expires, Some(self.state.paid_until(edit.at))), detail),
@@ -185,7 +186,7 @@ impl Step<'_> {
         }
         self.end_at(at, id, ends);
         let mut paid = cancelled_from.unwrap_or(license.expires);
-        // The part of a pause that does not take place was never paid for.
+        // The unused rest of a pause extended the expiry, but was never paid for.
         if license.subscription.paused_until > ends {
             paid = shifted(paid, license.subscription.paused_until, ends);
             self.change_subscription(at, |subscription| subscription.paused_until = ends);
@@ -216,7 +217,8 @@ impl Step<'_> {
         }
     }
 
-    /// The device gets a new token in place of that of its cancelled license, and must not delete the new one.
+    /// Withdraws the token recall, because the device gets a new token to replace that of its canceled license, and
+    /// must not delete the new one.
     pub(crate) fn withdraw_recall(&mut self, slot: Slot) {
         let license = self.state.records.get(slot).and_then(|record| record.license);
         let has_ended = self.state.license_at(slot).is_some_and(|license| license.has_ended());
@@ -241,7 +243,7 @@ impl Step<'_> {
         }
     }
 
-    /// None if the license was renewed or replaced meanwhile, or its token is recalled already.
+    /// Returns `None` if the license has since been renewed or replaced, or its token was already recalled.
     fn recall_of(&self, at: u32) -> Option<(Slot, OperationOrdered)> {
         let license = self.state.licenses.get(at)?;
         let record = self.state.records.get(license.slot).filter(|record| record.license == Some(at))?;

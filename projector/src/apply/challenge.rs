@@ -44,9 +44,9 @@ impl WorkingState {
         Factor::ALL.iter().copied().filter(named).collect()
     }
 
-    /// The clone flag that caused this command, if the previous one was recently closed because only one terminal
-    /// answered. A copy that takes turns with its original passes any other challenge, so only the activation code can
-    /// decide.
+    /// The clone flag that caused this command, if the previous clone flag was recently closed because only one
+    /// terminal answered. A copy that alternates with its original passes every other challenge, so only the activation
+    /// code can identify the owner.
     fn repeated_clone(&self, slot: Slot, order: u32) -> Option<u32> {
         let at = self.open_clone(slot).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
         let flag = self.flags.get(at).filter(|flag| {
@@ -202,7 +202,8 @@ impl Step<'_> {
         }
     }
 
-    /// A terminal whose time for an answer ended while the cluster was down has not failed. It is asked again.
+    /// A terminal whose deadline expired while the cluster was down has not failed the challenge. It is challenged
+    /// again.
     pub(crate) fn ask_again_after_outage(&mut self, slot: Slot) {
         let before = self.state.round.last_entry;
         if !self.state.has_level(features::CHALLENGE_AFTER_OUTAGE)

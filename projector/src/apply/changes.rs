@@ -178,9 +178,10 @@ pub enum Change {
         by: String,
         reason: String,
     },
-    /// A code was voided or restored. Released clients cannot read this change, so only webhooks that name it get it.
+    /// A code was voided or restored. Released clients cannot parse this change, so it is sent only to webhooks that
+    /// request it by name.
     Code {
-        /// The ID of the license that it would create.
+        /// The ID of the license that the code would create.
         code: LicenseId,
         batch: CodeBatchId,
         reseller: String,
@@ -194,7 +195,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The license that it is about.
+    /// The license that this change concerns.
     pub(crate) fn license(&self) -> Option<LicenseId> {
         match self {
             Change::License { license, .. }
@@ -215,7 +216,7 @@ pub struct LicenseMoveView {
     pub what: LicenseMove,
     pub by: String,
     pub reason: String,
-    /// `what` is `renewed`, with an end that is not later than before: the license was cancelled.
+    /// True if the license was canceled. `what` is then `renewed`, with an end time that is not later than before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cancelled: bool,
     /// In events: the reference that the license has when this is sent.
@@ -240,7 +241,7 @@ pub struct LicenseMoveView {
     pub undoes: Option<LogIndex>,
 }
 
-/// The kinds of license changes that the closed list `LicenseMove` lacks.
+/// License changes that `LicenseMove` cannot express, because that enum cannot be extended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LicenseOperation {
@@ -252,7 +253,7 @@ pub enum LicenseOperation {
     MovedByPause,
     Refunded,
     ConvertedToCode,
-    /// An operation of a later version.
+    /// An operation that a later version added.
     #[serde(other)]
     Other,
 }

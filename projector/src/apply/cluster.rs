@@ -14,7 +14,7 @@ use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
 use events::vocabulary::{CheckpointSigned, ClusterCreated, HeartbeatIntervalSet, LevelRaised};
 
 impl State {
-    /// The shortest lease of the licenses that have not expired and of the batches with unused codes.
+    /// The shortest lease among unexpired licenses and batches with unused codes.
     pub(super) fn shortest_lease_seconds(&self) -> Option<u32> {
         let in_use = self.licenses.iter().filter(|license| license.state != LicenseState::Expired);
         let on_sale = self.code_batches.iter().filter(|batch| batch.used + batch.void < batch.issued);
@@ -50,7 +50,8 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// A verdict tells a terminal that a new license token is due, so the interval must leave room for that within every lease.
+    /// Terminals learn from verdicts that a new license token is due, so the interval must be short enough for that to
+    /// happen within every lease.
     pub(crate) fn heartbeat_interval_set(&mut self, event: &HeartbeatIntervalSet) -> Outcome {
         let (old, new) = (self.state.heartbeat_millis, event.heartbeat_millis);
         if !self.state.has_level(features::HEARTBEAT_INTERVAL) {
@@ -81,8 +82,8 @@ impl Step<'_> {
             self.state.fill_in_level_11();
         }
         self.state.additions.raised_level = event.level;
-        // Change times start at feature level 11. A later raise changes no device, so incremental exports skip them
-        // all.
+        // Change times are recorded from feature level 11 on. Raising the level further changes no device, so
+        // incremental exports can skip all devices.
         if !had_change_times {
             self.all_changed();
         }

@@ -38,7 +38,7 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Idempotent code by code; a conflict changes nothing.
+    /// Idempotent for each code. A conflict changes nothing.
     pub(crate) fn codes_issued(&mut self, event: CodesIssued, kind: CodeKind) -> Outcome {
         if !is_well_formed(&event) {
             return Outcome::Declined(Decline::Malformed);

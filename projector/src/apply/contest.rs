@@ -31,7 +31,7 @@ use events::vocabulary::shared::{Factor, Factors, FlagKind, Legitimacy, Operatio
 enum Claim {
     Proven,
     Failed,
-    /// It was asked, and has time left.
+    /// It was challenged, and its deadline has not passed.
     Asked,
     /// It has sent nothing since the challenge was issued.
     Silent,
@@ -188,7 +188,7 @@ impl Step<'_> {
         if let HolderPlace::Beside(at) = winner {
             self.give_place_to(slot, at);
         }
-        // Also without a rival, since a copy may use the service and never contact the cluster.
+        // This applies even without a rival, because a copy may use the service without ever contacting the cluster.
         self.supersede_when_renewed(slot);
         self.signal_challenge(slot, SignalKind::ChallengePassed, factors);
         self.end_challenge(slot, Settlement::Obeyed);
@@ -251,7 +251,7 @@ impl Step<'_> {
         let challenge = *record.incidents.contest.challenge.get_or_insert(challenge);
         let asked_at = challenge.asked_at.min(asked_at);
         record.incidents.contest.challenge = Some(Challenge { asked_at, ..challenge });
-        // However long ago the others failed.
+        // Other terminals count as rivals, regardless of how long ago they failed the challenge.
         let has_rival =
             record.incidents.contest.holders.iter().any(|holder| holder.row.last_heard >= asked_at);
         record.incidents.contest.proof = Proof { proven: factors, ..Proof::asks(factors) };
@@ -276,7 +276,7 @@ impl Step<'_> {
         }
     }
 
-    /// Restricts a terminal that was considered the owner's until now, like the others.
+    /// Restricts a terminal that was considered the owner until now, in the same way as the others.
     fn bind_too(&mut self, slot: Slot, order: u32) {
         if self.state.records.get(slot).is_some_and(|record| record.incidents.bound_by.is_none()) {
             self.bind_one(slot, order, Legitimacy::Restricted);

@@ -59,7 +59,7 @@ pub struct WantOperation {
     pub kind: OperationKind,
     pub device: DeviceId,
     pub cause: Cause,
-    /// The directive is void after this; zero means no end time.
+    /// When the directive expires; zero means never.
     pub expires: Timestamp,
 }
 
@@ -85,6 +85,6 @@ pub enum Notice {
     UpdateAborted { rollout: RolloutId, failed: u32, results: u32 },
     /// A software update rollout has stalled, and needs an operator's decision.
     UpdateStalled { rollout: RolloutId, told: u32, failed: u32 },
-    /// An operator issued `notify` for this device.
+    /// An operator issued the `notify` command for this device.
     Notified { device: DeviceId, ordered: LogIndex },
 }

@@ -37,8 +37,8 @@ impl Step<'_> {
         }
     }
 
-    /// The same secrets under another key-encryption key. Unknown devices are skipped, so that they do not block the
-    /// others.
+    /// Stores the same secrets under a different key-encryption key. Unknown devices are skipped, so that they do not
+    /// block the others.
     pub(crate) fn secrets_rewrapped(&mut self, event: SecretsRewrapped) -> Outcome {
         let mut sealed = event
             .devices
@@ -62,7 +62,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// A second certificate of the same station replaces the first: a longer term, a larger quota.
+    /// A second certificate for the same station replaces the first, for example to extend its term or quota.
     pub(crate) fn station_certified(&mut self, event: StationCertified) -> Outcome {
         if event.public_key.len() != PUBLIC_KEY_BYTES || event.certificate.len() > BLOB_BYTES_MAX {
             return Outcome::Declined(Decline::Malformed);
@@ -169,7 +169,7 @@ impl Step<'_> {
     }
 }
 
-/// A device's ID is the digest of its key, so that nobody can claim another's.
+/// A device's ID is the digest of its key, so that nobody can claim another device's ID.
 fn device_id(public_key: &[u8]) -> DeviceId {
     let digest: [u8; 48] = Sha384::digest(public_key).into();
     let mut id = [0; DeviceId::BYTES];

@@ -65,7 +65,7 @@ impl Step<'_> {
         if let Some(flag) = open.and_then(|at| self.state.flags.get_mut(at)) {
             flag.count = flag.count.saturating_add(count);
             add_evidence(flag, evidence);
-            // An open flag about heartbeats must not shield a device from the rules about the service.
+            // An open flag about heartbeats must not exempt a device from the rules about service usage.
             let is_usage = |found: &ScenarioMatch| found.is_about_usage() && !found.reports_only;
             let takes_over = found.as_deref().is_some_and(is_usage) && !flag.is_about_usage();
             let counts_now =
@@ -162,7 +162,7 @@ impl Step<'_> {
         if self.confirm_flag(at, &event.by, &event.reason) { Outcome::Accepted } else { Outcome::Duplicate }
     }
 
-    /// The flag counts again as if nobody had confirmed it. The decision of its case stands.
+    /// The flag is treated as unconfirmed again. The decision on its case is unchanged.
     pub(crate) fn confirmation_withdrawn(&mut self, event: &ConfirmationWithdrawn) -> Outcome {
         let Some(flag) =
             self.state.index.flags.get(&event.flag).copied().and_then(|at| self.state.flags.get_mut(at))
@@ -204,7 +204,7 @@ impl Step<'_> {
         self.changed(Change::FlagCleared { flag: id, kind, subject, by: clip(by) });
     }
 
-    /// Nothing is open against the device any more; it stays suspect for a day.
+    /// Called when a device has no open flags left. It stays suspect for a day.
     fn let_suspicion_end(&mut self, slot: Slot) {
         if self.state.rows.get(slot).is_none_or(|row| row.legitimacy != Legitimacy::Suspect) {
             return;
@@ -222,7 +222,7 @@ fn add_evidence(flag: &mut Flag, evidence: &[LogIndex]) {
     }
 }
 
-/// Includes the number of earlier flags, so that two with the same first evidence differ.
+/// The ID includes the number of earlier flags, so that two flags with the same first evidence get different IDs.
 fn flag_id(kind: FlagKind, subject: &FlagSubject, first: LogIndex, number: usize) -> FlagId {
     let mut hash = Sha256::new();
     hash.update(b"muster flag v1\0");

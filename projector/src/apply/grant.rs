@@ -14,7 +14,7 @@ use events::vocabulary::shared::Legitimacy;
 const URGENT_INTERVAL_MILLIS: u32 = 2_000;
 
 impl WorkingState {
-    /// A lease as it was given at `given`; none if the license is not active any more.
+    /// Reconstructs the lease that was granted at `given`. Returns `None` if the license is no longer active.
     pub(crate) fn lease_as_given(&self, slot: Slot, lease: u32, given: Timestamp) -> Option<LicenseGrant> {
         let license = self.license_at(slot)?;
         let code = self.codes.get(license.code)?;
@@ -29,9 +29,10 @@ impl WorkingState {
         Some(LicenseGrant { license, plan, expires, lease, lease_expires })
     }
 
-    /// The interval within which the first heartbeat of a session leaves; its verdict sets the usual one. It is short if
-    /// authorizers refuse the terminal until it has seen that verdict, which asks for a proof or announces a new token. It
-    /// is also short for a terminal that re-keys to return after a restore.
+    /// The interval within which a terminal sends the first heartbeat of a session. That heartbeat's verdict sets the
+    /// regular interval. The first interval is short if authorizers refuse the terminal until it has seen that verdict,
+    /// which requests a proof or announces a new token. It is also short for a terminal that re-keys to reconnect after
+    /// a restore.
     fn first_interval(&self, slot: Slot, row: &Row, link: &Link) -> u32 {
         let must_prove =
             row.legitimacy == Legitimacy::Restricted && !self.answerable_usage_flags(slot).is_empty();
@@ -43,7 +44,7 @@ impl WorkingState {
         if must_prove || lacks_token || is_returning { usual.min(URGENT_INTERVAL_MILLIS) } else { usual }
     }
 
-    /// The answer to the grant `link`.
+    /// Builds the reply for the granted epoch `link`.
     pub(crate) fn grant(&self, slot: Slot, link: &Link) -> Option<Box<Grant>> {
         let ((row, _), record) = (self.speaker(slot, link.epoch)?, self.records.get(slot)?);
         let (from_epoch, client_nonce) = match link.origin {

@@ -31,7 +31,7 @@ impl WorkingState {
         let (row, record) = self.rows.get(slot).zip(self.records.get(slot)).ok_or(Decline::UnknownDevice)?;
         let known = self.key_record(slot).ok_or(Decline::NoProvenKey)?;
         let latest = record.session.pending.last().or(record.session.current.as_ref());
-        // After the owner's activation, only a resume shows whose key is known.
+        // After the owner's activation, only a later resume shows that the recorded key is the owner's.
         let is_owner = record.session.has_branch(record.incidents.contest.coded)
             && self.is_decided_for_one(slot)
             && latest.is_some_and(|link| matches!(link.origin, Origin::Resume(_)));
@@ -44,7 +44,7 @@ impl WorkingState {
         }
     }
 
-    /// Whether a refusal of this device would tell support something new.
+    /// Whether logging a refusal for this device would give support new information.
     pub(crate) fn is_key_refusal_news(&self, slot: Slot) -> bool {
         let known = self.key_record(slot).filter(|known| known.is_bound).zip(self.rows.get(slot));
         known.is_some_and(|(known, row)| {
@@ -66,7 +66,8 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Counts only together with the import, so that importing a manifest again does not take back an unbinding.
+    /// Takes effect only together with the device's import, so that importing a manifest again does not revert an
+    /// unbinding.
     pub(crate) fn hardware_key_provisioned(&mut self, event: &HardwareKeyProvisioned) -> Outcome {
         self.with_device(&event.device, |step, slot| {
             if step.state.records.get(slot).is_none_or(|record| record.factory.imported != step.index) {
@@ -153,7 +154,7 @@ impl Step<'_> {
         }
     }
 
-    /// The key of this request, if it differed from the one that its node knew.
+    /// The key that signed this request, if it differs from the one that the proposing node knew.
     fn key_of(&self, slot: Slot, boot: &BootId) -> Option<HardwareKey> {
         let proven = self.proven_key.as_ref().filter(|proven| proven.boot == *boot)?;
         (self.state.device_at(slot) == Some(proven.device)).then_some(proven.key)

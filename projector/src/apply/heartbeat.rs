@@ -39,7 +39,7 @@ impl Step<'_> {
         }
     }
 
-    /// The answer to a heartbeat of a repeated batch.
+    /// The outcome for a heartbeat in a duplicate batch.
     pub(crate) fn repeated_heartbeat(&self, event: &HeartbeatObserved) -> Outcome {
         let Some(slot) = self.state.slot_of(&event.device) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
@@ -104,8 +104,8 @@ impl Step<'_> {
         Outcome::Observed(outcome)
     }
 
-    /// Two terminals hold one secret: the other branch of a fork is used, or a sequence has another content. If the
-    /// heartbeat is new, it is committed too.
+    /// Handles evidence that two terminals share one secret: the other branch of a fork is in use, or a sequence number
+    /// was reused with different content. If the heartbeat is new, it is also committed.
     fn evidence(&mut self, slot: Slot, event: &HeartbeatObserved) -> Outcome {
         if !self.hear(slot, event.epoch, event.seen) {
             self.flag_clone(slot, &[self.index]);

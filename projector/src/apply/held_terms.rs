@@ -20,7 +20,7 @@ pub(crate) enum Overlap {
 /// An event's parameters other than its subject.
 #[derive(Clone, Copy, Default)]
 struct Terms {
-    /// When it ends, and how long after the request; none for no end.
+    /// The end time, and its distance from the time of the request. `None` if there is no end.
     end: Option<(Timestamp, u64)>,
     to: Option<DeviceId>,
     /// A digest of the name and the entitlements.
@@ -42,7 +42,7 @@ pub(crate) fn overlap(held: (&[Event], Timestamp), write: (&[Event], Timestamp))
 }
 
 impl Terms {
-    /// A command that is repeated has the same end, or the same duration.
+    /// A repeated command has either the same end time or the same duration.
     fn equal(self, other: Terms) -> bool {
         let is_same_end = match (self.end, other.end) {
             (Some(one), Some(other)) => one.0 == other.0 || one.1.abs_diff(other.1) < HOUR_MILLIS / 60,

@@ -30,7 +30,7 @@ pub(crate) enum HolderPlace {
     /// In the device's row.
     Device,
     Beside(usize),
-    /// It is not known yet.
+    /// The terminal is not tracked yet.
     Unknown,
 }
 
@@ -42,7 +42,7 @@ impl WorkingState {
             && subject().is_some_and(|subject| self.open_flag(FlagKind::Clone, &subject).is_some())
     }
 
-    /// The terminal that asks for a re-key. The random ID of its agent's start is known only to itself, so it
+    /// Finds the terminal that requests a re-key. Only the terminal knows its agent's random boot ID, so that ID
     /// identifies the terminal that was granted an epoch with it.
     pub(crate) fn place_of(&self, slot: Slot, boot: &BootId) -> HolderPlace {
         let Some(record) = self.records.get(slot) else { return HolderPlace::Device };
@@ -111,7 +111,7 @@ impl Step<'_> {
             ..self.state.rows.get(slot)?.clone()
         };
         let session = Session { current: Some(link), pending: asked.into(), ..Session::default() };
-        // The flag is open already, so further forks are not needed.
+        // The clone flag is already open, so the recorded forks are no longer needed.
         self.forget_forks(slot);
         self.add_holder(slot, row, session)
     }
@@ -133,7 +133,7 @@ impl Step<'_> {
         self.add_holder(slot, row, Session::default())
     }
 
-    /// If the list is full, drops the terminal that has been silent longest.
+    /// Tracks another terminal. If the list is full, drops the terminal that has been silent longest.
     fn add_holder(&mut self, slot: Slot, row: Row, session: Session) -> Option<usize> {
         let record = self.state.records.get_mut(slot)?;
         let (bound, throttled) = (record.incidents.bound_by, record.incidents.throttle.is_some());
@@ -233,7 +233,8 @@ impl Step<'_> {
         let (is_free, subject) =
             (record.incidents.bound_by.is_none(), FlagSubject::Device(record.factory.device));
         if is_free {
-            // If anybody was restricted, it was another terminal, which is forgotten or shares the session now.
+            // Any restriction applied to another terminal, which has now been removed or shares the session, so its
+            // cases end.
             self.state.bound_for(&subject).into_iter().for_each(|flag| self.end_case(flag));
         }
     }

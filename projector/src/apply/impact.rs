@@ -108,7 +108,7 @@ impl WorkingState {
                     self.add_step(climb.flag, rung.kind, targets);
                 }
             }
-            // The circuit breaker blocks the remaining steps again.
+            // A reset releases held steps only up to the limit. The circuit breaker then blocks the rest again.
             Event::BreakerReset(_) => {
                 let allowed = Breaker::default().left(self.stamp, &self.limits()) as usize;
                 for (at, (key, climb)) in self.held().enumerate() {
@@ -118,7 +118,7 @@ impl WorkingState {
                     }
                 }
             }
-            // Where the policy asks several operators, the step has its second approver already.
+            // If the policy requires several approvals, the step already has a second approver.
             Event::StepApproved(event) => {
                 if let Some(case) = self.cases.get(event.case)
                     && let Some(ask) = case.ask.as_ref().filter(|ask| !ask.settled && ask.needed == 1)
@@ -141,7 +141,7 @@ impl WorkingState {
                 let slot = self.slot_of(&event.device).filter(|slot| self.bound_key(*slot).is_some());
                 targets.terminals.extend(slot.zip(Some(Harm::KeyUnbound)));
             }
-            // Only binding again can take the service away.
+            // An undo can remove service only if it binds the device again.
             Event::BindingChangeUndone(event) => {
                 let is_unbound = |slot: &Slot| self.key_record(*slot).is_some_and(|known| !known.is_bound);
                 targets
@@ -235,14 +235,14 @@ impl WorkingState {
             .then_some((slot, Harm::LosesService))
     }
 
-    /// A cancellation at the end of the term takes nothing away.
+    /// A cancellation at the end of the term removes no service.
     fn hit_by_end(&self, at: u32, ends: Timestamp) -> Option<(Slot, Harm)> {
         let license = self.licenses.get(at).filter(|license| !license.has_ended())?;
         let harm = if ends > self.stamp { Harm::LosesServiceLater } else { Harm::LosesService };
         (license.expires == Timestamp::ZERO || ends < license.expires).then_some((license.slot, harm))
     }
 
-    /// Whether the device's license is active or paused, or only automation suspended it for a while.
+    /// Whether the device's license is active, paused, or only temporarily suspended by automation.
     fn serves_or_will(&self, slot: Slot) -> bool {
         self.license_at(slot)
             .is_some_and(|license| license.state == LicenseState::Active || license.is_paused())

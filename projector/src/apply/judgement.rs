@@ -27,9 +27,9 @@ pub enum Judgement {
     /// New, but it needs an event: it is the first of its epoch, a fork is open, or its numbers do not fit into a
     /// row.
     Irregular,
-    /// The same bytes, possibly not answered: answer again, log nothing.
+    /// A duplicate whose reply may have been lost: reply again, and log nothing.
     Retry,
-    /// The same bytes after they were answered, or in an older epoch: attribute it to the NATS user.
+    /// A duplicate that was already answered, or that belongs to an older epoch: attribute it to the NATS user.
     Replay,
     /// Its sequence was answered so long ago that the bytes can no longer be compared. It is a replay, or the first
     /// message of a lagging copy: attribute it to the NATS user, and tell the sender to resume.
@@ -53,7 +53,8 @@ impl WorkingState {
         self.judge_regardless(slot, heard)
     }
 
-    /// Like [`WorkingState::judge`], without waiting for what the sender has seen.
+    /// Like [`WorkingState::judge`], but does not wait until this node has applied the verdict that the sender has
+    /// seen.
     pub(crate) fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         let (Some((row, session)), Some(record)) = (self.speaker(slot, heard.epoch), self.records.get(slot))
         else {
@@ -65,7 +66,7 @@ impl WorkingState {
             Some(EpochState::Pending(_)) => Judgement::Irregular,
             Some(EpochState::Current(_)) => {
                 let judged = judge_current(self.generation, row, session, heard);
-                // A row of a batch is always the device's own.
+                // A routine heartbeat row always belongs to the terminal in the device's row.
                 let is_beside = judged == Judgement::Routine && record.session.find(heard.epoch).is_none();
                 let judged = if is_beside { Judgement::Irregular } else { judged };
                 self.unless_shown(record, judged, || match row.window.place(heard.sequence, heard.digest) {
@@ -84,8 +85,9 @@ impl WorkingState {
         }
     }
 
-    /// Evidence of a clone counts until there is enough; then the result is `otherwise`. The holder of a key could
-    /// produce it without end. For a bound device it never counts: the sender is told to resume, which only the original can.
+    /// Classifies a message as clone evidence until enough has been logged, and as `otherwise` after that, because the
+    /// holder of a key could produce evidence indefinitely. For a device that is bound to a hardware key, it never
+    /// counts as evidence: the sender is told to resume, which only the original can do.
     fn unless_shown(
         &self,
         record: &Record,
@@ -149,7 +151,7 @@ impl WorkingState {
             || self.spoke_before_restore(slot)
     }
 
-    /// Whether this start of an agent must prove something by a re-key. The code may come later.
+    /// Whether the agent with this boot ID must re-key to answer a challenge. It may present the code later.
     fn is_asked(&self, slot: Slot, boot: &BootId) -> bool {
         let Some(record) = self.records.get(slot) else { return false };
         let proof = match self.place_of(slot, boot) {
@@ -174,7 +176,8 @@ impl WorkingState {
         restored || directed || self.stamp < record.incidents.rekey_demanded_until
     }
 
-    /// Whether the device used no epoch of this generation yet, so that a restore may have lost its epoch.
+    /// Whether the device has not used any epoch of this generation yet, in which case a restore may have lost its
+    /// epoch.
     pub(crate) fn spoke_before_restore(&self, slot: Slot) -> bool {
         self.rows.get(slot).is_some_and(|row| row.epoch != 0 && row.generation != self.generation)
     }
@@ -188,13 +191,13 @@ impl WorkingState {
         };
         let license = record.license.and_then(|at| self.licenses.get(at));
         let Some(digest) = code else {
-            // Once the license's code decided who owns the identity, only this code counts, since a copy has
-            // everything else.
+            // Once the license's code has decided who owns the identity, only that code is accepted, because a copy has
+            // all other credentials.
             let may = license.is_some() && record.incidents.contest.coded == 0;
             return may.then_some(()).ok_or(RejectionReason::NotLicensed);
         };
         match self.code(digest).map(|code| code.status) {
-            // What a thief types must not count against the owner of a code.
+            // A code that is entered on a stolen device must not count against the code's owner.
             Some(_) if record.incidents.theft.is_some() => Err(RejectionReason::NotLicensed),
             Some(CodeStatus::Used(at)) if Some(at) == record.license => Ok(()),
             Some(CodeStatus::Unused)
@@ -204,8 +207,8 @@ impl WorkingState {
             {
                 Ok(())
             }
-            // The former device of a transferred license, the former code of a reissued one, and a top-up that is typed
-            // again: neither a guess nor a stolen code.
+            // These are neither guesses nor stolen codes: a code from the former device of a transferred license, the
+            // former code of a reissued license, and a top-up code that is entered again.
             Some(CodeStatus::Used(at) | CodeStatus::Replaced(at) | CodeStatus::ToppedUp(at))
                 if self.was_its_own(slot, at) =>
             {

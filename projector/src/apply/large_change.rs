@@ -61,7 +61,7 @@ impl GuardedWrite {
 }
 
 impl LargeChange {
-    /// The change that consists of one write, which is applied at this index and time.
+    /// Creates a change from a single write that is applied at this index and time.
     pub(crate) fn of(
         write: &WriteGuarded,
         hits: Hits,
@@ -115,7 +115,7 @@ impl LargeChange {
             }
     }
 
-    /// Whether a part that is applied now belongs to this change, which was made already.
+    /// Whether the part being applied continues this change, which has already taken effect.
     pub(crate) fn is_continued_by(&self, part: &LargeChange) -> bool {
         let is_same = match part.list {
             Some(_) => self.right == part.right,
@@ -155,14 +155,14 @@ impl WorkingState {
         names
     }
 
-    /// A further part of a change that waits must wait too, however small it is.
+    /// A further part of a pending change must also wait for approval, however small it is.
     pub(crate) fn needs_second_person(&self, write: &WriteGuarded, list: Option<&str>, count: u32) -> bool {
         let changes = &self.additions.large_changes;
         let names = self.names_of_caller(&write.author, write.is_person);
         let is_too_much =
             |max| names.iter().fold(count, |sum, name| sum.saturating_add(changes.hit_alone(name))) > max;
         let rest_waits = || changes.all.iter().any(|change| change.waits() && change.has_part(write, list));
-        // A part of a list that takes nothing away waits with the others.
+        // A list part that removes no service still waits for approval with the other parts.
         let is_held = |max| count > 0 && is_too_much(max) || (count > 0 || list.is_some()) && rest_waits();
         write.alone_max.is_some_and(is_held)
     }
@@ -185,7 +185,7 @@ impl Step<'_> {
             self.state.additions.large_changes.tidy(self.now);
             return self.decline_rest(decline);
         }
-        // An undo names the parts of a list that took nothing away.
+        // List parts that removed no service are recorded too, because an undo names them.
         if hits.total() > 0 || self.guarded.list.is_some() {
             self.guarded.admitted = Some(Admitted::Alone(Box::new(self.new_change(write, hits))));
         }
@@ -212,7 +212,8 @@ impl Step<'_> {
         all.filter(|change| change.waits() && change.is_by(write)).map(compare).max().unwrap_or(Overlap::Adds)
     }
 
-    /// Adds the write to the change that it is a part of, or to a new one. None if there is no room.
+    /// Adds the write to the pending change that it belongs to, or to a new one. Returns `None` if the limits leave no
+    /// room for it.
     fn hold(&mut self, write: &WriteGuarded, hits: Hits) -> Option<()> {
         let encoded = self.guarded.events.iter().map(|event| Some((event.kind(), event.encode().ok()?)));
         let encoded: Vec<_> = encoded.collect::<Option<_>>()?;
@@ -224,7 +225,7 @@ impl Step<'_> {
         let mut joined = None;
         for change in waiting().filter(|change| change.has_part(write, self.guarded.list.as_deref())) {
             let mut events = change.held_events();
-            // Rules replace each other, so another text is another change.
+            // A rule text replaces the previous one, so a different text is a separate change.
             if write.hit_by_rules > 0 && events != self.guarded.events {
                 continue;
             }
@@ -232,7 +233,7 @@ impl Step<'_> {
             events.extend(self.guarded.events.iter().cloned());
             let together = self.state.hits_of(&events, write.hit_by_rules);
             if together.count() == before && !self.state.has_level(features::BULK_LISTS) {
-                // A repetition.
+                // The write repeats one that is already pending.
                 return Some(());
             }
             joined = has_room(&change.held).then_some((change.id, together)).or(joined);

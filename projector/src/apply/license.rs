@@ -25,7 +25,7 @@ use events::vocabulary::{
 type MoveResult = Result<(), Outcome>;
 
 impl WorkingState {
-    /// A revoked or retired device, or one with another license, gets none.
+    /// Declines a device that is revoked or retired, or that already has another license.
     pub(crate) fn may_take(&self, slot: Slot) -> MoveResult {
         if self.theft(slot).is_some() {
             return Err(Outcome::Declined(Decline::DeviceStolen));
@@ -56,7 +56,7 @@ impl Step<'_> {
         })
     }
 
-    /// A paused license stays suspended, and its paid time runs again.
+    /// A paused license stays suspended, but its paid time starts running again.
     pub(crate) fn license_suspended(&mut self, event: &LicenseSuspended) -> Outcome {
         self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
             match edit.license.is_paused() {
@@ -108,7 +108,7 @@ impl Step<'_> {
         self.state.may_take(to)?;
         self.withdraw_recall(to);
         if self.let_license_go(from) {
-            // Automation suspended it because of the former device.
+            // Automation suspended the license because of the former device, so lift that suspension.
             self.set_license_state(at, LicenseState::Active);
         }
         self.take_license(from, event.license, event.to);
@@ -119,7 +119,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// An agent ignores the announcement of a lease with the counter of its present token, even if that is of another license.
+    /// An agent ignores the announcement of a lease that has the same counter as its current token, even if that token
+    /// belongs to another license.
     fn skip_leases_of(&mut self, slot: Slot, at: u32) {
         let former = self
             .state
@@ -216,7 +217,7 @@ impl Step<'_> {
         if let Some(record) = self.state.records.get_mut(slot) {
             record.license = Some(at);
         }
-        // The device's token ends with the former term.
+        // The device's current token expires at the end of the former term, so it needs a new one.
         self.refresh_token(at);
     }
 
@@ -275,7 +276,7 @@ impl Step<'_> {
     fn signal_suspension(&mut self, license: &LicenseId) {
         let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
         let record = license.and_then(|license| self.state.records.get(license.slot));
-        // A back-test gets the signal of the log.
+        // A back-test gets this signal from the log instead.
         if let Some(device) =
             record.map(|record| record.factory.device).filter(|_| self.state.trial.is_none())
         {

@@ -49,7 +49,7 @@ impl WorkingState {
         })
     }
 
-    /// False once its device has redeemed another code.
+    /// Whether the license is still its device's current one. False once the device has redeemed another code.
     pub(crate) fn is_on_its_device(&self, at: u32) -> bool {
         let record = self.licenses.get(at).and_then(|license| self.records.get(license.slot));
         record.is_some_and(|record| record.license == Some(at))
@@ -97,7 +97,8 @@ impl Step<'_> {
         at
     }
 
-    /// Moves the end in either direction. The license ends if that time has come, but one that has ended is not reopened.
+    /// Moves the end time in either direction. The license ends if that time has passed, but an ended license is not
+    /// reopened.
     pub(crate) fn move_end(
         &mut self,
         edit: &LicenseEdit<'_>,

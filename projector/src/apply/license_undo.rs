@@ -1,7 +1,7 @@
-//! Takes back one change of a license.
+//! Undoes one change of a license.
 //!
-//! The plan, the end and the suspension are restored separately. So only a later change of the same part prevents an undo,
-//! and it no longer does once it was undone itself.
+//! The plan, the end time and the suspension are restored independently. An undo is therefore blocked only by a later
+//! change to the same part, and only until that change is itself undone.
 
 use super::license_edit::LicenseEdit;
 use super::outcome::{Decline, Outcome};
@@ -27,7 +27,7 @@ enum LicenseAspect {
 pub(crate) struct Reversal {
     pub from: Terms,
     pub to: Terms,
-    /// Indices of codes, each with the status that it gets.
+    /// The indices of the affected codes, each with its new status.
     codes: Vec<(u32, CodeStatus)>,
 }
 
@@ -41,7 +41,7 @@ impl LicenseChange {
         }
     }
 
-    /// Whether it is undone with `LicenseChangeUndone`.
+    /// Whether this change is undone with a `LicenseChangeUndone` event.
     pub(crate) fn has_terms(&self) -> bool {
         self.before.is_some() && self.part().is_some()
     }
@@ -120,7 +120,7 @@ impl WorkingState {
         if parts.contains(&LicenseAspect::End) {
             (to.expires, to.cancelled_from) = (before.expires, before.cancelled_from);
             to.subscription.is_repaid = before.subscription.is_repaid;
-            // The time that a pause has lasted is not lost.
+            // The time already spent in the pause is still added to the license's end time.
             if parts.contains(&LicenseAspect::Suspension) && is_paused(&now) {
                 let resumed = if is_paused(&before) { before.subscription.paused_until } else { changed };
                 to.expires = shifted(to.expires, resumed, resumed.max(self.stamp));

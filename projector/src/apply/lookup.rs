@@ -56,11 +56,11 @@ impl WorkingState {
             CodeStatus::Used(at) | CodeStatus::Replaced(at) => at,
             CodeStatus::Unused | CodeStatus::Void | CodeStatus::ToppedUp(_) => return None,
         };
-        // A license is named by its first code only.
+        // Only the code that created a license serves as its ID.
         self.licenses.get(at).filter(|license| license.code == code).map(|_| at)
     }
 
-    /// Index of the code that opens a license now.
+    /// The index of the code that currently activates a license.
     pub(crate) fn code_in_use(&self, at: u32) -> Option<u32> {
         let moves = self.index.moves_of.get(&self.id_of_license(at)?);
         let reissued = moves.into_iter().flatten().rev().filter_map(|&at| self.moves.get(at));

@@ -24,11 +24,11 @@ impl Step<'_> {
         }
         let codes: Option<Vec<_>> = event.codes.iter().map(|code| self.state.code_at(code)).collect();
         let Some(codes) = codes else { return Outcome::Declined(Decline::UnknownCode) };
-        // A license keeps the reference of the code that created it, whatever code opens it now.
+        // A license keeps the reference of the code that created it, even if a different code activates it now.
         outcome_of(codes.into_iter().map(|code| self.refer(self.state.code_sold(code), &event.reference)))
     }
 
-    /// False if that changes nothing.
+    /// Sets a device's label. Returns false if it is unchanged.
     fn label(&mut self, slot: Slot, label: &str) -> bool {
         let is_new = self.state.index.labels.rename(&mut self.state.stored.labels, slot, label);
         if is_new {
@@ -37,7 +37,7 @@ impl Step<'_> {
         is_new
     }
 
-    /// False if that changes nothing.
+    /// Sets a code's reference. Returns false if it is unchanged.
     pub(crate) fn refer(&mut self, code: u32, reference: &str) -> bool {
         let is_new = self.state.index.references.rename(&mut self.state.stored.references, code, reference);
         let status = self.state.codes.get(code).map(|code| code.status);

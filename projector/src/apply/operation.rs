@@ -93,7 +93,7 @@ impl Step<'_> {
                 Legitimacy::Restricted => by_person && self.will_be_unbound(slot),
                 Legitimacy::Revoked | Legitimacy::Retired => false,
             },
-            // These have no end.
+            // These commands are permanent.
             OperationKind::Revoke | OperationKind::Reinstate if event.expires > Timestamp::ZERO => {
                 return Err(Decline::Malformed);
             }
@@ -243,7 +243,7 @@ impl Step<'_> {
     /// Handles an operator's reinstatement: closes all of the device's flags, and starts a cool-down.
     fn reinstate(&mut self, slot: Slot, cause: &Cause) {
         let is_withheld = |step: &Self| step.state.license_at(slot).is_some_and(License::is_withheld);
-        // The token of a license that was moved, paused or cancelled must still be deleted.
+        // The token of a license that was transferred, paused or canceled must still be deleted.
         self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(features::SUBSCRIPTIONS));
         let license = self.state.records.get(slot).and_then(|record| record.license);
         if let Some(at) = license.filter(|_| is_withheld(self)) {

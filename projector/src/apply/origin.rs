@@ -8,13 +8,13 @@ use events::ids::Slot;
 use std::collections::BTreeMap;
 
 impl WorkingState {
-    /// What a new flag keeps. A back-test does not know all devices.
+    /// The origin to store in a new flag. A back-test does not know all devices.
     pub(crate) fn origin_to_keep(&self, flag: &Flag) -> Option<Box<Origin>> {
         (self.has_level(features::FLAG_CONTEXT) && self.trial.is_none())
             .then(|| Box::new(self.origin_now(flag)))
     }
 
-    /// The origin of a flag by today's facts: those of its subject, or else those of most of its devices.
+    /// Computes a flag's origin from current data: that of its subject, or else that of most of its devices.
     pub(crate) fn origin_now(&self, flag: &Flag) -> Origin {
         let devices = flag.subject.device().into_iter().chain(flag.devices());
         let mut slots: Vec<Slot> = devices.filter_map(|device| self.slot_of(&device)).collect();
@@ -44,7 +44,7 @@ impl WorkingState {
     }
 }
 
-/// The value of more than half of those devices that have one.
+/// The majority value among the devices that have a value.
 fn of_most<T: Ord>(slots: &[Slot], value: impl Fn(Slot) -> Option<T>) -> Option<T> {
     let mut counts = BTreeMap::<T, usize>::new();
     slots.iter().filter_map(|slot| value(*slot)).for_each(|value| *counts.entry(value).or_default() += 1);

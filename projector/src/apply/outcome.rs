@@ -30,9 +30,9 @@ pub struct Outcomes {
 pub enum Outcome {
     /// Applied; there is nothing more to say.
     Accepted,
-    /// `DeviceActivated`: the epoch that was granted, now or when the same activation came first.
+    /// `DeviceActivated`: the epoch that was granted, either now or when the same activation was first applied.
     Activated(Box<Grant>),
-    /// `SessionResumed`: the epoch that was granted, now or when the same resume came first.
+    /// `SessionResumed`: the epoch that was granted, either now or when the same resume was first applied.
     Resumed(Box<Grant>),
     /// `HeartbeatObserved`.
     Observed(HeartbeatOutcome),
@@ -40,7 +40,7 @@ pub enum Outcome {
     Imported { slot: Slot },
     /// `OperationOrdered`: the directive for the device, if the operation has one.
     Ordered { directive: Option<DirectiveView> },
-    /// The state has this already; nothing was changed.
+    /// The event was already applied; nothing was changed.
     Duplicate,
     /// The epoch proposed is not the next one any more: propose again with this one.
     Raced { expected: Epoch },
@@ -231,7 +231,7 @@ pub struct LicenseGrant {
 pub enum HeartbeatStatus {
     /// New, and now in the log.
     Committed,
-    /// The same bytes were committed before and not known to be answered: answer again.
+    /// The same bytes were committed before, and the reply may have been lost: reply again.
     Retried,
     /// The same bytes were already committed and answered: a replay, which is attributed to the NATS user.
     Replayed,
@@ -251,7 +251,7 @@ pub struct HeartbeatOutcome {
     pub interval_millis: u32,
     /// The lowest directive that is not complete.
     pub directive: Option<DirectiveView>,
-    /// A new lease is due and was given.
+    /// Set if a new lease was due and has been granted.
     pub license: Option<Box<LicenseGrant>>,
 }
 
@@ -269,7 +269,7 @@ impl HeartbeatOutcome {
     }
 }
 
-/// The outcomes of a batch's rows: one for nearly all of them, and the exceptions.
+/// The outcomes of a batch's rows, stored as one common outcome plus the exceptions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatOutcomes {
     len: u32,

@@ -1,7 +1,7 @@
-//! Pauses: a suspension that ends by itself and costs no paid time.
+//! Pauses. A pause is a suspension that ends automatically and uses no paid time.
 //!
-//! The end of the license moves by the whole pause when it begins, so the license cannot expire meanwhile. If the pause ends
-//! early, the end moves back by the rest.
+//! When a pause begins, the license's end time is extended by its full length, so the license cannot expire during the
+//! pause. If the pause ends early, the unused time is subtracted again.
 
 use super::license_edit::LicenseEdit;
 use super::outcome::{Decline, Outcome};
@@ -66,7 +66,8 @@ impl Step<'_> {
         }
     }
 
-    /// The pause ends at `to` instead of `from`. The date of a cancellation stays, unless the paid time ends before it.
+    /// Adjusts the license's end time because its pause ends at `to` instead of `from`. A cancellation date is
+    /// unchanged, unless the paid time ends before it.
     fn shift_end(&mut self, edit: &LicenseEdit<'_>, from: Timestamp, to: Timestamp) {
         let expires = edit.license.expires;
         let Some(cancellation) = self.state.cancellation(edit.at).cloned() else {

@@ -1,4 +1,4 @@
-//! Plan changes, now or at a date. The end of the license stays.
+//! Plan changes, either immediate or scheduled. The license's end time is unchanged.
 
 use super::codes::is_valid_plan;
 use super::license_edit::LicenseEdit;
@@ -62,7 +62,8 @@ impl Step<'_> {
         }
     }
 
-    /// Released clients know no plan change. They see a renewal to the same end, which is still cancelled if it was.
+    /// Released clients do not support plan changes. They see a renewal with the same end time, which is still marked
+    /// as canceled if the license was.
     pub(super) fn record_plan(&mut self, edit: &LicenseEdit<'_>, plan: Plan, starts: Timestamp) -> u32 {
         let (expires, cancelled_from) =
             self.state.terms(edit.at).map(|terms| (terms.expires, terms.cancelled_from)).unwrap_or_default();

@@ -23,8 +23,8 @@ use events::vocabulary::{OperationOrdered, PoliciesAdopted};
 const THROTTLE_FACTOR: u32 = 10;
 
 impl WorkingState {
-    /// The interval of a throttled device: never shorter than the usual one, nor so long that its license ends before a
-    /// verdict brings the next token.
+    /// The heartbeat interval of a throttled device. It is never shorter than the regular interval, and never so long
+    /// that the license expires before a verdict delivers the next token.
     fn throttled_millis(&self, slot: Slot, asked: Option<u32>) -> u32 {
         let usual = self.heartbeat_millis;
         let wanted = match asked {
@@ -34,7 +34,7 @@ impl WorkingState {
         wanted.min(self.lease_renewal_millis(slot).unwrap_or(u32::MAX)).max(usual)
     }
 
-    /// After which time a lease of the device's license is renewed; none without a license.
+    /// The time after which a lease of the device's license is renewed, or `None` without a license.
     fn lease_renewal_millis(&self, slot: Slot) -> Option<u32> {
         let batch = self.batch_of(self.license_at(slot)?)?;
         let millis = u64::from(batch.plan.lease_seconds) * 1000 / RENEWALS_PER_LEASE;

@@ -18,7 +18,8 @@ impl Step<'_> {
         let Some(at) = self.state.license_by_id(&event.license) else {
             return Outcome::Declined(Decline::UnknownLicense);
         };
-        // The node read the owner before it proposed the suspension, and a transfer may have come between.
+        // The node read the owner before it proposed the suspension, and the license may have been transferred in
+        // between.
         let device = self.owner_if_just_suspended(&event.license, at).unwrap_or(event.device);
         let event = &LicenseTokenRecalled { device, ..event.clone() };
         let (Some(license), Some(slot)) = (self.state.licenses.get(at), self.state.slot_of(&event.device))
@@ -56,7 +57,7 @@ impl Step<'_> {
         (is_suspended && self.state.has_level(features::SUSPENSION_RECALL)).then_some(owner)
     }
 
-    /// Whether it was recalled since the last change of the license.
+    /// Whether the token was already recalled since the license last changed.
     fn was_recalled(&self, event: &LicenseTokenRecalled) -> bool {
         let moves = self.state.index.moves_of.get(&event.license).and_then(|moves| moves.last());
         let moved = moves.and_then(|&at| self.state.moves.get(at)).map_or(0, |last| last.index);
@@ -66,7 +67,7 @@ impl Step<'_> {
         directives.any(|order| order.kind == OperationKind::SuspendLicense && order.id.index >= moved)
     }
 
-    /// When the last token that the device may have expires.
+    /// The expiry of the latest token that the device may hold.
     fn token_ends(&self, slot: Slot, license: &License) -> Timestamp {
         let batch = self.state.batch_of(license);
         let lease_millis = batch.map_or(0, |batch| u64::from(batch.plan.lease_seconds) * 1_000);

@@ -78,7 +78,8 @@ impl Step<'_> {
         self.signal(Signal { device, known, ..Signal::of_source(kind, entry.source.clone(), entry.count) });
     }
 
-    /// Existing codes that devices tried without a right to them. From feature level 11 on no summary counts them.
+    /// Handles existing codes that devices tried to use without being entitled to them. From feature level 11 on,
+    /// rejection summaries do not count these.
     pub(crate) fn codes_refused(&mut self, event: &CodesRefused) -> Outcome {
         if event.entries.len() > REFUSED_CODES_MAX {
             return Outcome::Declined(Decline::Malformed);
@@ -134,7 +135,7 @@ impl Step<'_> {
         is_elsewhere && owner.is_licensed() && !owner.has(marks::SILENT)
     }
 
-    /// Where a device connects from, until it is seen elsewhere.
+    /// Records the network that a device connects from. It stays valid until the device is seen elsewhere.
     pub(crate) fn connection_seen(&mut self, event: &ConnectionSeen) -> Outcome {
         let slot = self.state.slot_of(&event.device);
         let Some(row) = slot.and_then(|slot| self.state.rows.get_mut(slot)) else {

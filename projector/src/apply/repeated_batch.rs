@@ -1,5 +1,5 @@
-//! A repeated batch: nothing changes, and the outcomes are derived from the kept state. The proposing node lost them,
-//! and its devices still wait.
+//! Handles duplicate batches. The state is unchanged, and the outcomes are derived from it, because the proposing node
+//! lost them and its devices are still waiting for replies.
 
 use super::activation::transcript_digest;
 use super::outcome::Outcome;

@@ -9,12 +9,12 @@ use events::vocabulary::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubjec
 /// What the key at the head of the batch means for the events after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum RequestStatus {
-    /// There is none.
+    /// The batch has no key.
     #[default]
     No,
     New(RequestKeyed),
     NewWrite(WriteKeyed),
-    /// It was done before, or its condition does not hold; the other events get this outcome.
+    /// The write was already applied, or its condition is false. The other events get this outcome.
     Settled(Outcome),
 }
 

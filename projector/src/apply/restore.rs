@@ -10,12 +10,12 @@ use events::ids::{Epoch, Slot};
 use events::time::Timestamp;
 use events::vocabulary::ActivationLost;
 
-/// A working cluster writes an entry each second, so after this time it was down.
+/// A working cluster writes an entry every second, so a gap of this length means that it was down.
 const PAUSE_MILLIS: u64 = 3_000;
-/// A restore is logged within this time after the nodes are back, also by hand.
+/// A restore is logged within this time after the nodes restart, even if it is logged manually.
 const DECLARED_WITHIN_MILLIS: u64 = 60 * 60_000;
 const PERIODS_KEPT: usize = 4;
-/// More than a terminal gets in a month.
+/// More leases than a terminal gets in a month.
 const LEASES_SKIPPED: u32 = 100;
 /// Each token costs a resume and a signature, so a million terminals get theirs within 33 minutes.
 const RENEWALS_APART_MILLIS: u64 = 2;
@@ -31,14 +31,15 @@ impl Step<'_> {
         }
     }
 
-    /// The leader writes a few entries before it logs the restore, so the restored log ended where the last pause began.
+    /// The leader writes a few entries before it logs the restore, so the restored log ended at the start of the most
+    /// recent gap.
     pub(crate) fn note_lost_period(&mut self) {
         if !self.state.has_level(features::RESTORE_RECOVERY) {
             return;
         }
         let (now, restores) = (self.now, &mut self.state.additions.restores);
         let pause = std::mem::take(&mut restores.last_pause);
-        // The pause is unknown if the log was below feature level 12 then.
+        // The gap is unknown if the log was below feature level 12 at the time.
         if now.millis_since(pause.until) <= DECLARED_WITHIN_MILLIS {
             restores.periods.push(LostPeriod { until: now, ..pause });
             restores.periods.drain(..restores.periods.len().saturating_sub(PERIODS_KEPT));
@@ -46,8 +47,8 @@ impl Step<'_> {
         self.renew_all_tokens();
     }
 
-    /// A terminal may have deleted its license token in the lost period, or hold one with a lease counter that the log has
-    /// forgotten. So each gets a new one, whose counter it has not seen.
+    /// During the lost period, a terminal may have deleted its license token, or received one with a lease counter that
+    /// the restored log does not know. Each terminal therefore gets a new token, with a counter that it has not seen.
     fn renew_all_tokens(&mut self) {
         // Two restores from one backup skip different numbers.
         let skipped = LEASES_SKIPPED + self.state.generation % LEASES_SKIPPED;
@@ -78,7 +79,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// The device got a license.
+    /// Called when the device gets a license.
     pub(crate) fn forget_lost_activation(&mut self, slot: Slot) {
         self.state.additions.restores.lost_activations.remove(&slot);
     }
@@ -91,7 +92,8 @@ impl WorkingState {
 }
 
 impl Projector {
-    /// Whether a refused re-key that claims this epoch is to be logged as [`ActivationLost`]. That happens once for a device.
+    /// Whether a refused re-key that claims this epoch should be logged as [`ActivationLost`]. That happens once per
+    /// device.
     #[must_use]
     pub fn is_new_lost_activation(&self, slot: Slot, epoch_claimed: Epoch) -> bool {
         let state = &self.state;
@@ -101,7 +103,7 @@ impl Projector {
             && !state.has_lost_activation(slot)
     }
 
-    /// The periods whose changes the last restores have lost, the oldest first.
+    /// The periods that the most recent restores lost, oldest first.
     #[must_use]
     pub fn lost_periods(&self) -> &[LostPeriod] {
         &self.state.additions.restores.periods

@@ -45,8 +45,8 @@ impl Step<'_> {
         }
     }
 
-    /// Prefetches all rows together. With a million devices each is a cache miss, and one after the other they would
-    /// cost more than everything else.
+    /// Prefetches all rows at once. With a million devices, each row is a cache miss, and sequential misses would cost
+    /// more than all other work.
     fn prefetch(&self, slots: impl Iterator<Item = Slot>) {
         let rows = &self.state.rows;
         let touch = |(row, is_own): (&Row, bool)| row.touch() ^ u8::from(is_own);
@@ -54,8 +54,8 @@ impl Step<'_> {
         std::hint::black_box(seen);
     }
 
-    /// Applies a usual row: the next heartbeat of its device's session. Returns false without a change if it may be
-    /// anything else.
+    /// Applies the common case, a row that is the next heartbeat of its device's session. Returns false without a
+    /// change if the row may be anything else.
     fn hear_usual(&mut self, heard: &HeartbeatRow) -> bool {
         let Some(row) = self.state.rows.get_mut(heard.slot) else { return false };
         let usual = row.epoch as u16 == heard.epoch_low
@@ -118,7 +118,7 @@ impl Step<'_> {
         outcome
     }
 
-    /// The answer to a row of a repeated batch, from the sequence window.
+    /// The outcome for a row of a duplicate batch, derived from the sequence window.
     pub(crate) fn repeated_row(&self, heard: &HeartbeatRow) -> HeartbeatOutcome {
         let Some(row) = self.state.rows.get(heard.slot) else { return self.unknown_slot() };
         if row.epoch == 0 || row.epoch as u16 != heard.epoch_low {
@@ -148,8 +148,8 @@ fn is_routine(row: &Row, heard: &HeartbeatRow) -> bool {
     row.epoch != 0 && row.epoch as u16 == heard.epoch_low && heard.sequence != 0 && !row.has(marks::FORKED)
 }
 
-/// The highest index up to this entry's that has these low bits, since a row contains only these. If there is none,
-/// the row is invalid, and so is the result.
+/// Reconstructs `seen` from the low bits that a row contains: the highest index with these low bits, up to this entry's
+/// index. If there is none, the row is invalid, and so is the result.
 fn seen_of_row(index: LogIndex, seen_low: u32) -> LogIndex {
     index.wrapping_sub(u64::from((index as u32).wrapping_sub(seen_low)))
 }

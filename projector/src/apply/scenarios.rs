@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Scenarios that count as before keep their buckets; all others begin with empty ones.
+    /// Scenarios that still count the same signals keep their buckets. All others start with empty buckets.
     pub(crate) fn scenarios_adopted(&mut self, event: &ScenariosAdopted) -> Outcome {
         if event.text.len() > limits::TEXT_BYTES_MAX {
             return Outcome::Declined(Decline::Malformed);
@@ -23,7 +23,8 @@ impl Step<'_> {
         let Ok(set) = ScenarioSet::read_adopted(&event.text) else {
             return Outcome::Declined(Decline::Malformed);
         };
-        // Older members cannot read it, and all members must agree. A back-test may run it on any part of the history.
+        // Older members cannot parse such a set, and all members must agree. A back-test may run it on any part of the
+        // history.
         let lacks_level = set.needs_level_11() && !self.state.has_level(11)
             || set.needs_level_12() && !self.state.has_level(12);
         if lacks_level && self.state.trial.is_none() {
@@ -55,7 +56,7 @@ impl Step<'_> {
         };
         hand_over(&mut self.state.detection.counts, successor);
         hand_over(&mut self.state.detection.awaited, successor);
-        // From now on counting detectors are scenarios.
+        // From now on, scenarios replace the built-in counting detectors.
         self.state.buckets.empty_all();
         self.state.detection.adopted = Some(Adoption {
             text,
@@ -133,7 +134,7 @@ impl Step<'_> {
     }
 }
 
-/// Gives what each scenario kept to its successor, and drops it if there is none.
+/// Transfers each scenario's state to its successor, or drops it if there is no successor.
 fn hand_over<T>(kept: &mut BTreeMap<String, T>, successor: impl Fn(&str) -> Option<String>) {
     for (name, value) in std::mem::take(kept) {
         kept.extend(successor(&name).map(|name| (name, value)));

@@ -17,7 +17,7 @@ use events::vocabulary::SessionResumed;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 
-/// What the grant takes over from the resumed epoch.
+/// The values that the new grant inherits from the resumed epoch.
 struct Resumption {
     branch: Epoch,
     /// See [`Link::root`].
@@ -129,7 +129,7 @@ impl Step<'_> {
     }
 
     fn resume(&mut self, slot: Slot, event: SessionResumed, resumption: &Resumption) -> Outcome {
-        // A terminal that returns to a superseded epoch may have lost what later epochs brought.
+        // A terminal that returns to a superseded epoch may have lost what it received in later epochs.
         let went_back = resumption.branch == event.epoch;
         let wanted = went_back || self.lease_is_wanted(slot);
         let lease = if wanted { self.lease(slot).map_or(0, |lease| lease.lease) } else { 0 };
@@ -242,8 +242,8 @@ impl Step<'_> {
         rollback::runs(self, slot, firmware_before, firmware);
     }
 
-    /// Pending epochs of other agent starts may belong to other terminals. Those are known if the identity is
-    /// contested; else their next resume is a fork.
+    /// Pending epochs that were granted to other agent boots may belong to other terminals. If the identity is
+    /// contested, those terminals are tracked. Otherwise their next resume is a fork.
     fn keep_other_starts(&mut self, slot: Slot, others: Vec<Link>) {
         if !others.is_empty() && self.state.is_contested(slot) {
             return self.part_pending(slot, others);
@@ -302,8 +302,8 @@ impl Step<'_> {
         }
     }
 
-    /// A message under `epoch` shows knowledge of the log up to `fresh`. If it comes from the other branch of a fork,
-    /// after the fork, two terminals hold one secret. Returns true in that case.
+    /// Handles a message under `epoch` whose sender knows the log up to `fresh`. If it comes from the other branch of a
+    /// fork, and was sent after the fork, two terminals share one secret. Returns true in that case.
     pub(crate) fn hear(&mut self, slot: Slot, epoch: Epoch, fresh: LogIndex) -> bool {
         let Some(record) = self.state.records.get(slot) else { return false };
         let Some(standing) = record.session.find(epoch) else { return false };

@@ -33,7 +33,7 @@ impl WorkingState {
     /// Adds known facts about the device and the flag's subject. Fields that the signal has are kept.
     pub(crate) fn fill(&self, mut signal: Signal) -> Signal {
         let minutes = self.stamp.as_millis() / 60_000;
-        // The first day of 1970 was a Thursday.
+        // 1970-01-01 was a Thursday.
         signal.weekday = signal.weekday.or(Some(((minutes / (24 * 60) + 3) % 7) as u32));
         if signal.hour.is_none() {
             (signal.hour, signal.minute) = (Some((minutes / 60 % 24) as u32), (minutes % 60) as u32);
@@ -64,7 +64,7 @@ impl WorkingState {
         }
         signal.sizes = match &self.trial {
             None => GroupSizes::from_fn(|field| self.active_in(field, &signal).unwrap_or(0)),
-            // Notes bring their sizes, but flags are raised again.
+            // Signals from notes carry their group sizes, but a back-test raises flags anew, so their signals do not.
             Some(trial) if signal.kind == SignalKind::Flag && signal.sizes == GroupSizes::default() => {
                 trial.sizes
             }
@@ -73,7 +73,7 @@ impl WorkingState {
         signal
     }
 
-    /// How many active devices a group of the signal has.
+    /// The number of active devices in one of the signal's groups.
     fn active_in(&self, group: Field, signal: &Signal) -> Option<u32> {
         let census = &self.additions.census;
         let counted = match group {

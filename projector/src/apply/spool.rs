@@ -12,7 +12,8 @@ use events::vocabulary::SpoolDrained;
 use events::vocabulary::heartbeat::SpooledBody;
 
 impl Step<'_> {
-    /// The bodies count if their heartbeat does. With any other verdict the terminal keeps them.
+    /// The spooled bodies count only if the heartbeat that carries them does. With any other verdict, the terminal
+    /// keeps them.
     pub(crate) fn spool_drained(&mut self, event: &SpoolDrained) -> Outcome {
         let outcome = self.heartbeat_observed(&event.heartbeat);
         let committed =
@@ -30,7 +31,7 @@ impl Step<'_> {
         let running = row.boot_count;
         let mut brought: Option<SpoolSummary> = None;
         for body in spooled.iter().take(SPOOLED_BODIES_MAX) {
-            // No boot is later than the present one.
+            // Ignore bodies that claim a boot later than the current one.
             if body.boot_count <= running
                 && body.number > 0
                 && record.numbers.take(body.boot_count, body.number)

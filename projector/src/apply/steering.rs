@@ -20,8 +20,8 @@ use events::vocabulary::rollout::{RolloutPlan, UpdateWindow};
 use events::vocabulary::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
 
 impl Step<'_> {
-    /// The proposing node checked the signature. Lots that a running rollout has too are removed from that one, which
-    /// continues with its other lots.
+    /// The proposing node checked the signature. Any lots that overlap with a running rollout are removed from that
+    /// rollout, which continues with its other lots.
     pub(crate) fn update_planned(&mut self, ordinal: u16, event: UpdatePlanned) -> Outcome {
         let offer = match self.read_offer(&event.offer) {
             Ok(offer) => offer,
@@ -203,7 +203,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Applies a heartbeat's information about a steered rollout.
+    /// Applies a heartbeat's information about a rollout that has a plan.
     pub(crate) fn hear_steered(&mut self, slot: Slot, at: u32, condition_before: u8, condition: u8) {
         let (Some(row), Some(record)) = (self.state.rows.get(slot), self.state.records.get(slot)) else {
             return;
@@ -220,14 +220,15 @@ impl Step<'_> {
             return;
         }
         if condition & condition::KNOWS_PLANS != 0 {
-            // It reports the rollout separately.
+            // An agent that supports plans sends separate update reports.
             return;
         }
         let Some(failure) = failure_in(condition).filter(|_| failure_in(condition_before).is_none()) else {
             return;
         };
         match (own, tried) {
-            // This concerns an earlier rollout, which it had to finish first. It gets this one with the next verdict.
+            // The failure belongs to an earlier rollout, which the device had to finish first. It gets this rollout
+            // with the next verdict.
             (Some(UpdateAttempt { after: Some(_), .. }), _) => {
                 if let Some(record) = self.state.records.get_mut(slot) {
                     record.incidents.tried = own.map(|own| UpdateAttempt { after: None, ..own });
@@ -239,7 +240,7 @@ impl Step<'_> {
             (None, Some(other)) if other.result == UpdateResult::Open => {
                 self.fail_other_rollout(slot, other, failure);
             }
-            // It asked for the offer before a verdict named it.
+            // The device requested the offer before a verdict announced it.
             (None, _) if self.state.is_due(slot, at) => {
                 self.settle_update(slot, at, None, UpdateResult::Failed(failure as u8));
             }
@@ -247,7 +248,7 @@ impl Step<'_> {
         }
     }
 
-    /// A failure of another rollout than the present one of this device.
+    /// Records a failure of a rollout other than the device's current one.
     fn fail_other_rollout(&mut self, slot: Slot, tried: UpdateAttempt, failure: UpdateFailure) {
         let result = UpdateResult::Failed(failure as u8);
         let lot = self.state.records.get(slot).map(|record| record.factory.lot);
@@ -261,7 +262,7 @@ impl Step<'_> {
         }
     }
 
-    /// An earlier rollout that an agent without plans finishes before it takes this one.
+    /// The earlier rollout that an agent without plan support must finish before it starts this one.
     pub(crate) fn unfinished_before(&self, slot: Slot, at: u32) -> Option<u32> {
         let is_steered = self.state.rollouts.get(at)?.steering.is_some();
         let tried = self.state.records.get(slot)?.incidents.tried?;

@@ -35,7 +35,7 @@ pub(crate) struct Step<'a> {
     pub signals: Vec<Signal>,
     /// Operator decisions, for projectors that keep signals.
     pub noted: Vec<Note>,
-    /// Licenses that ended early or were paused, whose tokens are recalled at the end.
+    /// Licenses that ended early or were paused. Their tokens are recalled at the end of the entry.
     pub recalls: Vec<u32>,
     /// The effect of the batch's idempotency key on its events.
     pub keyed: RequestStatus,
@@ -194,9 +194,9 @@ impl<'a> Step<'a> {
         Some(grant)
     }
 
-    /// Whether the answer to a resume needs a license token, which costs a signature. It does not while the device
-    /// surely has the last lease and half of its time is left: a verdict announces the next one long before its end,
-    /// and a device without it resumes.
+    /// Whether the reply to a resume needs a license token, which costs a signature. It needs none if the device is
+    /// known to hold the latest lease and half of that lease is left. A verdict announces the next lease long before
+    /// this one ends, and a device that lacks it resumes.
     pub(crate) fn lease_is_wanted(&self, slot: Slot) -> bool {
         let Some(record) = self.state.records.get(slot) else { return false };
         let Some(license) = record.license.and_then(|at| self.state.licenses.get(at)) else { return false };

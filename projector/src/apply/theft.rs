@@ -58,7 +58,7 @@ impl Step<'_> {
         }
     }
 
-    /// Tells webhooks about a mark that leaves the legitimacy as it is.
+    /// Notifies webhooks of a change to the stolen mark that does not change the device's legitimacy.
     fn report_mark(&mut self, slot: Slot, device: DeviceId) -> Outcome {
         let (from, to, stolen) = (Legitimacy::Revoked, Legitimacy::Revoked, self.state.theft(slot).is_some());
         self.changed(Change::Legitimacy { device, from, to, stolen });

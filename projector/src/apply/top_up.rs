@@ -13,8 +13,8 @@ use events::time::Timestamp;
 use events::vocabulary::{LicenseToppedUp, TopUpCodesIssued};
 
 impl WorkingState {
-    /// The license that this code extends if it is typed at this terminal. Where a top-up code extends none, it is an
-    /// ordinary code.
+    /// The license that this code extends if it is entered at this terminal. A top-up code that has no license to
+    /// extend acts as an ordinary code.
     pub(crate) fn extended_by(&self, slot: Slot, code: &CodeDigest) -> Option<u32> {
         let code = self.code(code).filter(|code| code.status == CodeStatus::Unused)?;
         let batch = self.code_batches.get(code.batch).filter(|batch| batch.kind.is_top_up())?;
@@ -36,7 +36,8 @@ impl WorkingState {
         })
     }
 
-    /// The unused code that this terminal refused lately because it has a license, and when.
+    /// The unused code that was recently refused at this terminal because it already has a license, and the time of the
+    /// refusal.
     pub(crate) fn typed_code(&self, slot: Slot) -> Option<(&Code, Timestamp)> {
         let &(code, at) = self.additions.code_history.typed.get(&slot)?;
         let code = self.codes.get(code).filter(|code| code.status == CodeStatus::Unused)?;
@@ -90,7 +91,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Takes back the time that a refunded code has added. The rest of the license was paid for otherwise.
+    /// Removes the time that a refunded code added. The rest of the license's term was paid for separately.
     pub(crate) fn refund_top_up(&mut self, edit: &LicenseEdit<'_>, code: u32) {
         let Some(digest) = self.state.code_digest_at(code) else { return };
         let added =

@@ -38,7 +38,7 @@ pub struct DeviceFacts {
     pub answers: bool,
 }
 
-/// How many devices there are, in all and by the parts that the circuit breaker counts.
+/// The number of devices, in total and per lot and region, for the circuit breakers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fleet {
     pub devices: u32,
@@ -68,10 +68,10 @@ impl Tally {
     }
 }
 
-/// The state of a back-test that no log provides.
+/// The additional state of a back-test, which does not come from a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trial {
-    /// The log's adoptions are ignored, since other scenarios are tried.
+    /// True if scenarios were supplied for testing, so that adoptions in the log are ignored.
     pub scenarios_are_given: bool,
     /// Scenarios that are tested in addition to those adopted in the log.
     pub beside: Option<ScenarioSet>,
@@ -81,11 +81,11 @@ pub(crate) struct Trial {
     pub answers: BTreeSet<Slot>,
     /// Devices with a license, among those that scenarios counted.
     pub licensed: BTreeSet<DeviceId>,
-    /// NATS users that a terminal with a license used at their last signal.
+    /// NATS users that a licensed terminal was using at the time of their last signal.
     pub licensed_sources: BTreeSet<SourceId>,
     /// Devices whose owner was proven.
     pub settled: BTreeSet<Slot>,
-    /// Devices that were challenged in the log because of such a flag, and did not answer yet.
+    /// Devices that the log shows as challenged for a flag of this kind, and that have not answered yet.
     pub challenged: BTreeMap<DeviceId, FlagKind>,
     /// The lots of records that notes name.
     pub lots: BTreeMap<RecordDigest, LotId>,
@@ -93,7 +93,7 @@ pub(crate) struct Trial {
     pub sizes: GroupSizes,
     /// What each scenario counted.
     pub tallies: BTreeMap<String, Tally>,
-    /// The most steps that waited at once because automation was stopped.
+    /// The largest number of steps that were held at the same time because automation was stopped.
     pub held_most: usize,
 }
 
@@ -148,7 +148,7 @@ impl Fleet {
 }
 
 impl Step<'_> {
-    /// Records facts about a device from a note; newer ones count.
+    /// Records facts about a device from a note. Newer facts replace older ones.
     pub(crate) fn learn_device(&mut self, known: &DeviceFacts) {
         let slot = self.state.slot_of(&known.device).unwrap_or_else(|| self.add_known_device(known));
         if let Some(source) = &known.source {

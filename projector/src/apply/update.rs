@@ -112,7 +112,7 @@ impl Step<'_> {
         if self.overlapping(offer).iter().any(is_older) { Err(Decline::UpdateUnderWay) } else { Ok(()) }
     }
 
-    /// Rollouts under way that are for a lot of this offer too.
+    /// The running rollouts that target any lot of this offer.
     pub(crate) fn overlapping(&self, offer: &Offer) -> Vec<u32> {
         let shares = |under_way: &ActiveRollout| {
             let lots = self.state.lots.iter();
@@ -186,7 +186,7 @@ impl Step<'_> {
         }
         let is_named = match told.map(|tried| tried.result) {
             Some(UpdateResult::Open) => self.is_running(at) && self.state.is_due(slot, at),
-            // It is done or failed, so it gets the offer no more.
+            // The device installed the update or failed, so it no longer gets the offer.
             Some(UpdateResult::Installed | UpdateResult::Failed(_)) => false,
             None => self.is_running(at) && self.state.is_due(slot, at) && self.count_offer(slot, at),
         };
@@ -241,7 +241,7 @@ impl Step<'_> {
         if let Some(at) = under_way.or(told).filter(is_steered) {
             return self.hear_steered(slot, at, condition_before, condition);
         }
-        // It may have asked for the offer before a verdict named it, even after it got an earlier one.
+        // The device may have requested the offer before a verdict announced it, even after it got an earlier offer.
         let asked = under_way.filter(|&at| news.is_some() && self.state.is_due(slot, at));
         let Some(at) = told.filter(|told| under_way == Some(*told)).or(asked).or(told) else { return };
         let before = tried.filter(|tried| tried.rollout == at).map(|tried| tried.result);

@@ -36,7 +36,8 @@ impl WorkingState {
         })
     }
 
-    /// The last lease that the only terminal with this identity is known to hold, and when it was granted.
+    /// The latest lease that the device is known to hold, and when it was granted, provided that only one terminal uses
+    /// the identity.
     pub(crate) fn held_lease(&self, slot: Slot) -> Option<(u32, Timestamp)> {
         let record = self.records.get(slot).filter(|_| !self.is_contested(slot))?;
         (record.license.is_some() && record.held.license == record.license)
@@ -61,7 +62,7 @@ impl Step<'_> {
 
     fn take_usage(&mut self, slot: Slot, entry: &UsageEntry, window_seconds: u32) {
         let Some(floor) = self.state.license_at(slot).map(|license| license.floor) else { return };
-        // Copies' use of a token that is now rejected must not count against the owner.
+        // The owner must not be blamed if copies use a token that is now rejected.
         if entry.kind != UsageKind::OutdatedToken && entry.lease < floor.to_continue {
             return;
         }
@@ -114,7 +115,7 @@ impl Step<'_> {
         let is_recent = now.millis_since(usage.last) < 2_000 * u64::from(window_seconds);
         let before = if is_recent { usage.pending } else { 0 };
         usage.pending = match entry.kind {
-            // Each authorizer sees a part of the requests.
+            // Each authorizer sees only some of the requests.
             UsageKind::RateLimited | UsageKind::TooManySessions => {
                 before.saturating_add(entry.amount.saturating_mul(60).div_ceil(window_seconds))
             }

@@ -12,7 +12,7 @@ use std::ops::{Deref, DerefMut};
 pub(crate) struct WorkingState {
     pub stored: State,
     pub index: Index,
-    /// The defaults on every node; others only in what-if replays.
+    /// Nodes always use the defaults. Only what-if replays use other settings.
     pub settings: Settings,
     /// Whether entries return notes for back-tests.
     pub keeps_signals: bool,

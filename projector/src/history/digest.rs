@@ -38,15 +38,16 @@ impl std::fmt::Debug for StateDigest {
 }
 
 impl Projector {
-    /// Whether members compare their digests at this entry: at every [`DIGEST_INDEX_INTERVAL`]th, and less often the
-    /// larger the fleet is, since each entry may change another page, and changed pages are hashed again. It depends
-    /// only on the state, so that all members choose the same entries.
+    /// Whether members compare their digests at this entry. They do so every [`DIGEST_INDEX_INTERVAL`] entries, and
+    /// less often in larger fleets, because each entry may change another page and changed pages must be hashed again.
+    /// The result depends only on the state, so all members choose the same entries.
     #[must_use]
     pub fn digest_is_due(&self) -> bool {
         self.applied().is_multiple_of(interval(self.state.records.len()))
     }
 
-    /// The highest level that this version knows. Members report it, and compare digests only with those of the same one.
+    /// The highest feature level that this version supports. Members report it, and compare digests only with members
+    /// that report the same level.
     #[must_use]
     pub fn level(&self) -> u16 {
         VERSION
@@ -63,7 +64,7 @@ impl Projector {
     }
 }
 
-/// Entries between two digests of a fleet.
+/// The number of entries between two digests, for a fleet of this size.
 fn interval(devices: usize) -> u64 {
     let larger = (devices / DEVICES_AT_ONCE).max(1).next_power_of_two();
     DIGEST_INDEX_INTERVAL * larger as u64
@@ -119,7 +120,7 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
         requests,
         checkpoints,
     ))?);
-    // These are many, so they are hashed page by page, and not with the other additions.
+    // There are many of these, so they are hashed page by page, separately from the other additions.
     all.update(state.additions.last_changes.digest()?);
     let last_changes = std::mem::take(&mut state.additions.last_changes);
     let mut audit = std::mem::take(&mut state.additions.audit);

@@ -53,7 +53,7 @@ const HONEST: [(u8, u64); 2] = [(1, 366), (10, 7)];
 /// Firmware versions and boot counts of new and of old terminals. A condition that matches both is not selective.
 const NUMBERS: [u32; 2] = [1, 1_000_000_000];
 
-/// What is wrong with a scenario, if it makes no sense.
+/// Returns the problem with a scenario if it is implausible.
 pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
     let doubts = [
         names_a_pattern,
@@ -169,7 +169,7 @@ fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
     Some((if is_slow { "leak_every" } else { "capacity" }, what))
 }
 
-/// On which day legitimate terminals are flagged; none if they are not.
+/// The day on which legitimate terminals are first flagged, or `None` if they never are.
 fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> Option<u64> {
     let mut fold = Projector::judging_by(set);
     let sizes = GroupSizes::from_fn(|field| {
@@ -182,7 +182,7 @@ fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> 
                 BEGINNING.plus_millis(time * HALF_DAY_MILLIS + (hours * 60 + u64::from(terminal)) * 60_000);
             let boot_count = Some(number + time as u32);
             let signal = Signal { firmware: Some(number), boot_count, sizes, ..honest(on, terminal) };
-            // New customers and others fall silent.
+            // Both new and long-standing customers can go silent.
             let used = (on == SignalKind::Silent).then_some(number);
             let signal = Signal { minutes: signal.minutes.or(used), ..signal };
             let _ = fold.take_noted(fold.applied() + 1, now, vec![Note::Signal(Box::new(signal))]);
@@ -213,7 +213,7 @@ fn honest(on: SignalKind, terminal: u8) -> Signal {
 fn samples(scenario: &Scenario, field: Field) -> Option<Vec<Value>> {
     let words = scenario.on.words(field);
     if is_number(field) {
-        // Between two limits all numbers are alike.
+        // All numbers between two adjacent limits behave the same.
         let limits = [&scenario.conditions, &scenario.except].into_iter().filter_map(|all| named(all, field));
         let limits = limits.flatten().filter_map(|value| match value {
             Value::Number(limit) | Value::Below(limit) | Value::Above(limit) => Some(*limit),

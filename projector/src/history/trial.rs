@@ -30,27 +30,27 @@ const TRIAL_PERSON: &str = "a person";
 const TRIAL_REASON: &str = "a back-test";
 /// How often to check whether stopped automation can resume, in milliseconds.
 const BREAKER_CHECK_MILLIS: u64 = 5 * 60_000;
-/// The most steps at one moment; more would mean an endless loop.
+/// The maximum number of steps at one point in time. More would indicate an endless loop.
 const STEPS_AT_ONCE_MAX: usize = 100_000;
 
 /// The notes that one entry, or the time before it, caused.
 pub(crate) type TimedNotes = Vec<(LogIndex, Timestamp, Note)>;
 
 impl Projector {
-    /// A projector that gets notes. At first it uses the rules that the log adopted.
+    /// Creates a projector that consumes notes. It initially uses the rules that the log adopted.
     pub(crate) fn without_log() -> Projector {
         let mut projector = Projector::new();
         projector.state.trial = Some(Box::default());
         projector
     }
 
-    /// A projector that gets the notes of the entries after this state, and begins with all that the state knows.
+    /// Creates a projector that starts from this state, and consumes the notes of the following entries.
     #[must_use]
     pub(crate) fn continued_without_log(&self) -> Projector {
         let mut projector = self.clone();
         projector.state.keeps_signals = false;
         projector.state.trial.get_or_insert_default().fleet = self.fleet();
-        // The notes have the signals that these moves will give.
+        // The notes already contain the signals that these pending moves will produce.
         projector.state.moves_seen = Default::default();
         projector
     }
@@ -126,7 +126,7 @@ impl Projector {
         came
     }
 
-    /// The most steps that waited at once because automation was stopped.
+    /// The largest number of steps that were held at the same time because automation was stopped.
     pub(crate) fn held_most(&self) -> usize {
         self.state.trial.as_ref().map_or(0, |trial| trial.held_most)
     }
@@ -239,7 +239,7 @@ impl Step<'_> {
                     trial.fleet = *fleet;
                 }
             }
-            // Terminals could not answer, so that the challenge was left to operators.
+            // The terminals could not answer, so the challenge was left to operators.
             Note::Reported { kind, subject: FlagSubject::Device(device) } => {
                 let challenged = self.state.trial.as_mut().map(|trial| &mut trial.challenged);
                 if challenged
@@ -248,7 +248,7 @@ impl Step<'_> {
                     self.leave_challenge_to_people(&FlagSubject::Device(device));
                 }
             }
-            // These were results in the log; here they are computed again.
+            // These notes record results from the log, which the back-test recomputes.
             Note::Flagged { .. }
             | Note::Reported { .. }
             | Note::Banned { .. }
@@ -334,7 +334,7 @@ impl Step<'_> {
         let _ = self.order_now(ordered.kind, ordered.device.device, cause, ordered.expires);
     }
 
-    /// Lets challenges of a device end with its answer, not by time, if the log has one.
+    /// If the log contains the device's answer, makes its challenges end with that answer instead of timing out.
     fn await_answer(&mut self, device: DeviceId) {
         if !self.state.trial.as_ref().is_some_and(|trial| trial.challenged.contains_key(&device)) {
             return;

@@ -309,7 +309,7 @@ impl<'a> Reader<'a> {
         let value = item.get_ref();
         let text = value.as_str().map_or_else(|| self.got(item), |text| text.trim().to_owned());
         let is_number = !text.is_empty() && text.chars().all(|char| char.is_ascii_digit());
-        // `M` is a month to the parser, and a minute to most people.
+        // The parser reads `M` as months, but most people mean minutes.
         let is_month = text.ends_with('M');
         if let (false, Err(ambiguous @ SpanError::Ambiguous { .. })) =
             (self.is_adopted || is_month, span::read(&text))

@@ -4,7 +4,7 @@ use super::audit::key_of;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Further names of an account are not recorded, so that renaming cannot grow the log.
+/// The maximum number of aliases per account. Further names are not recorded, so that renaming cannot grow the log.
 const ALIASES_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ mod tests {
         let recorded = logins.map(|(account, name)| accounts.add(account, name));
         assert_eq!(recorded, [true, false, true, true, false, false]);
         assert_eq!([accounts.names_of("KIM2"), accounts.names_of("lee")], [vec!["kim", "kim2"], vec!["lee"]]);
-        // The address was given to somebody else.
+        // The e-mail address was reassigned to another user.
         assert!(accounts.add("3", "kim2"));
         assert_eq!([accounts.names_of("kim"), accounts.names_of("kim2")], [["kim"], ["kim2"]]);
         assert_eq!(

@@ -83,7 +83,7 @@ impl Login {
         self.newer.push(record);
     }
 
-    /// Its changes, newest first, skipping those that are too late. The changes that are too late must be a suffix of
+    /// The login's changes, newest first, skipping those that are too recent. The skipped changes must form a suffix of
     /// the list.
     pub(crate) fn latest_first(
         &self,

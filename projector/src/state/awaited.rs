@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The waiting signals of one scenario, keyed by the value of `same`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Awaited {
-    /// The entry of the last signal that `after` names.
+    /// The log index of the most recent signal that `after` refers to.
     pub earlier: Deadlines<LogIndex>,
-    /// Signals that count unless the one that `without` names comes.
+    /// Signals that will count unless the signal that `without` refers to arrives first.
     pub pending: Deadlines<Counted>,
     /// The number of signals dropped for lack of capacity.
     pub gave_way: u64,

@@ -38,7 +38,8 @@ pub(crate) struct Bans {
     pub cool_downs: CoolDowns,
 }
 
-/// The auth callout authenticated a terminal, so its ban applies in all regions; a shop's name belongs to one region.
+/// The name to which a ban applies. The auth callout authenticates a terminal, so a terminal's ban applies in all
+/// regions. A shop's name belongs to one region.
 pub(crate) fn refused_name(source: &SourceId) -> &str {
     source.at_gate().unwrap_or(source.as_str())
 }
@@ -52,7 +53,7 @@ impl State {
             FlagSubject::Source(other) => refused_name(other) == refused_name(source),
             _ => false,
         };
-        // Elsewhere a connection has one name.
+        // Outside the auth callout, a connection has only one name.
         let climbs = source.at_gate().map(|_| self.reactions.climbs.keys());
         let others = climbs.into_iter().flatten().map(|(subject, _)| subject).filter(is_same);
         others.cloned().chain([own]).collect()

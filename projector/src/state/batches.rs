@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// Boots remembered per node: those of the lanes of three processes, since a batch of a killed process may still be
 /// in flight when the next one begins.
 const BOOTS_KEPT: usize = 512;
-/// The same before feature level 11, when the changes of operators had only one lane.
+/// The number of boots remembered before feature level 11, when operators' changes used only one lane.
 const BOOTS_KEPT_AT_10: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,7 +33,8 @@ pub(crate) struct PeriodCount {
 /// operator resets it. If an operator tripped it, only an operator closes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Breaker {
-    /// When automation restricted a device, within the longest period; never more than its limit.
+    /// The times at which automation restricted a device within the longest period. There are never more than that
+    /// period's limit.
     pub restricted: VecDeque<Timestamp>,
     pub open: bool,
     pub tripped: bool,
@@ -94,7 +95,7 @@ impl Breaker {
         self.open
     }
 
-    /// True if it was closed.
+    /// Opens the circuit breaker manually. Returns true if it was closed before.
     pub(crate) fn trip(&mut self) -> bool {
         self.tripped = true;
         !std::mem::replace(&mut self.open, true)
@@ -126,7 +127,7 @@ impl Breaker {
 #[serde(from = "StoredPart", into = "StoredPart")]
 pub(crate) struct PartBreaker {
     pub breaker: Breaker,
-    /// Devices of the part at the first restriction after an hour without one.
+    /// The number of devices in the part, counted at the first restriction after an hour without any.
     pub devices: u32,
 }
 

@@ -14,7 +14,7 @@ const ACTIVE_MILLIS: u64 = 7 * 86_400_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Census {
-    /// The result of the last whole round. `sources` is by index.
+    /// The result of the last complete round. `sources` is indexed by NATS user.
     pub sources: Vec<u32>,
     pub regions: BTreeMap<String, u32>,
     pub lots: BTreeMap<LotId, u32>,
@@ -58,14 +58,14 @@ impl State {
             Census { sources, regions, lots, resellers, under_way: RoundCounts::default() };
     }
 
-    /// Counts all devices at once, and what the round has visited so far.
+    /// Counts all devices at once, and also counts those that the current round has already visited.
     pub(crate) fn begin_census(&mut self) {
         (0..Slot::try_from(self.rows.len()).unwrap_or(Slot::MAX)).for_each(|slot| self.count_if_active(slot));
         self.close_census();
         (0..self.round.next).for_each(|slot| self.count_if_active(slot));
     }
 
-    /// How many devices connected from each network last.
+    /// The number of devices whose latest connection came from each network.
     pub(crate) fn count_addresses(&self) -> BTreeMap<Network, u32> {
         let known = self.rows.iter().map(|row| *row.places.here()).filter(|here| *here != Network::default());
         let mut networks: Vec<_> = known.collect();

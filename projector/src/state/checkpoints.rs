@@ -31,7 +31,7 @@ impl Checkpoints {
         }
     }
 
-    /// Bounded, and in order.
+    /// Whether the list is within its size limit and sorted.
     pub(crate) fn is_sound(&self) -> bool {
         self.0.len() <= CHECKPOINTS_KEPT
             && self.0.iter().all(|checkpoint| checkpoint.size <= checkpoint.index)

@@ -71,7 +71,7 @@ pub(crate) enum Phase {
     Over,
 }
 
-/// Derived from the above.
+/// An index that is derived from the escalation state above.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReactionIndex {
     pub policies: Option<Arc<Vec<Policy>>>,

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Log indices that a group keeps as its evidence: the last ones.
 const EVIDENCE_KEPT: usize = 16;
-/// Further subjects that a group remembers if all signals count: the last ones.
+/// If a scenario counts all signals, the number of most recent further subjects that a group remembers.
 const MEMBERS_KEPT: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,9 +32,10 @@ pub(crate) struct Groups {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Group {
     empty_at: Timestamp,
-    /// The counted values, oldest first, with their entries. If all signals count: further subjects that they named.
+    /// The counted values with their log indices, oldest first. If the scenario counts all signals, these are the
+    /// further subjects that the signals named.
     members: Vec<(Value, LogIndex)>,
-    /// If all signals count: the entries of the last ones.
+    /// If the scenario counts all signals, the log indices of the most recent ones.
     evidence: Vec<LogIndex>,
     /// The time for one unit to drain, if the bucket has been scaled to the size of its group.
     #[serde(with = "Since::<11>")]
@@ -44,9 +45,9 @@ struct Group {
 /// An overflow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Overflow {
-    /// How many the bucket held, this signal included.
+    /// The bucket's fill level, including this signal.
     pub count: u64,
-    /// How many this signal added.
+    /// The amount that this signal added.
     pub new: u64,
     pub evidence: Vec<LogIndex>,
     pub members: Vec<(Value, LogIndex)>,
@@ -64,7 +65,7 @@ pub(crate) struct Counted {
     /// The other subject that the signal names.
     pub with: Option<Value>,
     pub index: LogIndex,
-    /// The entry of the signal that had to come before it.
+    /// The log index of the signal that had to precede this one.
     pub earlier: Option<LogIndex>,
 }
 
@@ -221,7 +222,7 @@ impl Group {
             members,
             gave_way: 0,
         };
-        // The oldest value is removed, so that each further one overflows once.
+        // Remove the oldest value, so that each further value causes exactly one overflow.
         self.members.remove(0);
         self.empty_at = now.plus_millis(capacity * leak);
         Some(overflow)

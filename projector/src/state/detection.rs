@@ -38,7 +38,7 @@ impl Detection {
         self.awaited.clear();
     }
 
-    /// When the next signal counts because no other one followed it.
+    /// The next time at which a pending signal will count because no other signal followed it.
     pub(crate) fn next_absence(&self) -> Option<Timestamp> {
         self.awaited.values().filter_map(|awaited| awaited.pending.next_due()).min()
     }
@@ -53,7 +53,7 @@ impl Detection {
 /// Scenarios or policies that an operator adopted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Adoption {
-    /// Read back into the index.
+    /// The index holds the parsed form of this text.
     pub text: String,
     pub index: LogIndex,
     pub at: Timestamp,
@@ -70,7 +70,7 @@ pub(crate) struct Allowance {
 }
 
 impl State {
-    /// The scenarios in force, read from what the log adopted; none before.
+    /// Parses the scenarios in force from the adopted text. Returns `None` before the first adoption.
     pub(crate) fn read_scenarios(&self) -> Option<Arc<ScenarioSet>> {
         self.detection
             .adopted

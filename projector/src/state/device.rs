@@ -37,11 +37,11 @@ const _: () = assert!(
 pub(crate) struct Record {
     pub factory: FactoryData,
     pub session: Session,
-    /// See [`Record::transcripts`]. Empty if there is only that of the current epoch, which knows it.
+    /// See [`Record::transcripts`]. Empty if the only transcript is that of the current epoch, which stores it itself.
     other_transcripts: RareList<[u8; 32]>,
-    /// Bodies that were counted.
+    /// The heartbeat bodies that were counted.
     pub numbers: Numbers,
-    /// Those of them that came from a spool.
+    /// How many of those bodies came from a spool.
     pub spooled: u64,
     /// Index of the license that the device owns.
     pub license: Option<u32>,
@@ -52,10 +52,11 @@ pub(crate) struct Record {
     pub story: Story,
 }
 
-/// The last lease whose token surely reached the device, since the device used the epoch that was granted with it.
+/// The latest lease whose token is known to have reached the device, because the device used the epoch that was granted
+/// with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldLease {
-    /// Index of the license; none if nothing is surely held.
+    /// The index of the license, or `None` if the device is not known to hold a token.
     pub license: Option<u32>,
     pub lease: u32,
     pub given: Timestamp,
@@ -65,7 +66,7 @@ pub(crate) struct HeldLease {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OpenDirective {
     pub view: DirectiveView,
-    /// The log index since when every verdict names it; 0 while a lower one is named.
+    /// The log index since which every verdict carries this directive; 0 while verdicts carry a lower one.
     pub named: LogIndex,
     /// Heartbeats in which the device ignored it.
     pub unheeded: u8,
@@ -105,7 +106,7 @@ impl FactoryData {
         }
     }
 
-    /// Whether a manifest entry is equal. The wrapped key is not compared, since each import wraps it again.
+    /// Whether a manifest entry matches this data. The wrapped key is not compared, because each import wraps it again.
     pub(crate) fn matches(&self, event: &DeviceProvisioned) -> bool {
         self.device == event.device
             && self.lot == event.lot
@@ -146,7 +147,7 @@ impl Record {
         }
     }
 
-    /// Remembers a granted one; the oldest is dropped.
+    /// Remembers a granted transcript, and drops the oldest if the list is full.
     pub(crate) fn remember_transcript(&mut self, transcript: [u8; 32]) {
         let known = self.transcripts();
         let kept = &known[known.len().saturating_sub(TRANSCRIPTS_KEPT - 1)..];

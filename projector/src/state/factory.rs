@@ -29,7 +29,7 @@ impl Lot {
         }
     }
 
-    /// Whether an event is equal. The wrapped key is not compared, since each proposal wraps it again.
+    /// Whether the event matches this lot. The wrapped key is not compared, because each proposal wraps it again.
     pub(crate) fn matches(&self, event: &LotCreated) -> bool {
         self.sku == event.sku
             && self.required == event.required

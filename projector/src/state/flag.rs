@@ -16,10 +16,10 @@ pub struct Flag {
     pub subject: FlagSubject,
     pub raised: LogIndex,
     pub raised_at: Timestamp,
-    /// The time of evidence that came after it was raised; zero if none did.
+    /// The time of the latest evidence after the flag was raised; zero if there is none.
     #[serde(with = "Since::<11>")]
     pub seen_again: Timestamp,
-    /// The first entries that show it.
+    /// The log indices of the first evidence.
     pub evidence: Vec<LogIndex>,
     /// The amount of evidence, unlisted entries included.
     pub count: u64,

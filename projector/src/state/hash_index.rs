@@ -8,9 +8,9 @@ use events::ids::{CodeDigest, DeviceId, RecordDigest, StationId};
 use hashbrown::HashTable;
 use std::marker::PhantomData;
 
-/// A full table doubles and hashes every item again. Several small tables do this quickly, where one for a million
-/// devices would delay the log. The number is no power of two, so that fleets of round sizes do not just exceed the
-/// tables' capacity.
+/// A full table doubles in size and rehashes every item. Small tables do this quickly, whereas a single table for a
+/// million devices would stall the log. The number of tables is not a power of two, so that fleets with round sizes do
+/// not land just above the tables' capacity.
 const PARTS: usize = 160;
 
 /// The key of an item.
@@ -98,7 +98,7 @@ fn hash<K: Key>(key: &K) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// Uses bits that the tables ignore, which use the highest and the lowest.
+/// Selects the table from the middle bits of the hash, because the tables themselves use the highest and lowest bits.
 fn part(hash: u64) -> usize {
     ((hash >> 24) as u32 as usize * PARTS) >> 32
 }

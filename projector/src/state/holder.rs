@@ -41,7 +41,7 @@ impl EmptyValue for Contest {
     }
 }
 
-/// Terminals that are kept besides the one in the row. Further copies bring an attacker nothing.
+/// The number of terminals that are tracked besides the one in the row. Further copies gain an attacker nothing.
 pub(crate) const HOLDERS_KEPT: usize = 4;
 
 /// The per-terminal data of another terminal with the device's identity.
@@ -62,7 +62,7 @@ pub(crate) struct Holder {
 pub(crate) struct Proof {
     pub asked: Factors,
     pub proven: Factors,
-    /// Its heartbeats since then, up to [`HEARD_ENOUGH`].
+    /// The number of heartbeats since it was challenged, up to [`HEARD_ENOUGH`].
     pub heard: u8,
     /// When the terminal was known to have received the challenge, or zero until then.
     pub told_at: Timestamp,
@@ -91,7 +91,7 @@ pub(crate) enum ChallengeResult {
     NotYet,
     /// The terminal in the row owns the identity: it proved what no other did, or is the likely owner.
     ForOne,
-    /// None proved it, or several did.
+    /// No terminal proved ownership, or several did.
     Undecided,
     /// Some terminals cannot answer challenges, so the code or operators decide.
     ForPeople,

@@ -21,7 +21,7 @@ pub(crate) struct Incidents {
     pub rekeyed_in: Generation,
     /// Until this time, a re-key still counts as requested by an executed directive.
     pub rekey_demanded_until: Timestamp,
-    /// Index of the operation that restricted or revoked the device, while it is.
+    /// The index of the operation that currently restricts or revokes the device.
     pub bound_by: Option<u32>,
     /// When suspicion ends if nothing else is heard; zero if there is none.
     pub suspect_until: Timestamp,
@@ -45,7 +45,7 @@ pub(crate) struct Incidents {
     pub theft: Option<Box<Theft>>,
     #[serde(with = "Since::<12>")]
     pub hardware_key: Option<Box<KeyRecord>>,
-    /// Forks since the device last had none.
+    /// The number of forks since the device last had no recorded fork.
     #[serde(with = "Since::<12>")]
     pub forks: u16,
 }
@@ -112,7 +112,7 @@ impl EmptyValue for Incidents {
     }
 }
 
-/// The value that is read if none was written.
+/// The default value that is read if none was written.
 pub(crate) trait EmptyValue: Default + PartialEq + 'static {
     fn unset() -> &'static Self;
 }

@@ -38,17 +38,17 @@ pub(crate) struct Index {
     /// For each code that was voided since feature level 12, its last record.
     pub voided: BTreeMap<u32, u32>,
     pub sources: BTreeMap<SourceId, u32>,
-    /// How many devices connected from each network last.
+    /// The number of devices whose latest connection came from each network.
     pub addresses: BTreeMap<Network, u32>,
     pub flags: BTreeMap<FlagId, u32>,
     pub flags_of: BTreeMap<FlagSubject, Vec<u32>>,
     pub open_flags: BTreeMap<(FlagKind, FlagSubject), u32>,
-    /// How many of each kind are open.
+    /// The number of open flags of each kind.
     pub open_flags_count: BTreeMap<FlagKind, u32>,
     /// By log index and ordinal of the command.
     pub operations: BTreeMap<(LogIndex, u16), u32>,
     pub unsettled: BTreeSet<u32>,
-    /// How many of each kind are unsettled.
+    /// The number of incomplete commands of each kind.
     pub unsettled_count: BTreeMap<OperationKind, u32>,
     /// The commands issued for each device, in log order.
     pub operations_of: BTreeMap<DeviceId, Vec<u32>>,
@@ -183,7 +183,7 @@ impl Index {
         self.owners_before.contains(&(*license, *device))
     }
 
-    /// True if the operation was unsettled until now.
+    /// Marks an operation as complete. Returns true if it was incomplete until now.
     pub(crate) fn settle(&mut self, at: u32, kind: OperationKind) -> bool {
         let was_unsettled = self.unsettled.remove(&at);
         if was_unsettled {
@@ -225,7 +225,7 @@ impl State {
         self.codes.get(at).map(|code| code.digest)
     }
 
-    /// The name of a license.
+    /// The ID of the license at this index.
     pub(crate) fn id_of_license(&self, at: u32) -> Option<LicenseId> {
         self.codes.get(self.licenses.get(at)?.code).map(|code| license_id(&code.digest))
     }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use std::ops::{Deref, DerefMut};
 
-/// `N` items, or rarely another number.
+/// Usually exactly `N` items, but any other number is possible.
 #[derive(Clone)]
 pub(crate) enum InlineList<T, const N: usize> {
     Here([T; N]),

@@ -19,7 +19,7 @@ pub const FEW: u32 = 5;
 pub(crate) const HOUR_MILLIS: u64 = events::time::HOUR_MILLIS;
 /// A write without a list ID continues a change that was made within this time. A list may pause for this long.
 pub(crate) const PARTS_WITHIN_MILLIS: u64 = 600_000;
-/// Bulk changes that are kept when they neither wait nor count.
+/// The number of bulk changes that are kept after they are no longer pending or counted toward a limit.
 pub const KEPT: usize = 256;
 /// The maximum number of waiting changes, in total and per author.
 pub const WAITING_MAX: usize = 32;
@@ -67,9 +67,9 @@ pub(crate) struct Hits {
     pub harms: BTreeMap<Harm, u32>,
     /// Terminals among them that have an active license.
     pub licensed: u32,
-    /// Terminals of the fleet that were not written off.
+    /// The number of terminals in the fleet that are neither revoked nor retired.
     pub fleet: u32,
-    /// The first of the devices.
+    /// The first affected devices.
     pub named: Vec<Slot>,
     /// Indices of the flags whose automated steps the write releases.
     pub findings: Vec<u32>,
@@ -110,7 +110,7 @@ pub(crate) struct LargeChange {
     /// The authenticated name, in lower case.
     pub author: String,
     pub is_person: bool,
-    /// Its author has a limit, and nobody confirmed it.
+    /// Whether it counts toward its author's limit: the author has a limit, and nobody confirmed the change.
     pub is_counted: bool,
     pub right: String,
     pub what: String,
@@ -128,7 +128,7 @@ pub(crate) struct LargeChange {
     /// The ID of the list whose parts it consists of.
     #[serde(with = "Since::<12>")]
     pub list: Option<String>,
-    /// Its list may get further parts, so it stays however small it is.
+    /// Its list may get further parts, so the change is kept however small it is.
     #[serde(with = "Since::<12>")]
     pub may_grow: bool,
     /// The entries of its undo.
@@ -152,7 +152,8 @@ impl LargeChange {
         self.asked.at.plus_millis(HOUR_MILLIS)
     }
 
-    /// Small writes are kept only to be counted. One that was held is shown, whatever its size.
+    /// Small writes are kept only so that they can be counted. A write that was held for approval is shown regardless
+    /// of its size.
     pub(crate) fn is_large(&self) -> bool {
         self.hits.total() > FEW || self.entries.is_empty() || self.confirmed.is_some()
     }

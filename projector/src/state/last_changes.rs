@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastChanges {
-    /// Everything counts as changed then: when feature level 11 came into force, or the cluster was restored from a
-    /// backup.
+    /// Everything counts as changed at this time, which is when feature level 11 came into force or the cluster was
+    /// restored from a backup.
     pub all: Timestamp,
     pub devices: Times,
     pub licenses: Times,

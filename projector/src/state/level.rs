@@ -45,8 +45,8 @@ pub(crate) fn in_snapshot_of<T>(level: u16, code: impl FnOnce() -> T) -> T {
     code()
 }
 
-/// A field that snapshots have from this level on. A digest covers it unless it has its default, so that the digests of
-/// pages stay valid when the level is raised.
+/// A field that snapshots contain from this feature level on. The digest omits the field while it has its default
+/// value, so that page digests stay valid when the level is raised.
 pub(crate) struct Since<const LEVEL: u16>;
 
 impl<const LEVEL: u16> Since<LEVEL> {

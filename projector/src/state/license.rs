@@ -39,7 +39,7 @@ pub(crate) enum CodeStatus {
     /// Index of the license that it created.
     Used(u32),
     Void,
-    /// Another code opens this license now.
+    /// Another code now activates this license.
     Replaced(u32),
     /// Its term was added to this license. Since feature level 12.
     ToppedUp(u32),
@@ -109,7 +109,7 @@ impl License {
         self.subscription.paused_until != Timestamp::ZERO
     }
 
-    /// False if it is cancelled for a time within its pause.
+    /// False if a cancellation ends the license during its pause.
     pub(crate) fn outlasts_its_pause(&self) -> bool {
         self.expires == Timestamp::ZERO || self.subscription.paused_until < self.expires
     }
@@ -121,7 +121,7 @@ impl License {
 }
 
 impl LicenseChange {
-    /// The end that it set. A plan change is stored as a renewal too, and sets none.
+    /// The end time that this change set. A plan change is also stored as a renewal, but sets no end time.
     pub(crate) fn new_end(&self) -> Option<Timestamp> {
         match (self.what, &self.detail) {
             (_, ChangeDetail::Plan { .. }) => None,

@@ -8,9 +8,9 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 const MARK_EVERY_MILLIS: u64 = 1_000;
-/// The gap between two marks may be their age divided by this.
+/// The largest allowed gap between two marks is their age divided by this.
 const AGE_PARTS: u64 = 32;
-/// Marks are thinned out when there are this many. Fewer than this remain, even after a hundred years.
+/// Marks are thinned out when there are this many. Fewer than this remain afterward, even after a hundred years.
 const MARKS_MAX: usize = 1_536;
 
 /// Ascending.

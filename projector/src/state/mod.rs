@@ -169,7 +169,7 @@ pub(crate) struct Additions {
     pub audit: AuditTrail,
     #[serde(with = "Since::<11>")]
     pub last_changes: LastChanges,
-    /// The level of the last `LevelRaised`; 0 before the first. New behavior of the projector asks
+    /// The level of the last `LevelRaised` event, or 0 before the first. New projector behavior must check
     /// [`State::has_level`].
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,

@@ -1,20 +1,21 @@
 //! Remembers which heartbeat bodies of a device were counted, by boot and number, over all its epochs (protocol.md
 //! rule 8).
 //!
-//! A body without an answer may be repeated from the spool, under another epoch. Rows contain no number, but within
-//! an epoch numbers and sequences increase together, so one event gives the numbers of all rows.
+//! An unanswered body may be resent from the spool under another epoch. Rows contain no body number, but body numbers
+//! and sequence numbers increase together within an epoch, so one event determines the numbers of all rows.
 //!
-//! Invariants: at most [`BOOTS_KEPT`] boots, ascending; at most [`RANGES_KEPT`] ranges each, ascending, apart.
-//! Forgotten numbers are treated as counted, so that the count may be too low, but no body counts twice.
+//! Invariants: there are at most [`BOOTS_KEPT`] boots, in ascending order, each with at most [`RANGES_KEPT`] ascending,
+//! separate ranges. Forgotten numbers are treated as counted, so the count may be too low, but no body counts twice.
 
 use super::inline_list::InlineList;
 use events::ids::Sequence;
 use serde::{Deserialize, Serialize};
 use std::num::NonZero;
 
-/// Boots whose numbers are kept: the running one and three that were offline, or older.
+/// The number of boots whose body numbers are kept: the current one and three offline or older ones.
 pub(crate) const BOOTS_KEPT: usize = 4;
-/// Gaps in the numbers of a boot are outages whose bodies are still missing; a legitimate device has few.
+/// The number of ranges kept per boot. Each gap between ranges is an outage whose bodies are still missing, and a
+/// legitimate device has few.
 pub(crate) const RANGES_KEPT: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,15 +40,15 @@ struct NumberedHeartbeat {
 }
 
 impl Numbers {
-    /// Begins another boot. If its count is not above the known ones, the device's flash lost its count, and
-    /// numbering begins again.
+    /// Starts a new boot. If its boot count is not above the known ones, the device lost the count in its flash, and
+    /// numbering starts over.
     pub(crate) fn begin_boot(&mut self, boot: u32) {
         if self.boots.iter().any(|kept| kept.count >= boot) {
             self.boots.change(|boots| boots.retain(|kept| kept.count < boot));
         }
     }
 
-    /// The epoch of `boot` is over, whose highest sequence was `highest`.
+    /// Ends the epoch of `boot`. `highest` is its highest sequence number.
     pub(crate) fn end_epoch(&mut self, boot: u32, highest: Sequence) {
         self.count_rows(boot, highest);
         self.last_event = None;
@@ -145,7 +146,7 @@ impl Boot {
             let at = ranges.partition_point(|range| range.0 < first);
             ranges.insert(at, (first, last));
             if ranges.len() > RANGES_KEPT {
-                // The two lowest ranges are merged, so the bodies between them count as counted.
+                // Merge the two lowest ranges, so that the bodies between them are treated as counted.
                 let (from, _) = ranges.remove(0);
                 ranges[0].0 = from;
             }

@@ -14,7 +14,7 @@ const INLINE_BYTES: usize = 69;
 pub(crate) trait DeltaEncoded: Serialize + DeserializeOwned {
     /// The difference to the previous item, from which [`DeltaEncoded::after`] restores it.
     fn since(self, before: &Self) -> Self;
-    /// The item of which this is the difference.
+    /// Restores the item from this difference and the previous item.
     fn after(self, before: &Self) -> Self;
 }
 

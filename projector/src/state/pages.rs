@@ -32,8 +32,8 @@ pub(crate) struct Pages<T, const PAGE: usize = ITEMS> {
     full: Vec<Arc<[T; PAGE]>>,
     /// The items after the last full page; always fewer than a page.
     tail: Arc<Vec<T>>,
-    /// Of full parts; derived, hence neither compared nor stored. They are stored outside of the pages, so that
-    /// hashing does not copy shared pages.
+    /// The digests of full parts. They are derived, so they are neither compared nor stored. They are kept outside the
+    /// pages, so that hashing does not copy shared pages.
     digests: Vec<[u8; 32]>,
     /// Which parts have a valid digest.
     hashed: Vec<bool>,
@@ -202,7 +202,7 @@ impl<T: Serialize, const PAGE: usize> Serialize for Pages<T, PAGE> {
 }
 
 impl<'de, T: Deserialize<'de>, const PAGE: usize> Deserialize<'de> for Pages<T, PAGE> {
-    /// Read page by page, since a million records in one list would need the node's memory twice.
+    /// Deserializes page by page, because loading a million records into one list would double the node's memory use.
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_seq(PagesVisitor::<T, PAGE>(PhantomData))
     }

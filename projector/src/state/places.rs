@@ -18,8 +18,8 @@ const NEW_PLACE: u8 = 2;
 /// For this long after its arrival, a device counts as new to a network.
 const ARRIVES_WITHIN_HOURS: u32 = 1;
 
-/// Where a device is, and where it was before. If a terminal was copied, its identity is used in both places, and the
-/// copy is where the identity was seen later.
+/// A device's current and previous networks. If a terminal was copied, its identity is used on both, and the copy is on
+/// the network where the identity appeared later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Places {
     here: Network,
@@ -46,7 +46,7 @@ impl Places {
         &self.here
     }
 
-    /// Whether the device connected from this network last, or before that; none if no network is known.
+    /// Whether this is the device's current or previous network. Returns `None` if no network is known.
     pub(crate) fn includes(&self, network: &Network) -> Option<bool> {
         (self.here != UNKNOWN).then(|| *network == self.here || *network == self.other)
     }

@@ -33,7 +33,7 @@ impl Requests {
         }
     }
 
-    /// Bounded, and every key in order.
+    /// Whether the keys are within the size limit, and `order` and `known` contain the same keys.
     pub(crate) fn is_sound(&self) -> bool {
         self.known.len() == self.order.len()
             && self.order.len() <= REQUESTS_KEPT

@@ -33,7 +33,8 @@ impl State {
         (Some(last.until) == self.restored_at()).then_some(last.recovery_point)
     }
 
-    /// Whether a terminal that was in use before the last restore has been heard since; none for any other.
+    /// Whether a terminal that was in use before the last restore has been seen since. Returns `None` for any other
+    /// terminal.
     pub(crate) fn has_returned(&self, row: &Row) -> Option<bool> {
         let restored_at = self.restored_at()?;
         let log_ended = self.recovery_point().unwrap_or(restored_at);

@@ -47,7 +47,7 @@ pub(crate) const NO_SOURCE: u32 = u32::MAX;
 
 /// Flags about the cold record, so that a routine heartbeat need not read it.
 pub(crate) mod marks {
-    /// A fork is remembered: every heartbeat must show its `seen`, so none is routine.
+    /// A fork is recorded. Every heartbeat must then be logged with its full `seen` value, so none is routine.
     pub(crate) const FORKED: u8 = 1;
     /// A directive is incomplete, so every verdict carries it.
     pub(crate) const DIRECTED: u8 = 2;
@@ -55,7 +55,7 @@ pub(crate) mod marks {
     pub(crate) const LICENSED: u8 = 4;
     /// The device is throttled. Its interval is stored in the cold record.
     pub(crate) const THROTTLED: u8 = 8;
-    /// The device was silent for long, so its next heartbeat is a signal.
+    /// The device has been silent for a long time, so its next heartbeat produces a signal.
     pub(crate) const SILENT: u8 = 16;
 }
 
@@ -85,8 +85,8 @@ impl Row {
         self.marks ^ self.window.touch()
     }
 
-    /// Exchanges the fields of a terminal with those of another one of the same device. Fields of the device itself
-    /// stay.
+    /// Swaps the per-terminal fields with those of another terminal of the same device. The device's own fields are
+    /// unchanged.
     pub(crate) fn exchange(&mut self, other: &mut Row) {
         const DEVICES_OWN: u8 = marks::LICENSED;
         std::mem::swap(self, other);

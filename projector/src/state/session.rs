@@ -30,11 +30,11 @@ pub(crate) const SUPERSEDED_KEPT: usize = 2;
 pub(crate) const OTHER_BRANCHES_KEPT: usize = 3;
 /// Forks that are kept: the earliest ones, which later ones must not displace.
 pub(crate) const FORKS_KEPT: usize = 4;
-/// How long a fork still counts as the first of two after the suspicion ended, in milliseconds: ten leases of a
-/// license. A copy that re-keys less often is useless most of the time.
+/// How long a fork still counts as the first of two after the suspicion ended, in milliseconds. This equals ten license
+/// leases, so a copy that re-keys less often is useless most of the time.
 const FIRST_OF_TWO_MILLIS: u64 = 30 * 24 * 60 * 60 * 1_000;
-/// How long an epoch that was never confirmed is kept at least, in milliseconds. A terminal that was granted one is
-/// heard under it within a heartbeat's interval.
+/// The minimum time that an unconfirmed epoch is kept, in milliseconds. A terminal that was granted an epoch uses it
+/// within one heartbeat interval.
 const UNCONFIRMED_KEPT_MILLIS: u64 = 60 * 60 * 1_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub(crate) struct Link {
     pub parent: Epoch,
     /// Epochs that follow each other without a fork or a re-key share their branch.
     pub branch: Epoch,
-    /// The log index that granted the re-key with which the branch began, if that re-key had no outside reason; else
+    /// The log index that granted the re-key that started this branch, if that re-key had no external reason; otherwise
     /// 0.
     pub root: LogIndex,
     /// The log index of the request's ticket.
@@ -130,7 +130,7 @@ pub(crate) struct Fork {
     pub other: Epoch,
     /// The root of that branch; see [`Link::root`].
     pub root: LogIndex,
-    /// The suspicion ended since. Use of the other branch proves nothing any more, but a second fork does.
+    /// The suspicion has since ended. Use of the other branch no longer proves anything, but a second fork does.
     pub healed: bool,
 }
 
@@ -185,8 +185,8 @@ impl Session {
         self.all().map(EpochState::link).find(|link| link.origin == Origin::Activation(*transcript))
     }
 
-    /// Whether a successor of `parent` with this ticket would be kept. Not if it may have been evicted before, nor if
-    /// it would have to evict one with a newer ticket.
+    /// Whether a successor of `parent` with this ticket would be kept. False if it may have been evicted before, or if
+    /// it would evict a successor with a newer ticket.
     pub(crate) fn has_place(&self, parent: Epoch, ticket: LogIndex) -> bool {
         let outdated =
             self.evicted.iter().any(|evicted| evicted.parent == parent && ticket <= evicted.ticket);
@@ -214,7 +214,7 @@ impl Session {
         self.pending.push(link);
     }
 
-    /// Pending epochs that were granted to other agent starts. A legitimate terminal does not use them any more.
+    /// Pending epochs that were granted to other agent boots. A legitimate terminal no longer uses them.
     pub(crate) fn other_starts(&self, epoch: Epoch) -> Vec<Link> {
         let Some(own) = self.pending.iter().find(|link| link.epoch == epoch) else { return Vec::new() };
         let is_other = |link: &&Link| link.parent == own.parent && link.boot != own.boot;
@@ -339,16 +339,16 @@ impl Session {
         }
     }
 
-    /// The suspicion ended. The first fork that took back the session from a re-key without an outside reason is kept
-    /// for a while. Otherwise a copy that re-keys seldom enough would look like an accident each time.
+    /// Ends the suspicion. The first fork that reclaimed the session from a re-key without an external reason is kept
+    /// for a while. Otherwise a copy that re-keys rarely enough would look like an accident each time.
     pub(crate) fn heal(&mut self, now: Timestamp) {
         let first = self.forks.iter().find(|fork| fork.is_first_of_two(now)).copied();
         self.forks = first.map(|fork| Fork { healed: true, ..fork }).into_iter().collect::<Vec<_>>().into();
     }
 
-    /// An earlier fork that, together with this one, proves a clone: twice a re-key without an outside reason took
-    /// the session, and twice the other side took it back by a resume. Flash that lost a write explains the first
-    /// time. The second re-key came from a terminal that does not know the grant of the first fork.
+    /// Finds an earlier fork that, together with this one, proves a clone: twice, a re-key without an external reason
+    /// took over the session, and twice the other side reclaimed it with a resume. A lost flash write can explain the
+    /// first occurrence. The second re-key came from a terminal that does not know the first fork's grant.
     pub(crate) fn alternates(&self, from: &Link, second: &Fork) -> Option<Fork> {
         let first = |fork: &&Fork| {
             fork.generation == second.generation

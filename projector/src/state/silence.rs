@@ -15,9 +15,9 @@ const MISSED_MAX: u64 = 3;
 pub(crate) struct Round {
     pub next: Slot,
     pub at: Timestamp,
-    /// The time of the entry before this one, while timers are due; afterwards that of this one.
+    /// While timers are processed, the time of the previous entry. Afterward, the time of the current entry.
     pub last_entry: Timestamp,
-    /// The cluster was down before this time.
+    /// When the cluster's last outage ended.
     pub listens_since: Timestamp,
 }
 
@@ -46,7 +46,8 @@ impl IntervalChanges {
 }
 
 impl State {
-    /// The longest interval that a terminal last heard at `heard` may follow. `throttle` is its own minimum, or 0.
+    /// The longest heartbeat interval that a terminal last seen at `heard` may be using. `throttle` is that terminal's
+    /// own minimum interval, or 0.
     ///
     /// A verdict that was in flight may have carried a later interval, so later changes count too, but only those that were
     /// made before the terminal was silent.

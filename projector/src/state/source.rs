@@ -15,7 +15,7 @@ pub(crate) struct Source {
     pub name: SourceId,
     pub first_heard: Timestamp,
     pub last_heard: Timestamp,
-    /// When a terminal with a license was heard here last; zero if none was.
+    /// When a licensed terminal was last seen on this NATS user; zero if never.
     #[serde(with = "Since::<11>")]
     pub licensed_heard: Timestamp,
     pub heartbeats: u64,

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 /// Reports that are kept for one rollout; the oldest is dropped.
 const REPORTS_KEPT: usize = 4_096;
-/// A device may say "not now" again after this; a failure counts at once.
+/// The minimum time between two deferral ("not now") reports of a device. A failure counts immediately.
 const REPORT_MILLIS: u64 = 10 * 60_000;
 /// This many reports per attempt are exempt from that delay, if they contain news about the download.
 const REPORTS_AT_ONCE: u8 = 6;
@@ -39,13 +39,13 @@ pub(crate) struct Steering {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub attempt: u16,
-    /// Number of the `UpdateFailure`; 0 for "not now".
+    /// The `UpdateFailure` number, or 0 if the update was deferred ("not now").
     pub result: u8,
     pub words: String,
     pub at: Timestamp,
     #[serde(with = "Since::<11>")]
     pub topic: Topic,
-    /// How many reports of this attempt the device made, with this one.
+    /// The number of reports that the device made for this attempt, including this one.
     #[serde(with = "Since::<11>")]
     pub count: u8,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Report {
 /// What a report is about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Topic {
-    /// A failure, or the hook's "not now".
+    /// A failure, or a deferral ("not now") by the install hook.
     #[default]
     Result,
     CannotDownload,
@@ -76,7 +76,7 @@ impl Steering {
         Steering { in_first: plan.first.is_some(), plan, attempt: 1, ..Steering::default() }
     }
 
-    /// The steering of a rollout that was created before there were plans.
+    /// The default plan state for a rollout that was created before rollout plans existed.
     pub(crate) fn late() -> Self {
         Steering::of(RolloutPlan::default())
     }
@@ -85,7 +85,7 @@ impl Steering {
         self.plan.first.as_ref().is_some_and(|first| first.devices.binary_search(device).is_ok())
     }
 
-    /// Whether terminals get the offer at this time. Agents that know windows respect them by themselves.
+    /// Whether terminals get the offer at this time. Agents that support installation windows enforce those themselves.
     pub(crate) fn is_open(&self, now: Timestamp, knows_windows: bool) -> bool {
         self.plan.not_before <= now && (knows_windows || self.is_in_window(now))
     }
@@ -100,8 +100,9 @@ impl Steering {
         })
     }
 
-    /// Whether a report of a device that is neither done nor failed contains anything new. Nodes check this before
-    /// they propose it, so that the owner of a terminal cannot fill the log, and a repeated report changes nothing.
+    /// Whether a report contains anything new, for a device that has neither installed the update nor failed. Nodes
+    /// check this before they propose the report, so that a terminal's owner cannot fill the log, and a repeated report
+    /// changes nothing.
     pub(crate) fn is_news(&self, slot: Slot, report: &UpdateReported, topic: Topic, now: Timestamp) -> bool {
         let known = self.reports.get(&slot);
         if topic == Topic::DownloadWorks && known.is_none_or(|known| known.topic != Topic::CannotDownload) {
@@ -110,7 +111,7 @@ impl Steering {
         let has_waited = |known: &Report| now.millis_since(known.at) >= REPORT_MILLIS;
         let later = |known: &Report| match report.attempt.cmp(&known.attempt) {
             Ordering::Less => false,
-            // "Not now" may be reported again after a while; a failure once per attempt.
+            // A deferral may be reported again after a delay. A failure is reported once per attempt.
             Ordering::Equal if known.result != 0 => false,
             Ordering::Equal if report.result != 0 => true,
             Ordering::Equal if (known.topic, topic) == (Topic::Result, Topic::Result) => has_waited(known),

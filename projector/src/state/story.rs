@@ -219,7 +219,7 @@ impl Story {
         end.last.push(line);
     }
 
-    /// How many lines there were so far, dropped ones included.
+    /// The total number of lines so far, including dropped ones.
     pub(crate) fn told(&self) -> u64 {
         self.first.len() as u64 + self.dropped() + self.last().map_or(0, PackedList::len) as u64
     }
@@ -239,7 +239,8 @@ impl Story {
         }
     }
 
-    /// The epochs that an entry granted, or found in use beside the granted one, as far as its lines are kept.
+    /// The epochs that an entry granted, or found in use alongside the granted one, if its history lines are still
+    /// kept.
     pub(crate) fn epochs_at(&self, index: LogIndex) -> impl Iterator<Item = Epoch> + '_ {
         let all = self.first.iter().chain(self.last().into_iter().flat_map(PackedList::iter));
         all.filter(move |line| line.index == index).filter_map(|line| match line.what {

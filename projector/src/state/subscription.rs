@@ -15,7 +15,7 @@ pub(crate) const TYPED_CODE_KEPT_MILLIS: u64 = 7 * 86_400_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Subscription {
-    /// Index of the license change that has its plan; none for the plan of its code.
+    /// The index of the license change that set the current plan, or `None` if the license has its code's plan.
     pub plan: Option<u32>,
     /// Index of the license change that schedules another plan.
     pub next_plan: Option<u32>,
@@ -28,14 +28,14 @@ pub(crate) struct Subscription {
 /// The part of a license that an undo restores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Terms {
-    /// A suspension by automation counts as active, because it ends by its own rules.
+    /// An automated suspension counts as active here, because it ends by its own rules.
     pub state: LicenseState,
     pub expires: Timestamp,
     pub cancelled_from: Option<Timestamp>,
     pub subscription: Subscription,
 }
 
-/// What a license change means beyond its `LicenseMove`, which is a closed list.
+/// The details of a license change that `LicenseMove` cannot express, because that enum cannot be extended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ChangeDetail {
     #[default]

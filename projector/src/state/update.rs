@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rollout {
-    /// As it was signed; read back by `offer`.
+    /// The signed offer, which `offer` parses.
     pub signed: Vec<u8>,
     pub rules: RolloutRules,
     pub created: LogIndex,
@@ -35,11 +35,11 @@ pub(crate) struct Rollout {
     pub installed: u32,
     /// By number of `UpdateFailure`.
     pub failed: BTreeMap<u8, u32>,
-    /// Devices that got the offer within the minute `minute` of the log's time.
+    /// The number of devices that got the offer during `minute`, in log time.
     pub told: u32,
     pub minute: u64,
     pub end: Option<RolloutEnd>,
-    /// Lots that another rollout took out of it, ascending.
+    /// The lots that another rollout took over from this one, in ascending order.
     pub without: Vec<LotId>,
     /// The operator's plan; none if the rollout was created before there were plans.
     pub steering: Option<Box<Steering>>,
@@ -60,8 +60,8 @@ pub(crate) struct UpdateAttempt {
     /// Index of the rollout.
     pub rollout: u32,
     pub result: UpdateResult,
-    /// Index of an earlier rollout that the device was offered and has not finished. An agent without plans finishes
-    /// that one first, so its next failure belongs to it.
+    /// The index of an earlier rollout that the device was offered and has not finished. An agent without plan support
+    /// finishes that rollout first, so its next failure belongs to it.
     pub after: Option<u32>,
 }
 
@@ -107,7 +107,8 @@ impl Rollout {
         }
     }
 
-    /// Whether a terminal gets the offer now: it is chosen, or in the phase's share.
+    /// Whether a terminal gets the offer now, because it was selected for the first phase or falls within the current
+    /// phase's share.
     pub(crate) fn includes(&self, subject: &[u8; 16]) -> bool {
         let chosen = |steering: &Steering| steering.chose(&DeviceId::from_bytes(*subject));
         self.steering.as_deref().is_some_and(chosen) || cohort(&self.id(), subject) < self.permille()

@@ -21,22 +21,22 @@ pub(crate) struct Window {
 /// The result of checking a sequence and its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SequenceStatus {
-    /// Not heard yet.
+    /// Not received before.
     New,
-    /// Heard with the same content, not known to be answered: a retry.
+    /// Received before with the same content, and not known to be answered: a retry.
     Repeated,
-    /// Heard with the same content, and answered: a replay.
+    /// Received before with the same content, and answered: a replay.
     Answered,
-    /// Heard with other content.
+    /// Received before with different content.
     Contradicted,
     /// Answered so long ago that its content was forgotten. Its terminal never sends it again.
     AnsweredLongAgo,
-    /// As old, and not known to be answered; sequence 0 is never sent.
+    /// Too old to compare, and not known to be answered. Sequence 0 is never sent.
     TooOld,
 }
 
 impl Window {
-    /// Checks a sequence without a change.
+    /// Classifies a sequence number without changing the window.
     pub(crate) fn place(&self, sequence: Sequence, digest: u32) -> SequenceStatus {
         if sequence > self.highest {
             return SequenceStatus::New;
@@ -62,8 +62,8 @@ impl Window {
         }
     }
 
-    /// Records a sequence if it is [`SequenceStatus::New`]. Its tag must have been verified. `acked` counts only below the
-    /// sequence.
+    /// Records a sequence number if it is [`SequenceStatus::New`]. Its tag must have been verified. `acked` applies
+    /// only below that sequence number.
     pub(crate) fn accept(&mut self, sequence: Sequence, digest: u32, acked: Sequence) -> SequenceStatus {
         if self.advance(sequence, digest, acked) {
             return SequenceStatus::New;
@@ -79,8 +79,8 @@ impl Window {
         place
     }
 
-    /// Records a sequence above all earlier ones, the usual case. Returns false without a change if it is not.
-    /// `acked` counts only below the sequence.
+    /// Records a sequence number above all earlier ones, which is the usual case. Otherwise returns false and changes
+    /// nothing. `acked` applies only below that sequence number.
     #[inline]
     pub(crate) fn advance(&mut self, sequence: Sequence, digest: u32, acked: Sequence) -> bool {
         if sequence <= self.highest {

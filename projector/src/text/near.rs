@@ -3,7 +3,7 @@
 use super::names::base_letters;
 use super::typing_errors::TypedWord;
 
-/// In a longer word, one in this many letters may differ.
+/// In longer words, one letter may differ for every this many letters.
 const LETTERS_FOR_ONE: usize = 3;
 /// Longer words are not treated as misspellings.
 const CHARS_MAX: usize = 64;

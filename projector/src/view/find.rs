@@ -78,7 +78,7 @@ fn ids_that_begin<T: FromStr>(prefix: &str, letters: &str) -> Option<RangeInclus
     }
     let missing = ID_LETTERS - letters.len();
     let first = format!("{prefix}{letters}{}", "0".repeat(missing));
-    // The last letter of an id has three bits.
+    // The last character of an id encodes only three bits.
     let last = match missing {
         0 => first.clone(),
         _ => format!("{prefix}{letters}{}w", "z".repeat(missing - 1)),

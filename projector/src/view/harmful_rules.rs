@@ -30,7 +30,8 @@ impl Projector {
     }
 }
 
-/// A scenario that mentions `known` is assumed to count such codes on purpose.
+/// Whether a scenario counts existing codes as guesses. A scenario that mentions `known` is assumed to count them on
+/// purpose.
 fn takes_cards_for_guesses(scenario: &Scenario) -> bool {
     scenario.status == Status::Stable
         && (scenario.on, scenario.raises) == (SignalKind::CodeRefused, FlagKind::CodeBruteforce)

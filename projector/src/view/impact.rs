@@ -168,7 +168,7 @@ impl Impact {
         self.effects.iter().filter_map(|effect| effect.irreversible.as_deref())
     }
 
-    /// The count including those who only benefit.
+    /// The count, including targets that only benefit from the write.
     #[must_use]
     pub fn total(&self) -> u32 {
         self.effects.iter().fold(0, |sum, effect| sum.saturating_add(effect.count))

@@ -39,7 +39,7 @@ pub struct MonthReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ReportRow {
-    /// Null for flags that belong to none, or to several.
+    /// Null for flags that belong to no group, or to several.
     pub name: Option<String>,
     /// The row is an experimental scenario, whose flags are excluded from all other numbers.
     pub experimental: bool,
@@ -63,11 +63,11 @@ pub struct FindingCounts {
     /// Those among `hit` that were legitimate: the flag was a false positive, or the owner of a cloned terminal later
     /// proved ownership.
     pub honest_hit: u32,
-    /// The licenses behind `hit`. An owner and a copy are two terminals and one customer.
+    /// The number of licenses among the `hit` terminals. An owner and a copy count as two terminals but one customer.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schema(required = false))]
     pub customers_hit: u32,
-    /// The licenses behind `honest_hit`.
+    /// The number of licenses among the `honest_hit` terminals.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schema(required = false))]
     pub honest_customers_hit: u32,

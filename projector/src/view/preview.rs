@@ -124,7 +124,7 @@ impl TrialCopy {
     }
 
     fn after(mut self, adopt: impl FnOnce(&mut Step<'_>)) -> AdoptionPreview {
-        // A position that is only renamed or renumbered starts no step.
+        // An escalation whose position is only renamed or renumbered starts no step.
         let course = |key: &ClimbKey, climb: &Climb, state: &WorkingState| {
             let step = state
                 .policy(&key.1)
@@ -184,7 +184,7 @@ impl WorkingState {
         answered
     }
 
-    /// The steps that begin on a position that was just reached.
+    /// The steps that start when an escalation reaches a new position.
     fn beginning(&self, key: &ClimbKey, climb: &Climb) -> Vec<(OperationKind, StepStart)> {
         let Some(policy) = self.policy(&key.1) else { return Vec::new() };
         let kind_at = |rung: u8| policy.ladder.get(usize::from(rung)).map(|rung| rung.kind);

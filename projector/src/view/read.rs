@@ -56,8 +56,8 @@ impl Projector {
         self.state.judge(slot, heard)
     }
 
-    /// Like [`Projector::judge`], even if the sender claims to know later entries. For a node that knows that there are
-    /// none.
+    /// Like [`Projector::judge`], but ignores the sender's claim to have seen later entries. Use it if the node knows
+    /// that there are none.
     #[must_use]
     pub fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         self.state.judge_regardless(slot, heard)

@@ -143,7 +143,7 @@ impl<'a> Undo<'a> {
             SourceUnbanned { source: ban.source.clone(), by, reason }.into()
         });
         let active = state.index.active_rollouts.keys().filter_map(|at| state.rollouts.get(*at));
-        // A change that pushed a rollout names it.
+        // A change that advanced a rollout to its next phase has the rollout's id in its description.
         let is_hit = move |id: String, created| is_own(created) || change.what.contains(&id);
         let rollouts = active.filter(move |it| is_hit(it.id().to_string(), it.created)).map(move |rollout| {
             let (by, reason) = self.signature();
@@ -328,7 +328,8 @@ impl<'a> Undo<'a> {
         }
     }
 
-    /// For a cancellation from before level 12. A renewal also ends an earlier cancellation, and the suspension of a license that has ended. So both are made again.
+    /// Undoes a cancellation from before level 12 with a renewal. A renewal also ends an earlier cancellation, and the
+    /// suspension of an ended license, so both are issued again.
     fn cancellation(self, done: &LicenseChange, has_ended: bool) -> Option<Vec<Event>> {
         let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
         let expires = done.cancelled_from.filter(|end| *end == Timestamp::ZERO || *end > state.stamp)?;

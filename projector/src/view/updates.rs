@@ -61,7 +61,7 @@ impl Projector {
         Some(RolloutView { cannot_download: faults.collect(), complete, ..view })
     }
 
-    /// Scans all devices if none is behind.
+    /// Whether any targeted device is behind the rollout's version. If none is, this scans all devices.
     fn is_any_behind(&self, rollout: &RolloutView) -> bool {
         let lots = self
             .state

@@ -23,9 +23,9 @@ pub struct SessionSeen {
     pub device: DeviceId,
     pub address: AddressDigest,
     pub lease: u32,
-    /// Since the session was opened.
+    /// The time since the session was opened.
     pub age_seconds: u32,
-    /// Since its license token was presented last.
+    /// The time since its license token was last presented.
     pub renewed_seconds_ago: u32,
     pub refused: bool,
 }
@@ -36,7 +36,8 @@ pub struct SessionSeen {
 pub struct SessionSurvey {
     sessions: BTreeMap<(AddressDigest, DeviceId), Surveyed>,
     outdated: Vec<UsageEntry>,
-    /// Copies with a superseded token. They still count for the crowd at their address, so that later ones are found too.
+    /// Copies with a superseded token. They still count toward the number of devices at their address, so that later
+    /// copies are detected too.
     stopped_copies: BTreeMap<AddressDigest, BTreeSet<DeviceId>>,
 }
 
@@ -44,7 +45,7 @@ struct Surveyed {
     region: String,
     is_silent: bool,
     elsewhere: bool,
-    /// The entry that it gets if its address qualifies; none if the log has a recent one.
+    /// The entry to log if its address qualifies, or `None` if the log already has a recent one.
     entry: Option<UsageEntry>,
 }
 
@@ -96,7 +97,7 @@ impl SessionSurvey {
         let patience =
             MISSED_HEARTBEATS * state.expected_interval(state.throttle_in(slot, row), row.last_heard);
         let is_silent = unheard > patience;
-        // Without addresses, a NATS user that is silent as a whole is one site with a broken uplink.
+        // If addresses are unknown, a NATS user that is entirely silent is treated as one site with a broken uplink.
         let elsewhere = match row.places.includes(session.address.as_bytes()) {
             Some(is_home) => !is_home,
             None => state.is_recent(source.licensed_heard),

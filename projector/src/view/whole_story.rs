@@ -9,7 +9,7 @@ use events::ids::{DeviceId, LogIndex};
 pub struct WholeStory {
     device: DeviceId,
     lines: Vec<StoryLine>,
-    /// How many lines the state had so far, hidden ones included.
+    /// The total number of lines that the state has produced so far, including hidden ones.
     told: u64,
     /// The last line of the state, hidden or not.
     last: Option<StoryLine>,
@@ -39,7 +39,7 @@ impl WholeStory {
         self.lines
     }
 
-    /// Adds the `new` last lines of `story`, which the entry `index` added.
+    /// Adds the last `new` lines of `story`, which the entry at `index` added.
     fn add(&mut self, mut story: Vec<StoryLine>, new: u64, index: LogIndex, is_shown: bool) {
         let before = usize::try_from(new).ok().and_then(|new| story.len().checked_sub(new)).unwrap_or(0);
         let mut lines = story.split_off(before);

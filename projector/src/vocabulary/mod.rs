@@ -33,7 +33,7 @@ pub enum LicenseState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CodeKind {
-    /// The codes stay unused.
+    /// The codes are not redeemed, and stay unused.
     #[default]
     Activation,
     /// The codes extend the license.
@@ -111,7 +111,7 @@ pub enum RolloutEnding {
 pub enum SessionStart {
     /// With an activation code.
     Activation,
-    /// With a fresh key, and without a code.
+    /// With a re-key, which needs no code.
     Rekey,
     /// Resumed from the previous session when the agent started.
     Resume,

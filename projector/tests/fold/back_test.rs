@@ -87,7 +87,7 @@ fn by_what_was_in_force_everything_comes_out_as_it_was() {
     let _ = world.obey_wants();
     let _ = world.by_hand(OperationKind::Revoke, fleet[5].id, "stolen");
     be_cloned(&mut world, &mut fleet[5]);
-    // More at once than the breaker allows.
+    // Clone more terminals at once than the breaker allows.
     fleet[4..].iter_mut().for_each(|terminal| be_cloned(&mut world, terminal));
     world.wait(2 * HOUR);
     let _ = world.obey_wants();

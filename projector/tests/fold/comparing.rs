@@ -27,7 +27,7 @@ fn judging_by(fields: &str) -> World {
     world
 }
 
-/// The cluster is up all this time.
+/// Advances time without a cluster outage.
 fn pass(world: &mut World, millis: u64) {
     (0..millis / (4 * MINUTE)).for_each(|_| world.wait(4 * MINUTE));
 }

@@ -131,7 +131,7 @@ fn a_bulk_binding_and_a_bulk_unbinding_can_be_undone() {
     let change = make(&mut world, &Vec::from_iter(terminals.iter().map(unbinding)));
     // Meanwhile another key has signed for the first device. The undo must not bind that one.
     resume(&mut world, &mut terminals[0], Some(key(99)));
-    // The second has connected without its key, and is bound again all the same.
+    // The second device has connected without its key, but is still bound again.
     resume(&mut world, &mut terminals[1], None);
     let left_alone = world.fold.left_alone_by_undo(change.id);
     assert!(

@@ -25,7 +25,7 @@ enum Trouble {
     ResumeHeldBack,
     /// A directive demands a re-key, and the terminal performs it.
     RekeyDemanded,
-    /// The same, and the answer is lost.
+    /// Like `RekeyDemanded`, but the reply is lost.
     RekeyLost,
     /// An earlier message arrives again.
     Duplicate(prop::sample::Index),

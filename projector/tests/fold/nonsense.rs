@@ -30,7 +30,7 @@ fn event(world: &World, kind: u8, raw: Raw) -> Event {
     let applied = world.applied();
     let next =
         world.fold.slot_of(&device).and_then(|slot| world.fold.device(slot)).map_or(1, |d| d.next_epoch());
-    // Mostly what a node would propose, sometimes anything.
+    // Usually an epoch that a node would propose, and sometimes an arbitrary one.
     let epoch: Epoch = if b % 4 > 0 { next } else { c };
     let ticket_applied = applied.saturating_sub(u64::from(d % 8)) + u64::from(d == 200);
     let ticket_generation = if e == 9 { e } else { world.fold.generation() };

@@ -264,7 +264,7 @@ fn rule_12_a_directive_whose_every_push_and_verdict_was_dropped_is_named_again_a
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
     let named = terminal.clone();
     for _ in 0..20 {
-        // The verdict is lost: the terminal verifies nothing of it, and knows nothing of the directive.
+        // The verdict is lost, so the terminal never verifies it or learns of the directive.
         assert_eq!(terminal.beat(&mut world), COMMITTED);
         (terminal.seen, terminal.directive) = (named.seen, None);
     }

@@ -177,7 +177,7 @@ fn a_rollout_for_one_lot_takes_that_lot_out_of_the_one_for_the_sku_which_goes_on
     boots(&mut world, &mut there, 2);
     boots(&mut world, &mut here, 3);
     assert_eq!((view(&world, 1).installed, view(&world, 2).installed), (1, 1));
-    // The other lot too: now nothing is left of the first one.
+    // A rollout that also covers the other lot leaves no lots in the first one.
     let both = UpdateScope::of_lots(vec![LOT, OTHER_LOT]);
     world.accept(planned_for(&world, 3, 4, &[(1000, 0)], RolloutPlan::default(), both));
     for n in [1, 2] {

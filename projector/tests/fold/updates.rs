@@ -17,7 +17,7 @@ pub(crate) fn rollout(n: u8) -> RolloutId {
     RolloutId::from_bytes([n; 16])
 }
 
-/// The projector does not look at the signature: the node that proposes it did.
+/// The projector does not verify the signature; the proposing node does.
 fn signed(world: &World, n: u8, firmware: u32) -> Vec<u8> {
     signed_with_floor(world, n, firmware, 1)
 }

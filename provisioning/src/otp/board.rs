@@ -53,7 +53,7 @@ impl Board {
         let (lines, output) = mpsc::channel();
         std::thread::spawn(move || pass_lines(said, &lines));
         let board = Board { shell: RefCell::new(Some(Shell { link, input, output })) };
-        // Before a fuse is touched: do these commands exist, and do they keep every byte?
+        // Before any fuse is written, check that these commands exist and preserve every byte.
         let probe = [0, 10, 13, 37, 39, 92, 128, 255];
         let copied =
             format!("printf '{}' | dd ibs=1 obs=4 conv=notrunc 2>/dev/null | od -v -b", *octal(&probe));
@@ -81,7 +81,7 @@ impl Board {
         self.run(&Zeroizing::new(format!("set -- {pattern}; {found}; {command}")))
     }
 
-    /// The lines that a command printed. They are the error if it failed.
+    /// Returns the lines that a command printed. If it fails, they become the error message.
     fn run(&self, command: &str) -> io::Result<Vec<ShellLine>> {
         let mut shell =
             self.shell.take().ok_or_else(|| io::Error::other("the connection to the board was lost"))?;
@@ -229,7 +229,7 @@ fn bytes_of(dump: &[ShellLine]) -> io::Result<Zeroizing<Vec<u8>>> {
     Ok(bytes)
 }
 
-/// It does not quote the answer, which may have secrets.
+/// The error does not quote the response, which may contain secrets.
 fn unexpected() -> io::Error {
     io::Error::other("the board's output cannot be parsed: is something else writing to this shell?")
 }

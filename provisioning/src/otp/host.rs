@@ -55,7 +55,7 @@ impl Host for ThisMachine {
         let mut file = File::open(file)?;
         file.seek(SeekFrom::Start(offset as u64))?;
         let (mut bytes, mut filled) = (Zeroizing::new(vec![0; most]), 0);
-        // Not `read_to_end`: it asks for sizes of its own, and some drivers read whole words only.
+        // Avoid `read_to_end`: it chooses its own read sizes, and some drivers read only whole words.
         while filled < most {
             match file.read(&mut bytes[filled..])? {
                 0 => break,
@@ -102,7 +102,7 @@ impl Host for ThisMachine {
     }
 }
 
-/// The error has the number of bytes that were burned before it.
+/// The error includes the number of bytes that were burned before the failure.
 fn write_words(
     bytes: &[u8],
     mut write: impl FnMut(&[u8], usize) -> io::Result<usize>,

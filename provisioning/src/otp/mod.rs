@@ -45,7 +45,7 @@ pub trait OtpMemory {
     /// The value of every byte that was never burned.
     fn blank(&self) -> u8;
 
-    /// Whether a burn can never be undone.
+    /// Whether a burn is irreversible.
     fn is_permanent(&self) -> bool;
 
     /// Where the slot is, for display.

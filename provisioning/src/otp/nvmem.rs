@@ -9,7 +9,7 @@
 //! Drivers burn whole words, and the i.MX driver (`imx-ocotp`) accepts only one word per write. So words are written
 //! one by one, in order.
 //!
-//! Many drivers of real fuses have the `type` `Unknown`, so this counts as fuses, and as permanent.
+//! Many drivers for real fuses report the `type` `Unknown`, so that type is treated as permanent fuses.
 
 use super::host::{FUSE_WORD_BYTES, Host, ThisMachine};
 use super::{OtpMemory, OtpMemoryError, is_blank};
@@ -17,7 +17,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// No attribute of an nvmem device is longer.
+/// The maximum length of an nvmem device's attribute.
 const ATTRIBUTE_BYTES_MAX: usize = 64;
 
 /// A slot in an nvmem device.
@@ -42,7 +42,8 @@ impl NvmemOtp {
         NvmemOtp::open_up_to(Rc::new(ThisMachine), folder, offset, size, size, blank)
     }
 
-    /// The slot at `offset` of a device of `host`, with `least` bytes, or up to `most` if the memory is large enough.
+    /// Opens the slot at `offset` of a device on `host`. It has at least `least` bytes, and up to `most` if the memory
+    /// is large enough.
     pub fn open_up_to(
         host: Rc<dyn Host>,
         folder: impl Into<PathBuf>,
@@ -148,12 +149,13 @@ impl OtpMemory for NvmemOtp {
     }
 }
 
-/// Turns the kernel's write protection off while fuses are burned, and on again in every case.
+/// Disables the kernel's write protection while fuses are burned, and always re-enables it afterward.
 struct WriteLock<'a> {
     host: &'a dyn Host,
     /// None if the memory was not locked before.
     locked: Option<PathBuf>,
-    /// The contents, if their mode forbade writing. Sysfs enforces that also for root, and `force_ro` does not change it.
+    /// The contents file, if its mode forbade writing. Sysfs enforces the mode even for root, and `force_ro` does not
+    /// change it.
     read_only: Option<PathBuf>,
 }
 

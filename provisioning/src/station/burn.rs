@@ -146,8 +146,8 @@ impl Station {
         }
     }
 
-    /// Checks the end date, the quota, that the slot is blank and large enough, and that the hardware has no unit
-    /// yet.
+    /// Checks the end date and the quota, that the slot is blank and large enough, and that this hardware has not been
+    /// provisioned yet.
     fn check_allowed(&self, terminal: &mut Terminal<'_>, now: Timestamp) -> Result<(), BurnError> {
         let now = self.ledger().not_before_last(now);
         if now > self.until() {

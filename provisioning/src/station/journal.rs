@@ -52,7 +52,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Reads all lines, removes a damaged end, and builds the ledger.
+    /// Reads all lines, removes a damaged tail, and builds the ledger.
     pub fn open(mut medium: Box<dyn Medium>) -> Result<Self, JournalError> {
         let path = medium.path();
         let failed = |doing, source| JournalError::Io { doing, path: path.clone(), source };
@@ -130,7 +130,7 @@ impl std::fmt::Debug for Journal {
     }
 }
 
-/// Adds the lines after `known` to the ledger, up to a damaged end.
+/// Adds the lines after `known` to the ledger, and stops at a damaged tail.
 fn add_up(path: &Path, bytes: &[u8], known: Summary) -> Result<Summary, JournalError> {
     let Summary { bytes: mut sound, mut lines, mut ledger } = known;
     for text in bytes[sound..].split_inclusive(|&b| b == b'\n') {
@@ -142,14 +142,14 @@ fn add_up(path: &Path, bytes: &[u8], known: Summary) -> Result<Summary, JournalE
                 (sound, lines) = (sound + text.len(), line.number);
             }
             None if !holds_a_line(&bytes[sound..]) => break,
-            // An intact line with a wrong number, or after a damaged one: lines between them are missing.
+            // An intact line with the wrong number, or one that follows a damaged line, means that lines are missing.
             _ => return Err(JournalError::Damaged { path: path.to_owned(), line: lines as usize + 1 }),
         }
     }
     Ok(Summary { bytes: sound, lines, ledger })
 }
 
-/// Whether there is an intact line in what may be a damaged end, even if the line before it has no line feed.
+/// Whether a possibly damaged tail contains an intact line, even if the preceding line has no line feed.
 fn holds_a_line(tail: &[u8]) -> bool {
     tail.split_inclusive(|&b| b == b'\n').any(|text| {
         let starts = 0..text.len().saturating_sub(9);
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(entries.units()[&1], whole.ledger().units()[&1]);
         assert_eq!(entries.unfinished().map(|(unit, _)| unit), Some(next));
 
-        // A change before the summary's end is found, too.
+        // Corruption in the part that the summary covers is detected too.
         paper.bytes.lock().unwrap()[20] ^= 1;
         assert!(matches!(paper.open(), Err(JournalError::Damaged { line: 1, .. })));
     }

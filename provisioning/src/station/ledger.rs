@@ -1,4 +1,4 @@
-//! The state of every unit, from the journal's lines. Pure.
+//! The state of every unit, computed from the journal's lines. This module does no I/O.
 //!
 //! ```text
 //!   planned ──▶ burning ──▶ read back ──▶ burned ──▶ exported in a manifest

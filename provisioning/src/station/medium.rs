@@ -17,7 +17,7 @@ pub trait Medium: Send {
     fn sync(&mut self) -> io::Result<()>;
     /// Truncates the file to `length`, durably.
     fn cut(&mut self, length: u64) -> io::Result<()>;
-    /// For errors.
+    /// The path to show in error messages.
     fn path(&self) -> PathBuf;
     /// The text that [`Medium::keep_summary`] stored, if there is one.
     fn summary(&mut self) -> Option<Vec<u8>> {

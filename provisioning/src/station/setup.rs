@@ -6,7 +6,8 @@
 //!   at the station      equip(lot.firmware.json, cluster.public.json)
 //! ```
 //!
-//! A larger quota or a later end date needs only a new certificate ([`renew`]), not the lot's secret again.
+//! Raising the quota or extending the end date needs only a new certificate ([`renew`]). The lot's secret does not have
+//! to be transferred again.
 
 use super::open::{OpenError, load_key};
 use crate::armor::{self, ArmorError, Kind};

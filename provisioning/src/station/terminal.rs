@@ -95,8 +95,7 @@ impl Memory<'_> {
         Ok(Some(OtpMemoryError::RestNotBlank { place: self.otp().place(), used, size: slot.len() }))
     }
 
-    /// Writes everything that can be written again, so that the burn is the last step and the only one that cannot be
-    /// undone.
+    /// Performs all rewritable writes first, so that the burn is the last step and the only irreversible one.
     pub(super) fn prepare(&mut self, contents: &PlannedContents) -> Result<(), FileError> {
         match self {
             Memory::Full(_) => Ok(()),

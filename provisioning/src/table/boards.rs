@@ -36,7 +36,7 @@ pub struct BoardList {
     pub boards: Vec<ListedBoard>,
     /// The column of each component; empty if the list has no header.
     pub columns: Vec<(ComponentKind, String)>,
-    /// The lines that were taken for titles.
+    /// The lines that were skipped as titles.
     pub skipped: Vec<usize>,
     /// The lines that repeat an earlier board.
     pub repeated: Vec<usize>,
@@ -101,8 +101,8 @@ pub enum Doubt {
     RowNumbers,
 }
 
-/// The boards of a list, each once. `columns` names columns that have other names than their components. With `raw` every
-/// value is taken as it is written.
+/// Reads the distinct boards of a list. `columns` maps components to columns with nonstandard names. With `raw`, every
+/// value is used exactly as written.
 pub fn read_boards(
     text: &str,
     policy: &ComponentPolicy,
@@ -194,7 +194,7 @@ fn names_of(kind: ComponentKind, kinds: &[ComponentKind]) -> impl Iterator<Item 
     [kind.as_str()].into_iter().chain(others.iter().copied()).map(name_of)
 }
 
-/// The lines from the first value on; none if a line has several cells.
+/// Reads one value per line, starting at the first value. Returns `None` if a line has several cells.
 fn one_a_line(text: &str, skipped: &mut Vec<usize>) -> Option<Vec<Row>> {
     let lines = || text.lines().filter(|line| !is_comment(line));
     let is_used = |separator: &u8| lines().any(|line| line.as_bytes().contains(separator));
@@ -211,7 +211,8 @@ fn one_a_line(text: &str, skipped: &mut Vec<usize>) -> Option<Vec<Row>> {
             _ => return None,
         }
     }
-    // A serial number without a digit looks like a word, but also like the next one.
+    // A serial number without digits looks like a title word, so recognize it by having the same shape as the next
+    // value.
     let shape = |row: &Row| {
         (
             row.cell(0).len(),
@@ -233,7 +234,7 @@ fn may_be_rounded(value: &str) -> bool {
         && rest.is_some_and(|rest| rest.bytes().all(|byte| byte == b'0'))
 }
 
-/// Whether it has only words, short numbers and dates, as `STB-7 sold until 2024-03-01`.
+/// Whether the cell contains only words, short numbers and dates, as in `STB-7 sold until 2024-03-01`.
 fn is_title(cell: &str) -> bool {
     let has_letters = |text: &str| text.contains(char::is_alphabetic);
     let is_short = |word: &str| word != cell && word.len() <= if has_letters(word) { 6 } else { 10 };
@@ -259,11 +260,11 @@ fn first_doubt(kind: ComponentKind, column: &[String]) -> Option<(usize, Doubt)>
     }
     let is_decimal = |value: &str| value.bytes().all(|byte| byte.is_ascii_digit());
     let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || b"-_:./".contains(&byte);
-    // A spreadsheet leaves values with a letter alone, so they show how long all should be.
+    // Spreadsheets do not alter values that contain a letter, so those values show the expected length.
     let mut kept =
         column.iter().filter(|value| !is_decimal(value) || value.starts_with('0')).map(String::len);
     let length = kept.next().filter(|first| kept.all(|other| other == *first));
-    // If there are none, the longest number does.
+    // If there are no such values, the longest number gives the expected length.
     let longest = column.iter().map(String::len).max().filter(|longest| *longest >= FIXED_DIGITS_MIN);
     let length = length.or(longest.filter(|_| column.iter().all(|value| is_decimal(value))));
     let is_hexadecimal = column.iter().flat_map(|value| value.bytes()).all(|byte| byte.is_ascii_hexdigit());

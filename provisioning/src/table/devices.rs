@@ -70,7 +70,7 @@ pub fn read_devices(text: &str) -> Result<Devices, TableError> {
     Ok(found)
 }
 
-/// The last line before the first device that has the column.
+/// Finds the header: the last line before the first device that contains the device column's name.
 fn find_head(text: &str, separator: u8) -> Option<Header> {
     let records = Records::new(text, separator).map_while(Result::ok).filter(|it| !is_comment(it.text));
     let above = records.take_while(|it| is_marked(it.text) || ids(it.text).next().is_none());
@@ -83,7 +83,8 @@ fn find_head(text: &str, separator: u8) -> Option<Header> {
     heads.last()
 }
 
-/// Without a header: the first separator in the first line that has one and a device.
+/// Guesses the separator of a list without a header: the first separator in the first line that contains both a
+/// separator and a device.
 fn separator_of(text: &str) -> u8 {
     let rows = text.lines().filter(|line| !is_comment(line) && ids(line).next().is_some());
     rows.flat_map(str::bytes).find(|byte| SEPARATORS.contains(byte)).unwrap_or(SEPARATORS[0])
@@ -149,7 +150,7 @@ fn is_numbered(text: &str) -> bool {
     trim(text).strip_prefix('#').is_some_and(|rest| rest.starts_with(|letter: char| letter.is_ascii_digit()))
 }
 
-/// Whether a line that begins with `#` is a comment, and not a row whose first cell begins so.
+/// Whether a line that starts with `#` is a comment, rather than a row whose first cell starts with `#`.
 fn is_left_out(Record { text, cells, .. }: &Record<'_>, head: Option<&Header>) -> bool {
     let has_id = |cell: &str| ids(cell).next().is_some();
     let is_row = match head {
@@ -159,7 +160,8 @@ fn is_left_out(Record { text, cells, .. }: &Record<'_>, head: Option<&Header>) -
     is_marked(text) && (is_comment(text) || cells.len() < 2 || has_id(&cells[0]) || !is_row)
 }
 
-/// The text before a `#` that has a blank after it, or a blank before it and no number after it.
+/// Strips a trailing comment. A comment starts at a `#` that is followed by a space, or that is preceded by a space and
+/// not followed by a number.
 fn without_comment(text: &str) -> &str {
     let begins = |at: &usize| {
         let (before, rest) = text.split_at(*at);
@@ -169,8 +171,8 @@ fn without_comment(text: &str) -> &str {
     trim(&text[..at.unwrap_or(text.len())])
 }
 
-/// A rule of dashes, a spreadsheet's `sep=;`, or the last line of `muster device list`: `20 devices`, or `1,200 device(s)` from
-/// earlier versions.
+/// Whether a line is not a data row: a line of dashes, a spreadsheet's `sep=;`, or the last line of `muster device
+/// list` (`20 devices`, or `1,200 device(s)` in earlier versions).
 fn is_no_row(text: &str) -> bool {
     let text = bare(text);
     let counted = text.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == ',');

@@ -51,7 +51,7 @@ impl<'a> Line<'a> {
         station.burn_unit(&mut connected, BurnConsent::DevelopmentOnly, &mut rng(), NOW)
     }
 
-    /// Works on one terminal until the power goes or the work ends; then power comes back.
+    /// Provisions one terminal until the power fails or the work is done, and then restores power.
     fn burn_with_cut(&mut self, terminal: usize, cut: Cut) {
         self.power.cut_at(cut);
         if let Ok(mut station) = self.bench.station(&self.power) {

@@ -70,7 +70,7 @@ impl World<'_> {
             self.pass(starts);
             self.plan_evening(evening);
             self.plan_lives(evening);
-            // In steps, so that `stop` ends it soon.
+            // Advance in steps, so that `stop` takes effect quickly.
             for step in 1..=EVENING / (10 * MINUTE) {
                 self.pass(starts + step * 10 * MINUTE);
                 if stop.load(Ordering::Relaxed) {

@@ -35,7 +35,7 @@ impl World<'_> {
             one.type_code(codes[terminal].clone(), began, chance);
         });
         let mut heard = self.ask_first_node(hellos);
-        // A ticket, then the grant.
+        // The first round gets a ticket, and the second gets the grant.
         for round in 1..=2 {
             let said = self.on_all_cores(count, round, |terminal, one, chance| {
                 if let Some((request, answer)) = &heard[terminal] {

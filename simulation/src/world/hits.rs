@@ -20,7 +20,8 @@ struct Found {
 }
 
 impl World<'_> {
-    /// The hits of each rule, and how many terminals lost something or were spared only by the circuit breaker.
+    /// The hits of each rule, and the number of terminals that got a restrictive step, or would have without the
+    /// circuit breaker.
     pub(super) fn hits(&self, fold: &Projector) -> (BTreeMap<String, RuleHits>, u64) {
         let mut by_rule = BTreeMap::<&str, Found>::new();
         for flag in fold.flags() {

@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::life::{EVENINGS, Life, Site};
 use events::license::ActivationCode;
 
-/// Terminals in a thousand whose flash loses its last writes when the power fails.
+/// The number of terminals per thousand whose flash loses its last writes when the power fails.
 const LOSE_WRITES: usize = 15;
 /// When the ferry reaches the other region.
 const CROSSINGS: [u64; 3] = [40 * MINUTE, 110 * MINUTE, 180 * MINUTE];
@@ -54,7 +54,7 @@ impl World<'_> {
         for terminal in self.living(Life::Repair).into_iter().skip(evening).step_by(EVENINGS) {
             self.exchange_flash(terminal);
             self.visit(terminal, Site::RepairCentre, self.gate);
-            // Left alone, the agent would begin a session without a code.
+            // Without the customer's input, the agent would start a session without a code.
             self.keep_on(terminal, 0, 30 * MINUTE);
             self.plan(0, Event::Life(LifeEvent::TypesOwnCard(terminal)));
         }
@@ -121,7 +121,7 @@ impl World<'_> {
         (0..self.terminals.len()).filter(|terminal| self.base.lives[*terminal] == life).collect()
     }
 
-    /// The terminal is on at least between these times from now.
+    /// Keeps the terminal on at least between these two offsets from now.
     fn keep_on(&mut self, terminal: usize, from: u64, until: u64) {
         let wanted_until = self.terminals[terminal].wanted_until.max(self.now() + until);
         self.terminals[terminal].wanted_until = wanted_until;

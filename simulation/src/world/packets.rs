@@ -62,7 +62,7 @@ impl World<'_> {
         }
     }
 
-    /// The region's node gets the message, or another one; none if no node serves.
+    /// Delivers the message to the region's node or to another node. It is dropped if no node is serving.
     pub(super) fn arrives(&mut self, region: usize, message: Message) {
         if self.cut_off[region] {
             return;

@@ -60,7 +60,7 @@ fn after_the_owner_has_typed_the_code_no_copy_is_served_however_many_there_are()
         within(&mut fleet, MINUTE, &format!("the owner's service beside {count} copies"), |fleet| {
             !fleet.screen(OWNER).unwrap().code_pending && plays(fleet, OWNER)
         });
-        // Until after the end of the restriction, and of a pause between two re-keys.
+        // Run past the end of the restriction, and past the cooldown between two re-keys.
         for minute in 0..100 {
             let served = Vec::from_iter(copies.iter().filter(|copy| fleet.is_served(**copy)));
             assert!(

@@ -218,7 +218,8 @@ fn note_event(event: &Event, outcome: &Outcome, heartbeats: &mut Heartbeats) {
     }
 }
 
-/// A routine row has the device's slot and the low bits of the epoch, which is the current one.
+/// A routine heartbeat row contains the device's slot and only the low bits of the epoch. The high bits come from the
+/// device's current epoch.
 fn name_of_row(projector: &Projector, slot: u32, epoch_low: u16, sequence: u32) -> Option<HeartbeatName> {
     let device = projector.device(slot)?;
     let high: Epoch = device.epoch() & !Epoch::from(u16::MAX);

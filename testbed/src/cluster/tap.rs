@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// How many encrypted heartbeats are stored per device.
 const CAPTURED_MAX: usize = 32;
-/// A device's most recent heartbeats may not have been acknowledged yet.
+/// The number of a device's most recent heartbeats to skip, because they may not have been acknowledged yet.
 const NEWEST_LEFT_OUT: usize = 3;
 
 /// Identifies a heartbeat. A key never encrypts two heartbeats with the same identifier.

@@ -46,13 +46,13 @@ pub struct LicenseCounts {
 
 #[derive(Serialize, Debug, Clone, Default, PartialEq, Eq)]
 pub struct HeartbeatCounts {
-    /// Encrypted and sent by a terminal, excluding retries.
+    /// Heartbeats that terminals encrypted and sent, excluding retries.
     pub sent: u64,
-    /// Acknowledged by a verdict that the terminal verified.
+    /// Heartbeats acknowledged by a verdict that the terminal verified.
     pub acknowledged: u64,
-    /// Acknowledged ones that are in every node's log.
+    /// Acknowledged heartbeats that are in every node's log.
     pub found_in_log: u64,
-    /// Acknowledged ones that are missing in a node's log.
+    /// Acknowledged heartbeats that are missing from at least one node's log.
     pub lost: u64,
 }
 

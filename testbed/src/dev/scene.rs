@@ -129,7 +129,7 @@ async fn conclude(
     })
 }
 
-/// Devices that an attacker has, or has a copy of.
+/// Devices that an attacker owns or has cloned.
 fn dishonest(stage: &Stage, attacks: &Attacks, flooders: &[DeviceId]) -> BTreeSet<DeviceId> {
     let owned = stage.roles.guessers.iter().filter_map(|&index| stage.burned.terminals.get(index));
     owned.map(|terminal| terminal.device).chain([attacks.copied]).chain(flooders.iter().copied()).collect()

@@ -139,7 +139,7 @@ fn users(local: &LocalCluster, burned: &BurnedLot, roles: &Roles) -> Result<BTre
     let sources = [
         (sources::FLEET, token(sources::FLEET_TOKEN)),
         (sources::GUESSER, token(sources::GUESSER_TOKEN)),
-        // It receives no messages.
+        // The replay attacker's user receives no messages.
         (sources::REPLAYER, SpeaksFor::Lot(burned.lot)),
         (sources::COPIER, SpeaksFor::Device(copied.device)),
     ];

@@ -142,7 +142,7 @@ async fn run_on(
 
 struct Fleet<'a> {
     options: &'a FleetOptions,
-    /// Not booted yet.
+    /// Terminals that have not booted yet.
     asleep: Vec<Option<TerminalSpec>>,
     /// Terminals that are due to boot, but are delayed by `activating_max`.
     waiting: VecDeque<usize>,

@@ -53,7 +53,7 @@ pub struct LogPlan {
     pub batch: u32,
     /// The interval at which each device sends a heartbeat.
     pub interval_seconds: u32,
-    /// One heartbeat in this many is an incident: lost, late, repeated, after a reboot or an outage.
+    /// One heartbeat in this many is an incident: it is lost, late or repeated, or follows a reboot or an outage.
     pub incidents: u32,
     /// The number of devices that are cloned at the end of the log. Each raises a flag.
     pub copied: u32,
@@ -72,7 +72,7 @@ pub struct GeneratedLog {
     pub keyring: PathBuf,
     pub devices: u32,
     pub heartbeats: u64,
-    /// Heartbeats not included.
+    /// The number of events, excluding heartbeats.
     pub events: u64,
     pub entries: u64,
     /// The entry with the first routine heartbeats.

@@ -43,7 +43,7 @@ pub(super) struct LogWriter {
     index: TreeIndex,
     term: u64,
     next: LogIndex,
-    /// The position up to which raft deletes entries at the next snapshot.
+    /// The position up to which Raft purges entries at the next snapshot.
     forgotten: LogPosition,
     now: u64,
     batches: u64,

@@ -67,7 +67,7 @@ pub struct Finding {
     pub flag: FlagId,
     pub kind: FlagKind,
     pub subject: String,
-    /// The scenario that raised it; none if the protocol proved it.
+    /// The scenario that raised the flag, or `None` if a protocol check raised it.
     pub scenario: Option<String>,
     /// It causes no reaction, because its scenario is experimental.
     pub reports_only: bool,

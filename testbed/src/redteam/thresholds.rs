@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// The number of further signals, each sent as soon as the scenario's count allows it.
+/// The number of additional signals, each sent as soon as the scenario's counter allows it.
 const STEADY: u32 = 100;
 
 /// The threshold of a scenario.
@@ -96,7 +96,8 @@ fn counts(scenario: &Scenario) -> String {
     format!("{what} by {}", scenario.group_by)
 }
 
-/// A signal that the scenario counts, always with the same group and with a new value where values must differ.
+/// Builds a signal that the scenario counts. It always has the same group, and a new value for a field whose values
+/// must be distinct.
 fn facts(scenario: &Scenario) -> String {
     let mut facts = format!("signal = \"{}\", {} = \"somebody\"", scenario.on, scenario.group_by);
     if let Some(distinct) = scenario.distinct {

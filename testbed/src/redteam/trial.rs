@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// How long to wait for rejections to be logged, which happens at the end of their time window.
 const COUNTED_WITHIN: Duration = Duration::from_secs(15);
-/// Every node has closed its time window after this.
+/// The time after which every node has closed its current time window.
 const WINDOWS_CLOSE_WITHIN: Duration = Duration::from_millis(2_500);
 const POLL: Duration = Duration::from_millis(50);
 /// The time limit for the first step of a policy.
@@ -277,7 +277,8 @@ impl<'a> Trial<'a> {
         let standing = self.environment.read(|fold| {
             let standing = honest.iter().filter_map(|device| {
                 let legitimacy = fold.device(fold.slot_of(device)?)?.legitimacy();
-                // A copied identity is suspect until its owner is known; the terminal works as before.
+                // A cloned identity is suspect until its owner is identified. That is not harm, because the terminal
+                // keeps working.
                 let is_copied = fold.open_flag(FlagKind::Clone, &FlagSubject::Device(*device)).is_some();
                 let is_harmed = match legitimacy {
                     Legitimacy::Legitimate => false,

@@ -22,7 +22,7 @@ const INCIDENTS: u64 = 3;
 pub struct BackTestFigures {
     pub devices: u32,
     pub log_bytes: u64,
-    /// Bytes of the signals that were kept.
+    /// The size of the signal cache in bytes.
     pub signals_bytes: u64,
     pub signals: u64,
     /// The first run reads the whole log.

@@ -37,7 +37,7 @@ pub struct ChangeFigures {
 }
 
 impl ChangeFigures {
-    /// Writes per second on the slower of the two nodes.
+    /// Writes per second through the leader or the follower, whichever is slower.
     pub fn least(&self) -> f64 {
         self.at_leader.per_second.min(self.at_follower.per_second)
     }

@@ -20,7 +20,7 @@ use std::path::Path;
 
 /// The default heartbeat interval, from which the latency budget of routine heartbeats follows.
 const DEFAULT_INTERVAL_MILLIS: u32 = 60_000;
-/// For this many terminals that send heartbeats, one more activates during the load.
+/// One new terminal activates during the load for every this many terminals that send heartbeats.
 const TERMINALS_PER_NEWCOMER: u32 = 25;
 
 #[derive(Clone, Debug, Serialize)]
@@ -36,7 +36,7 @@ pub struct ConnectedFigures {
 #[derive(Clone, Debug, Serialize)]
 pub struct SystemFigures {
     pub rounds: Vec<Measurement>,
-    /// The growth of each process for one connection: after all logins, and after the load.
+    /// The memory growth of each process per connection: after all logins, and after the load.
     pub kib_after_login: BTreeMap<String, f64>,
     pub kib_after_load: BTreeMap<String, f64>,
 }

@@ -62,7 +62,7 @@ fn figures(engine: &Arc<dyn P384Engine>, within: Duration) -> EngineFigures {
 }
 
 fn micros_each(work: &dyn Fn(), within: Duration) -> f64 {
-    // A first call, because it may be slower.
+    // Warm up, because the first call may be slower.
     work();
     let (began, mut times) = (Instant::now(), 0);
     while began.elapsed() < within || times == 0 {
@@ -72,7 +72,7 @@ fn micros_each(work: &dyn Fn(), within: Duration) -> f64 {
     began.elapsed().as_secs_f64() * 1e6 / f64::from(times)
 }
 
-/// How often per second all cores together do `work`.
+/// How many times per second all cores together can run `work`.
 fn on_all_cores(work: &(dyn Fn() + Sync), within: Duration) -> f64 {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {

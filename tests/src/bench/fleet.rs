@@ -159,7 +159,7 @@ impl FleetRun {
         let head =
             HeartbeatHead { device, epoch: ActiveFleet::EPOCH, sequence, acked: sequence - 1, seen: 0 };
         let body = HeartbeatBody { number: sequence, firmware: ActiveFleet::FIRMWARE, ..Default::default() };
-        // The numbers of different rounds differ, so that a late answer is not taken for a new one.
+        // Each round uses different request numbers, so that a late reply is not mistaken for a new one.
         let number = sequence as usize * self.terminals + unit / WORKERS;
         Request {
             over: 0,

@@ -76,7 +76,7 @@ async fn create_consumer(client: &Client, inbox: &str) -> Result<()> {
 /// What the consumer knows of all devices.
 struct Fleet {
     devices: HashMap<DeviceId, Device>,
-    /// Takes the place of the log index.
+    /// A counter that stands in for the log index.
     judged: u64,
     sealer: Sealer,
 }

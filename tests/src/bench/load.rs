@@ -51,7 +51,7 @@ pub enum Pace {
 }
 
 impl Pace {
-    /// How many requests it sends at most; none if that depends on the answers.
+    /// The maximum number of requests that this pace sends; `None` if that depends on the replies.
     pub fn requests_max(self) -> Option<usize> {
         match self {
             Pace::Window(..) => None,
@@ -80,7 +80,7 @@ pub struct WorkerResult {
 
 pub struct TimedReply {
     pub payload: Bytes,
-    /// The time since it was due to be sent.
+    /// The time from the request's scheduled send time to the reply.
     pub after: Duration,
     pub at: Instant,
 }
@@ -170,8 +170,8 @@ impl RequestTable {
         }
     }
 
-    /// Answers to earlier measurements have numbers, too. Only requests that were sent now and not answered yet
-    /// count.
+    /// Records a reply. Late replies to earlier measurements also carry request numbers, so only replies to this
+    /// measurement's unanswered requests count.
     fn note(&mut self, message: async_nats::Message) {
         let number = number_of(message.subject.as_str()).and_then(|number| number.checked_sub(self.first));
         let Some(number) = number else { return };

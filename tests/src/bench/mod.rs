@@ -118,13 +118,13 @@ pub struct Plan {
 pub enum Part {
     /// Log bytes and CPU time per heartbeat, with terminals that each send once a minute
     Fleet,
-    /// Heartbeats with a TLS connection for each terminal, activations beside them, and the import
+    /// Heartbeats with one TLS connection per terminal, concurrent activations, and the import
     Connected,
     /// Heartbeats over a few connections, activations, resumes and fail-over
     Windows,
-    /// Operators' changes
+    /// Writes through the operator API
     Changes,
-    /// History folded again
+    /// Log replay
     Fold,
 }
 

@@ -5,7 +5,7 @@ use super::load::WORKERS;
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The load generator is connected to every system at the same time.
+/// The number of systems to which the load generator is connected at the same time.
 const SYSTEMS: usize = 5;
 /// File descriptors that the load generator needs for other purposes.
 const OTHER_FILES: usize = 256;
@@ -28,7 +28,7 @@ pub fn check(plan: &mut Plan) -> Result<()> {
         connections <= most,
         "--connections {connections} is too much: the limit of {allowed} open files (`ulimit -Hn`) allows {most}"
     );
-    // A twentieth is left for the terminals that activate beside the load.
+    // Reserve a twentieth of the connections for the terminals that activate during the load.
     plan.connected = plan.connected.min(u32::try_from((allowed - OTHER_FILES) / 21 * 20).unwrap_or(u32::MAX));
     Ok(())
 }

@@ -58,7 +58,8 @@ pub async fn measure(
     Ok(OpenLoopResults { steady, highest })
 }
 
-/// Each rate that it proposes is above all sustained rates, and below all others.
+/// The search for the highest sustained rate. Each proposed rate is above all sustained rates, and below all rates that
+/// were not sustained.
 #[derive(Default)]
 struct RateSearch {
     sustained: Option<f64>,

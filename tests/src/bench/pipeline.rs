@@ -36,7 +36,8 @@ pub struct Pipeline {
 /// The terminals of one worker.
 struct Fleet {
     terminals: Vec<Terminal>,
-    /// The last sequence that was sent. They share it, so that a sequence names one request.
+    /// The last sequence number that was sent. The terminals share one counter, so that a sequence number identifies
+    /// one request.
     sequence: Sequence,
 }
 

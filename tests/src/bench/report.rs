@@ -106,7 +106,7 @@ pub struct EngineFigures {
 #[derive(Clone, Debug, Serialize)]
 pub struct ActivationFigures {
     pub measured: Measurement,
-    /// The fraction of what the nodes' engine could do with all cores.
+    /// The measured rate as a fraction of what the nodes' P-384 engine achieves on all cores.
     pub to_engine: f64,
 }
 
@@ -181,7 +181,7 @@ impl Report {
         }
     }
 
-    /// The nodes' engine is the last.
+    /// Records the activation results. The last of `engines` is the one that nodes use.
     pub fn activated(&mut self, measured: Measurement, engines: Vec<EngineFigures>) {
         let engine = engines.last().map_or(f64::NAN, |engine| engine.activations_per_second);
         self.activations = Some(ActivationFigures { to_engine: measured.per_second / engine, measured });

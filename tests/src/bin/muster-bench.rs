@@ -29,7 +29,7 @@ struct Arguments {
     /// Interleaved rounds per window
     #[arg(long, value_name = "N")]
     rounds: Option<usize>,
-    /// Kills of the leader
+    /// Number of times to kill the leader
     #[arg(long, value_name = "N")]
     kills: Option<usize>,
     /// Only these windows
@@ -41,7 +41,7 @@ struct Arguments {
     /// NATS connections for the terminals, at most one per terminal; the same for every system [default: 2]
     #[arg(long, value_name = "N")]
     connections: Option<usize>,
-    /// Terminals of the part `connected`; at most as many as there may be open files [default: 10000]
+    /// Number of terminals in the `connected` part, capped by the open file limit [default: 10000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..))]
     connected: Option<u32>,
     /// Fleet sizes of the part `fleet`; a million needs 12 GB of memory and 8 GB of disk [default: 1000,10000,100000,1000000]
@@ -98,17 +98,17 @@ enum Command {
     /// Measure how long it takes to back-test a rule on a month of 1,000,000 devices; needs 20 GB of disk and half an hour,
     /// most of it to make the log
     BackTest {
-        /// Devices of the fleet
+        /// Number of devices in the fleet
         #[arg(long, value_name = "N", default_value_t = 1_000_000)]
         devices: u32,
     },
     /// Measure how long a region takes to reconnect: perfectly paced, with new agents, and with released ones; takes
     /// about six minutes
     Logins {
-        /// Terminals; each needs an open file of the nats-server and of this program
+        /// Number of terminals; each needs a file descriptor in nats-server and one in this program
         #[arg(long, value_name = "N", default_value_t = 19_500, value_parser = clap::value_parser!(u32).range(1..))]
         terminals: u32,
-        /// The server's limit of logins a second
+        /// The server's login rate limit, in logins per second
         #[arg(long, value_name = "N", default_value_t = LOGINS_PER_SECOND, value_parser = clap::value_parser!(u32).range(1..=100_000))]
         logins_per_second: u32,
     },
@@ -141,10 +141,10 @@ struct Authorizer {
 
 #[derive(Args)]
 struct Age {
-    /// Devices of the fleet
+    /// Number of devices in the fleet
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     devices: u32,
-    /// Heartbeats of the shortest history
+    /// Number of heartbeats in the shortest history
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     heartbeats: u64,
     /// The length of each history, as a multiple of --heartbeats
@@ -153,14 +153,14 @@ struct Age {
     /// The size of segments; the shortest history should fill whole segments. Nodes use 64
     #[arg(long, value_name = "MIB", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=64))]
     segment_mib: u64,
-    /// Folder with the `muster` of the last release, from whose snapshot the upgrade begins
+    /// Directory with the `muster` binary of the last release; the upgrade starts from that release's snapshot
     #[arg(long, value_name = "DIR", env = "MUSTER_RELEASED")]
     released: Option<PathBuf>,
 }
 
 #[derive(Args)]
 struct Restart {
-    /// Devices of the fleet
+    /// Number of devices in the fleet
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     devices: u32,
     /// Heartbeats in the log
@@ -176,16 +176,16 @@ struct Replay {
     /// Only logs with this number of devices
     #[arg(long, value_name = "N")]
     devices: Vec<u32>,
-    /// Heartbeats of each log
+    /// Number of heartbeats in each log
     #[arg(long, value_name = "N")]
     heartbeats: Option<u64>,
-    /// Heartbeats of one entry
+    /// Number of heartbeats per log entry
     #[arg(long, value_name = "N")]
     batch: Option<u32>,
     /// Rounds over each log; the median counts
     #[arg(long, value_name = "N")]
     rounds: Option<usize>,
-    /// Heartbeats in the JetStream
+    /// Number of heartbeats in the JetStream stream
     #[arg(long, value_name = "N")]
     messages: Option<usize>,
 }

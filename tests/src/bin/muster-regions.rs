@@ -26,7 +26,8 @@ struct Arguments {
     /// How long a region is cut off, in seconds
     #[arg(long, value_name = "S")]
     cut: Option<u64>,
-    /// Folder with `muster` and `muster-agent` of a release: a separate cluster begins with it and is upgraded
+    /// Directory with the `muster` and `muster-agent` binaries of a release; a separate cluster starts on that release
+    /// and is then upgraded
     #[arg(long, value_name = "DIR")]
     released: Option<PathBuf>,
     /// Print one JSON document instead of tables
@@ -48,7 +49,8 @@ fn main() -> Result<()> {
         bail!("{UPGRADE} needs --released DIR: what it is upgraded from");
     }
     let temporary = tempfile::tempdir()?;
-    // Configuration files name it, and their paths are relative to their own folders.
+    // Make the path absolute, because configuration files refer to it, and their paths are relative to their own
+    // directories.
     let dir = std::path::absolute(arguments.dir.as_deref().unwrap_or(temporary.path()))?;
     std::fs::create_dir_all(&dir)?;
 

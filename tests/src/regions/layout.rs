@@ -24,7 +24,8 @@ impl Layout<'_> {
         match self.released {
             None => self.init(self.cluster, &["--gate"]),
             Some(released) => {
-                // This test does not need to join nats-servers by hand, so today's command does it.
+                // Use the current `muster` to create the nats-servers' files, because connecting them manually is not
+                // part of this test.
                 let beside = self.cluster.with_extension("nats");
                 self.init(&beside, &[])?;
                 self.init_released(released, &beside)?;
@@ -77,7 +78,8 @@ impl Layout<'_> {
         succeed(&mut init)
     }
 
-    /// Sets its own region's server, and timers that work with this round trip.
+    /// Configures a node of the older release with its own region's NATS server, and with timeouts that suit the
+    /// round-trip time.
     fn configure_released(&self, node: usize, region: &Region) -> Result<()> {
         let file = self.cluster.join(format!("nodes/{node}/node.toml"));
         let mut config: Table = read_text(&file)?.parse()?;

@@ -15,7 +15,7 @@ use testbed::fleet::{self, FleetConnection, FleetOptions};
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
-/// How long the fleet waits for open verdicts after the stop.
+/// How long the fleet waits for outstanding verdicts after it is stopped.
 const DRAIN: Duration = Duration::from_secs(20);
 
 /// Terminals that run until they are stopped.
@@ -67,7 +67,7 @@ impl Terminals {
         Ok(Terminals { region, stop, running })
     }
 
-    /// Waits for open answers and ends. Returns the verdicts in the order of their arrival.
+    /// Waits for outstanding replies and stops. Returns the verdicts in order of arrival.
     pub fn stop(self) -> Result<Vec<Verdict>> {
         let Terminals { region, stop, running } = self;
         drop(stop);

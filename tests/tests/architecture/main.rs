@@ -46,7 +46,7 @@ fn may_import(member: &str) -> &'static [&'static str] {
             "simulation",
             "control",
         ],
-        // All but itself and `tests`.
+        // All crates except `ops` itself and `tests`.
         "ops" => &CRATES[..CRATES.len() - 2],
         "tests" => &[
             "events",
@@ -302,7 +302,7 @@ fn package(member: &str) -> &str {
     }
 }
 
-/// Packages that a program of `member` is made of, on this platform.
+/// The packages that are linked into a program of `member` on this platform.
 fn linked_into(member: &str) -> String {
     let output = Command::new(env!("CARGO"))
         .args([

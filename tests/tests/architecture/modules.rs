@@ -280,7 +280,7 @@ fn no_layer_of_the_projector_calls_a_method_of_a_higher_one() {
     }
 }
 
-/// Otherwise a new field in an answer would change snapshots and digests.
+/// Otherwise, adding a field to an API response would change snapshots and digests.
 #[test]
 fn no_type_of_the_state_is_part_of_an_answer() {
     let state = layer_of_projector("state");

@@ -25,7 +25,7 @@ kubectl() {
 }
 "#;
 
-/// A terminal's files, made as in the first guide. It takes the cluster's `terminals.toml`.
+/// Creates a terminal's files as in the getting-started guide, using the cluster's `terminals.toml`.
 const TERMINAL: &str = r#"
 muster keys create --dir factory
 muster lot create --factory factory --sku BOX-1 --require soc-serial
@@ -105,7 +105,7 @@ fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never
     };
     assert!(operator.succeeds(files) && operator.succeeds(objects));
 
-    // The operator is quicker than the pods, and nats-server comes last.
+    // The operator's commands start before the pods do, and nats-server starts last.
     let mut giving = operator.begin(births);
     let waiting = [3, 2, 1].map(|node| kubelet.create(&format!("muster-{node}")));
     let [third, second, first] = waiting.map(|pod| kubelet.go_on(pod));
@@ -153,7 +153,7 @@ fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never
     restart_and_check(&kubelet, authorizer, &token);
 }
 
-/// It knows nats-server only by the name of the load balancer.
+/// Starts an activated terminal that knows nats-server only by the load balancer's name.
 fn activated_terminal(kubelet: &Kubelet, nats: &Pod) -> Container {
     let address = nats.running.address();
     let options = [

@@ -13,7 +13,7 @@ pub struct Kubelet {
     pub dir: PathBuf,
 }
 
-/// A pod whose init container runs, or whose container does.
+/// A pod that is running either its init container or its main container.
 pub struct Pod {
     set: Value,
     pub running: Container,

@@ -259,7 +259,7 @@ impl World {
         self.statuses().await.iter().filter_map(count).max().unwrap_or(0)
     }
 
-    /// Waits for what shows in the world only.
+    /// Waits until a condition on the deployment is true.
     pub async fn until(&self, what: &str, held: impl AsyncFn() -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !held().await {
@@ -274,7 +274,7 @@ impl World {
     }
 }
 
-/// The files are this user's, so the programs run as this user; the images' own user is as unprivileged.
+/// The test's user owns the files, so the programs run as that user. The images' own user is equally unprivileged.
 fn start(
     image: &str,
     name: &str,

@@ -1,4 +1,4 @@
-//! Headless Chromium, driven by the DevTools protocol over a pipe: JSON documents with a zero byte behind each.
+//! Headless Chromium, controlled with the DevTools protocol over a pipe. Messages are NUL-terminated JSON documents.
 
 use data_encoding::BASE64;
 use serde_json::{Value, json};
@@ -20,12 +20,12 @@ pub(crate) struct Browser {
 impl Browser {
     pub(crate) fn open() -> Self {
         let profile = tempfile::tempdir().unwrap();
-        // The protocol speaks on descriptors 3 and 4; the shell puts this program's pipes there.
+        // The protocol uses file descriptors 3 and 4, so the shell redirects this program's pipes to them.
         let command = "exec \"$0\" \"$@\" 3<&0 4>&1 1>&2";
         let program = std::env::var("MUSTER_CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
         let mut process = Command::new("sh")
             .args(["-c", command, &program, "--headless=new", "--remote-debugging-pipe", "--no-first-run"])
-            // Everything that it opens is served by this test.
+            // These flags are acceptable because the browser opens only pages that this test serves.
             .args(["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--hide-scrollbars"])
             .args(["--ignore-certificate-errors", "--lang=en-US"])
             .arg(format!("--user-data-dir={}", profile.path().display()))
@@ -41,7 +41,7 @@ impl Browser {
         browser
     }
 
-    /// Opens an empty page and goes on there; the earlier ones stay open.
+    /// Opens an empty page and switches to it. Earlier pages stay open.
     pub(crate) fn another_page(&mut self) {
         self.session = None;
         let target = self.call("Target.createTarget", json!({ "url": "about:blank" }))["targetId"].clone();
@@ -189,7 +189,7 @@ impl Browser {
         self.call("Input.insertText", json!({ "text": text }));
     }
 
-    /// Lets pages run their scripts, or not.
+    /// Enables or disables JavaScript in pages.
     pub(crate) fn let_scripts_run(&mut self, run: bool) {
         self.call("Emulation.setScriptExecutionDisabled", json!({ "value": !run }));
     }

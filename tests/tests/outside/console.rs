@@ -24,7 +24,7 @@ const SCREENS: [&str; 7] = ["/", "/cases", "/orders", "/device", "/scenarios", "
 /// Text that would be harmful if it were not escaped.
 const HOSTILE: &str = "<img src=x onerror=alert(1)>\"'&";
 
-/// Texts whose contrast with their ground is below what WCAG asks for (AA).
+/// Finds text whose contrast with its background is below the WCAG AA requirement.
 const LOW_CONTRAST: &str = r#"(() => {
   const parts = (color) => color.match(/[\d.]+/g).map(Number);
   const light = ([r, g, b]) => [r, g, b].map((c) => c / 255)
@@ -55,7 +55,7 @@ const LETTERS_OF_THE_SEARCH: &str = r##"(() => {
   return (field.clientWidth - parseFloat(style.paddingLeft) - parseFloat(style.paddingRight)) / (0.55 * parseFloat(style.fontSize));
 })()"##;
 
-/// Where pictures of this run are kept.
+/// The path for a screenshot of this run.
 pub(crate) fn picture(name: &str) -> PathBuf {
     tests::root().join("target/outside").join(name)
 }
@@ -69,7 +69,7 @@ pub(crate) async fn console_of(stage: &Stage) -> String {
     console_with(stage.cluster.api.clone()).await
 }
 
-/// Serves the console, and returns the address that opens it once.
+/// Serves the console, and returns its single-use URL.
 pub(crate) async fn console_with(api: Api) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let guard = Guard::new(listener.local_addr().unwrap().port(), &OsEntropy);
@@ -78,7 +78,7 @@ pub(crate) async fn console_with(api: Api) -> String {
     address
 }
 
-/// Copies two terminals completely, the first one beside other attacks. Returns them once both are restricted.
+/// Clones two terminals, the first one alongside other attacks. Returns them once both are restricted.
 async fn cloned(stage: &Stage) -> [DeviceId; 2] {
     let attacks = attacks::prepare(stage, Duration::from_secs(20), &|_| {}).await.unwrap().await.unwrap();
     let others = stage.agents.iter().map(|(home, _)| home);
@@ -229,7 +229,7 @@ async fn a_step_that_the_breaker_holds_is_shown_among_the_cases_and_released_wit
     restricted(&staged.stage, device).await;
 }
 
-/// From the first screen to the decision, without a pointer.
+/// Goes from the overview page to the decision, using only the keyboard.
 fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     browser.go(&format!("{origin}/"));
     assert!(browser.text().contains("Open flags"), "{}", browser.text());

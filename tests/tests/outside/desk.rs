@@ -14,11 +14,11 @@ use tests::TemporaryStage;
 use tests::team::{TeamConsole, add_tokens, token_of};
 use tests::wait::until_true;
 
-/// Each page that it sees is checked for contrast and width, and leaves a picture.
+/// Every page that it visits is checked for contrast and width, and saved as a screenshot.
 struct InBrowser {
     browser: Browser,
     url: String,
-    /// The beginning of the names of its pictures.
+    /// The file name prefix of its screenshots.
     name: &'static str,
     seen: Vec<String>,
     faults: Vec<String>,
@@ -45,7 +45,7 @@ impl InBrowser {
         desk
     }
 
-    /// Gives the form with this button a selector.
+    /// Marks the form that has this button, and returns a selector for it.
     fn mark_form(&mut self, button: &str) -> String {
         let found = format!(
             "[...document.querySelectorAll('main button')].find((it) => it.textContent === {button:?})"
@@ -56,7 +56,7 @@ impl InBrowser {
 
     fn look(&mut self) -> String {
         let text = self.browser.text();
-        // Pages that differ only in their numbers and ids look alike.
+        // Treat pages that differ only in numbers and IDs as the same.
         let shape = "[...document.querySelectorAll('h1, #said, #next :is(button, samp, .question)')].map((it) => it.className + it.innerText.replace(/\\S*\\d\\S*/g, '').slice(0, 30)).join()";
         let shape = self.browser.ask(shape).to_string();
         if !self.seen.contains(&shape) {

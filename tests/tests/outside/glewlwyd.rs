@@ -9,7 +9,7 @@ use tests::team::{HttpResponse, TeamConsole, Visitor, small_cluster};
 use tests::wait::until_true;
 
 const SCHEMA: &str = "/usr/share/dbconfig-common/data/glewlwyd/install/sqlite3";
-/// glewlwyd does not decode the secret of a client, so it has no sign that would be encoded.
+/// glewlwyd does not decode client secrets, so this one has no character that would need encoding.
 const PASSWORD: &str = "a-password-of-this-test";
 
 struct Glewlwyd {

@@ -93,7 +93,7 @@ async fn prometheus_scrapes_every_node_and_knows_each_name_of_the_alerts_and_the
     }
 }
 
-/// Of all alerts and panels.
+/// The expressions of all alerts and dashboard panels.
 fn expressions() -> Vec<String> {
     let rules = std::fs::read_to_string(deploy("prometheus/muster.rules.yml")).unwrap();
     let alerts = rules.lines().filter_map(|line| line.trim().strip_prefix("expr: ")).map(ToOwned::to_owned);
@@ -107,7 +107,7 @@ fn expressions() -> Vec<String> {
     all
 }
 
-/// Metrics that an expression names. Some exist only once something happened, with a label for it.
+/// The metrics that an expression refers to. Some labeled metrics exist only after the first matching event.
 fn names(expression: &str) -> Vec<&str> {
     let seldom = [
         "muster_flags_open",

@@ -108,7 +108,7 @@ async fn rollouts_challenges_and_scenarios_are_steered_in_the_browser_with_and_w
         for folder in &folders {
             until_it_runs(folder, firmware).await;
         }
-        // They start anew, as after an installation.
+        // Restart the agents, as after an installation.
         for (home, running) in &mut staged.stage.agents {
             running.stop().await.unwrap();
             *running = home.run().unwrap();

@@ -176,7 +176,7 @@ impl Site {
         requests.find(|it| it.status != 200).unwrap().assert_refused(429, "rate_limited");
     }
 
-    /// `healthy` is another authorizer, which accepts an older state.
+    /// `healthy` is another authorizer, which tolerates older state.
     fn outages_give_503(&mut self, authorizer: &str, healthy: &str) {
         self.shell.run("kill '%?node.toml'");
         self.shell.run(&format!("while curl -fs http://{authorizer}/health/ready; do sleep 0.2; done"));

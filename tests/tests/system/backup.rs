@@ -34,11 +34,11 @@ fn run(dir: &Path, script: &str) {
 async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause() {
     let mut staged = tests::staged(3).await;
     let (dir, cluster) = (&staged.dir.path().join("cluster"), &mut staged.stage.cluster);
-    // A start ends the first segment.
+    // Restarting the node closes its first segment.
     cluster.stop(1).await.unwrap();
     cluster.launch().await.unwrap();
     let (first, shared_first, first_index) = back_up(dir);
-    // What an interrupted run left: half of a file, and a file that the node no longer has.
+    // Simulate the leftovers of an interrupted run: half of a file, and a file that the node no longer has.
     run(
         dir,
         "d=backups/node-1/unfinished; mkdir -p $d/data/log; echo x > $d/data/log/segment-0000000000000002.log; echo x > $d/data/old",
@@ -94,7 +94,7 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
     );
 
     run(dir, "mv nodes/1/data lost-1");
-    // Somebody without the keyring cannot take the newest history out of a backup unnoticed.
+    // Without the keyring, nobody can remove the newest history from a backup undetected.
     let forge = "sed -i '/segment-0*2.log/d' SHA256SUMS; s=$(sha256sum SHA256SUMS | cut -c1-64); \
                  sed -i \"s/\\(digests_sha256...\\).*/\\1\\\"$s\\\"/\" backup.json";
     for (damage, cause) in [
@@ -108,7 +108,7 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
         assert_refused(dir, &restore("copy"), 5, cause);
     }
     assert!(!dir.join("nodes/1/data").exists());
-    // What an interrupted restore leaves.
+    // Simulate the leftovers of an interrupted restore.
     run(dir, "mkdir -p nodes/1/data/log; touch nodes/1/data/restoring nodes/1/data/log/half.tmp");
     assert_refused(dir, "node --config nodes/1/node.toml", 1, "run `muster cluster restore` again");
 

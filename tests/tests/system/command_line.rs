@@ -246,7 +246,7 @@ fn a_second_cluster_is_never_laid_out_over_a_first() {
 fn with_json_a_failure_too_is_one_document() {
     let dir = tempfile::tempdir().unwrap();
     laid_out(dir.path());
-    // The status itself says that nobody answers; nothing needs to be said twice.
+    // The status output already says that no node responds, so no separate error is printed.
     let ran = muster(dir.path(), &["cluster", "status", "--json", "--context", "c/context.json"]);
     assert_eq!((ran.code, ran.stdout.lines().count()), (3, 1), "{}", ran.stdout);
     let status: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();

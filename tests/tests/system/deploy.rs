@@ -10,7 +10,7 @@ fn text(file: &str) -> String {
     std::fs::read_to_string(tests::root().join(file)).unwrap()
 }
 
-/// The health check of each stage or image of a Dockerfile, by the program that it asks.
+/// The `HEALTHCHECK` lines of a Dockerfile, one per stage or image.
 fn health_checks(file: &str) -> Vec<String> {
     let text = text(file);
     text.lines().filter(|line| line.starts_with("HEALTHCHECK")).map(ToOwned::to_owned).collect()
@@ -48,7 +48,7 @@ fn the_health_check_of_a_nodes_image_has_a_longer_time_limit_than_the_command() 
     assert!(timeout_of(&check) > ops::cli::HEALTH_WITHIN, "{check}");
 }
 
-/// systemd sets the mode at each start, whatever a package made.
+/// systemd sets the directory mode at each start, regardless of what a package created.
 #[test]
 fn the_units_keep_their_state_from_other_users() {
     for unit in [
@@ -95,7 +95,7 @@ fn no_guide_gives_the_operators_token_to_a_node() {
     }
 }
 
-/// Where a log is kept rather than looked at, escape codes make its lines hard to search.
+/// Escape codes make stored logs hard to search.
 #[test]
 fn logs_of_containers_and_units_have_no_colours() {
     for (file, wanted) in [
@@ -109,8 +109,8 @@ fn logs_of_containers_and_units_have_no_colours() {
     }
 }
 
-/// Runs `muster` where the script would run it in a container; `broken` is the command that fails, if there is a file that
-/// names it.
+/// A fake `docker` that runs `muster` directly instead of in a container. If the file `broken` exists, the command that
+/// it names fails.
 const DOCKER: &str = r#"#!/usr/bin/env bash
 [[ $1 == image ]] && exit 0
 while [[ $1 != muster:* ]]; do
@@ -122,7 +122,7 @@ shift
 cd "$dir" && exec "$MUSTER" "$@"
 "#;
 
-/// A folder of `ops/deploy/compose` elsewhere, with something in the place of Docker.
+/// A temporary copy of a directory in `ops/deploy/compose`, with a fake `docker`.
 struct Compose(tempfile::TempDir);
 
 impl Compose {

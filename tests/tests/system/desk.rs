@@ -1,4 +1,5 @@
-//! The calls of a support desk without a browser: the forms are read from the pages, filled in and sent.
+//! Runs the support call scenarios without a browser: the test reads the forms from the pages, fills them in and
+//! submits them.
 
 #[path = "../outside/desk/calls.rs"]
 mod calls;
@@ -14,7 +15,7 @@ struct OverHttp<'a> {
     page: String,
 }
 
-/// What stands between each `begin` and the next `end`.
+/// The text between each `begin` and the next `end`.
 fn parts<'a>(html: &'a str, begin: &'a str, end: &'a str) -> impl Iterator<Item = &'a str> {
     html.split(begin).skip(1).filter_map(move |rest| rest.split(end).next())
 }
@@ -31,7 +32,8 @@ fn wait<T>(work: impl Future<Output = anyhow::Result<T>>) -> T {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(work)).unwrap()
 }
 
-/// Without the technical details, which are folded. A block ends a word, as on the screen.
+/// The visible text of a page, without the collapsed technical details. A block element ends a word, as it does on
+/// screen.
 fn text_of(html: &str) -> String {
     let mut sections = html.split("<details class=\"technical\">");
     let first = sections.next().unwrap_or_default();

@@ -21,13 +21,13 @@ impl SmallDisk {
         mounted.is_ok_and(|status| status.success()).then(|| SmallDisk(dir.to_owned()))
     }
 
-    /// Leaves so many bytes.
+    /// Fills the disk until this many bytes are left.
     fn fill(&self, left: u64) {
         let ballast = self.0.join("ballast");
         let _ = std::fs::remove_file(&ballast);
         let free = OsDisk.free_bytes(&self.0).unwrap();
         match std::fs::write(&ballast, vec![0; (free - left) as usize]) {
-            // The node wrote meanwhile, and took the rest.
+            // The node wrote in the meantime and used up the remaining space.
             Err(error) if left == 0 && error.kind() == ErrorKind::StorageFull => {}
             written => written.unwrap(),
         }

@@ -94,7 +94,7 @@ fn a_spelling_that_a_station_burned_before_goes_on_and_is_verified_and_another_i
     assert_eq!(burn("1", "02:00:5e:10:00:01").code, 0);
     assert_eq!(burn("2", "02:00:5E:10:00:02").code, 2, "a station that burned small letters");
 
-    // As an earlier version left it.
+    // Simulate a station directory from an earlier version, which lacks this file.
     std::fs::remove_file(dir.join("station/spellings")).unwrap();
     assert_eq!(burn("2", "\u{feff}02:00:5E:10:00:02").code, 2);
     assert_eq!(burn("2", "02:00:50:10:00:02").code, 0, "it has no letter");
@@ -174,7 +174,7 @@ fn a_board_is_sent_its_own_secret_and_record_and_no_other_bytes() {
     let bytes: Vec<_> =
         sent.split('\\').filter_map(|rest| u8::from_str_radix(rest.get(..3)?, 8).ok()).collect();
     let read = |file: &str| std::fs::read(dir.join("board").join(file)).unwrap();
-    // The first eight try the board's commands.
+    // The first eight bytes only test the board's commands.
     assert_eq!(bytes[8..], [&read("record")[..], &read("ocotp0/nvmem")[512..544]].concat());
     assert!(sent.split(|letter: char| !letter.is_alphanumeric()).all(|word| word.len() < 16), "{sent}");
 }

@@ -22,7 +22,7 @@ async fn a_box_is_found_by_what_a_customer_reads_out_until_that_is_erased() {
     let devices: Vec<String> = stage.devices().map(|device| device.to_string()).collect();
     let found = |words: &str| with(&["find", words])["found"][0].clone();
 
-    // As a spreadsheet saves it: a mark, semicolons, line ends of Windows.
+    // As a spreadsheet saves it: with a byte-order mark, semicolons and Windows line endings.
     let list = format!("\u{feff}Device;Label\r\n{};SN 0070-11\r\n{};SN 0070-12\r\n", devices[0], devices[1]);
     let list = write(dir, "labels.csv", &list);
     assert_eq!(with(&["device", "label", "--list", &list])["named"], 2);

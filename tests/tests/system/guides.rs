@@ -49,7 +49,7 @@ fn the_authority_of_the_nats_guide_and_those_of_muster_pass_a_strict_check() {
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
 }
 
-/// With ports of its own, since other tests and programs use the usual ones.
+/// Uses free ports, because other tests and programs use the default ones.
 #[test]
 fn the_first_guide_leads_from_nothing_to_an_activated_terminal() {
     let dir = tempfile::tempdir().unwrap();

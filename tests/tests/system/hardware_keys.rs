@@ -84,7 +84,7 @@ fn shell_with(programs: &str) -> Option<Shell> {
     Some(shell)
 }
 
-/// The first guide, and the login of an authorizer.
+/// The commands of the getting-started guide, followed by those that create an authorizer's login.
 fn getting_started() -> String {
     let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
     (blocks("docs/getting-started.md", "sh").concat() + &blocks("docs/authorizer.md", "sh")[1])

@@ -15,7 +15,7 @@ fn objects(file: &str) -> Vec<Value> {
     serde_saphyr::from_multiple(&text(file).replace("NODE", "1")).unwrap()
 }
 
-/// Why an object is none that Kubernetes would take.
+/// The reasons why Kubernetes would reject an object.
 fn faults(object: &Value) -> Vec<String> {
     let mut schema: Value = serde_json::from_str(&text("schemas.json")).unwrap();
     let kind = object["kind"].as_str().unwrap_or_default().to_owned();
@@ -70,7 +70,7 @@ fn no_container_may_more_than_it_needs() {
     }
 }
 
-/// A node that repairs its log lives and is not ready.
+/// A node that is repairing its log is live but not ready.
 #[test]
 fn kubernetes_restarts_a_node_only_if_it_is_not_live_and_uses_it_only_if_it_is_ready() {
     let set = objects("node.yaml").pop().unwrap();

@@ -1,4 +1,5 @@
-//! What is too large is refused with its limit, and the table in the docs has the limits of the programs.
+//! Tests that oversized input is rejected with an error that states the limit, and that the table in the docs matches
+//! the limits in the programs.
 
 use crate::support::muster;
 use std::process::Command;

@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 type QueryParameters = BTreeMap<String, String>;
 
-/// A node that answers two pages of one license each, the second once it may.
+/// A mock node that serves two pages of one license each. It sends the second page only when the test allows it.
 struct Node {
     dir: TempDir,
     asked: mpsc::UnboundedReceiver<QueryParameters>,

@@ -50,7 +50,7 @@ async fn a_node_whose_disk_is_gone_is_replaced_the_new_one_moves_and_then_anothe
     let again = muster(dir, &["cluster", "extend", "--dir", ".", "--host", "127.0.0.1", "--node", "3"]);
     assert!(again.code == 2 && again.stderr.contains("IDs are never reused"), "{}", again.stderr);
 
-    // It moves, as the guide says: the others have no entry for it yet.
+    // Move the node to another address, as the guide describes. The other nodes have no entry for it yet.
     let address = testbed::ports::free(1).unwrap()[0].to_string();
     staged.stage.cluster.stop(4).await.unwrap();
     let text = std::fs::read_to_string(&config).unwrap();

@@ -11,7 +11,8 @@ use tests::wait::until;
 
 const CONFIG: &str = "c/nodes/1/node.toml";
 
-/// Three nodes, of which only the first will run, and without NATS. The result holds the ports of the others.
+/// Creates the files of three nodes, of which only the first will run, without NATS. The returned listeners reserve the
+/// other nodes' ports.
 fn lay_out(dir: &Path, name: &str) -> [TcpListener; 2] {
     let free = ports::free(3).unwrap();
     let [peers, api] = [0, 1].map(|at: usize| free[at].port().to_string());

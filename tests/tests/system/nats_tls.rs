@@ -77,7 +77,7 @@ async fn a_node_connects_only_to_servers_of_the_configured_authority_and_reads_r
     let tls = ["--tls-cert", "tls.pem", "--tls-key", "tls.key"];
     let init = [&["source", "init", "--dir", "nats", "--listen", &listen][..], &tls].concat();
     assert_eq!(muster_json(dir.path(), &init)["encrypted"], true);
-    // The list is written anew; the certificate stays.
+    // Adding a source rewrites the source list, and keeps the certificate.
     muster_json(dir.path(), &["source", "add", "shop-1", "--dir", "nats", "--token", "shop"]);
     let login = ["--nats-user", "nodes", "--nats-password-file", "nats/nodes.password"];
     let cluster = ["cluster", "init", "--dir", "c", "--nats", &url, "--nats-ca", "ca.pem"];
@@ -138,7 +138,7 @@ async fn a_node_with_an_authority_sends_no_password_to_a_server_without_encrypti
     assert_eq!(between.await.unwrap(), TLS_HANDSHAKE, "and no CONNECT in the clear");
 }
 
-/// With the file that docs/regions.md gives. Without it, it takes 30 s or more.
+/// Uses the configuration file from docs/regions.md. Without it, giving up takes 30 s or more.
 #[tokio::test]
 async fn a_server_gives_up_a_silent_gateway_to_another_region_soon() {
     let dir = tempfile::tempdir().unwrap();

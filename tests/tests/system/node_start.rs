@@ -23,7 +23,7 @@ async fn a_node_that_waits_during_its_start_can_be_stopped() {
     let mut node = Command::new(tests::muster());
     node.args(["node", "--config"]).arg(dir.path().join("c/nodes/1/node.toml"));
     let mut node = children::spawn("node", node, &dir.path().join("log")).unwrap();
-    // It asks NATS before anything else, and waits for an answer.
+    // The node contacts NATS before anything else, and waits for a reply.
     let _asked = tokio::time::timeout(PATIENCE, silent.accept()).await.expect("it starts").unwrap();
     let ended = node.stop(PATIENCE).await.unwrap();
     let log = std::fs::read_to_string(node.log()).unwrap();
@@ -34,7 +34,7 @@ async fn a_node_that_waits_during_its_start_can_be_stopped() {
     );
 }
 
-/// A node that nobody runs NATS for, in a folder of its own.
+/// Creates the files of a node without a running NATS server, in its own directory.
 fn laid_out(dir: &std::path::Path) -> std::path::PathBuf {
     let free = ports::free(2).unwrap();
     let [peers, api] = [0, 1].map(|at: usize| free[at].port().to_string());
@@ -44,7 +44,7 @@ fn laid_out(dir: &std::path::Path) -> std::path::PathBuf {
     dir.join("c/nodes/1/node.toml")
 }
 
-/// Asks again and again until the answer is yes: nodes serve operators without NATS.
+/// Repeats a command until it succeeds. Nodes serve operators even without NATS.
 async fn until_held(dir: &std::path::Path, arguments: &[&str]) {
     let held = async {
         while muster(dir, arguments).code != 0 {

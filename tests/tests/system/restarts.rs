@@ -7,7 +7,7 @@ use tests::TemporaryStage;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Waits until the fleet has so many more acknowledgements than now.
+/// Waits until the fleet has received `more` additional acknowledgments.
 async fn beats(stage: &Stage, more: u64) {
     let before = stage.crowd.counters().heartbeats_acknowledged;
     let deadline = Instant::now() + PATIENCE;
@@ -17,7 +17,7 @@ async fn beats(stage: &Stage, more: u64) {
     }
 }
 
-/// Silences the terminals and checks every acknowledgement against every log.
+/// Stops the terminals, and checks every acknowledgment against every log.
 async fn nothing_is_lost(staged: &mut TemporaryStage) {
     let acknowledged = staged.stage.crowd.stop().await.unwrap();
     let names: std::collections::BTreeSet<_> = acknowledged.iter().map(|a| a.name).collect();

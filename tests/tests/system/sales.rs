@@ -42,7 +42,7 @@ impl CommandLine<'_> {
     }
 }
 
-/// A context beside the real one, whose node is not there.
+/// A context file next to the real one, whose node is unreachable.
 fn unreachable(context: &Path) -> String {
     let mut text: Value = serde_json::from_slice(&std::fs::read(context).unwrap()).unwrap();
     text["apis"] = serde_json::json!(["https://127.0.0.1:1"]);
@@ -106,7 +106,7 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     assert_eq!(desk.license(&["reissue", id, "--out", "again.csv"])["duplicate"], true, "the same code");
     desk.refused(&["reissue", id, "--out", "late.csv"], "check the current state");
 
-    // Twice a terminal was told to delete the token of a license that it lost.
+    // Two commands told a terminal to delete the token of a license that it had lost.
     let orders = desk.done(&["operation", "list"]);
     let kinds: Vec<_> = orders.as_array().unwrap().iter().map(|order| &order["directive"]["kind"]).collect();
     assert_eq!(kinds, ["suspend-license", "suspend-license"], "{orders}");
@@ -215,7 +215,7 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert!(again.stderr.contains("no paid time"), "{}", again.stderr);
     assert!(!desk.dir.join("twice.csv").exists(), "a refused code must not stay in a file");
     assert_eq!(days(change("undo", &[])), 40);
-    // The end was later during the pause.
+    // The pause had moved the end date later.
     assert_eq!(days(change("renew", &["--days", "5"])), 45);
     assert!(desk.ran(&["license", "show", id]).stdout.contains("entitlements  football"));
 

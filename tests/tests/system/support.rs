@@ -10,7 +10,7 @@ pub struct CommandOutput {
     pub stderr: String,
 }
 
-/// Runs `muster` with these arguments in `dir`, without anything of the caller's environment that it reads.
+/// Runs `muster` with these arguments in `dir`, without the caller's environment variables that it would read.
 pub fn muster(dir: &Path, arguments: &[&str]) -> CommandOutput {
     let mut command = Command::new(tests::muster());
     command.args(arguments).current_dir(dir).env_remove("MUSTER_CONTEXT").env_remove("MUSTER_NODE_CONFIG");

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Each is the child of one before it.
+/// Span names with their parents. Each span is a child of an earlier one.
 const WHOLE_WAY: [(&str, &str); 7] = [
     ("heartbeat", ""),
     ("message", "heartbeat"),
@@ -178,7 +178,7 @@ impl TraceService for TraceReceiver {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        // After the test's end nobody listens.
+        // The receiver is gone once the test has ended.
         let _ = self.0.send(request.into_inner().resource_spans);
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }

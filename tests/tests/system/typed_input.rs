@@ -16,7 +16,7 @@ impl Person<'_> {
         muster(self.0, &words)
     }
 
-    /// The command ends with this code, and prints these texts.
+    /// Asserts that the command exits with this status, and prints these texts.
     #[track_caller]
     fn sees(&self, line: &str, code: i32, texts: &[&str]) {
         let ran = self.types(line);
@@ -114,7 +114,7 @@ fn short_ids(person: &Person<'_>, (device, other): (&str, &str), license: &Value
             &["requires an exact match", device],
         );
     }
-    // One device has the beginning of another's id as its label.
+    // Label one device with a prefix of another device's ID.
     let _ = person.gets(&format!("device label {other} {many}"));
     person.sees(&format!("device revoke {many} --reason test"), 2, &[device, other]);
     assert!(person.gets("device list --legitimacy Revoked")[0].is_null());

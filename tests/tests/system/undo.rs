@@ -1,4 +1,4 @@
-//! An operator gives many terminals their rights back with one command, and restricts those of a list.
+//! Tests that an operator can restore service to many terminals with one command, and restrict the terminals in a list.
 
 use crate::support::{CommandOutput, muster};
 use serde_json::Value;

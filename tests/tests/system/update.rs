@@ -18,7 +18,7 @@ const CUT_AFTER: usize = 300_000;
 /// Serves `bytes` under any path; the first answer ends early.
 pub(crate) struct Server {
     pub(crate) url: String,
-    /// First bytes asked for.
+    /// The start offset of each request.
     asked: Arc<Mutex<Vec<usize>>>,
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn serve(bytes: Vec<u8>) -> Server {
     serve_unless(Arc::default(), bytes)
 }
 
-/// The same, but it answers 404 while `is_missing`.
+/// Like `serve`, but responds with 404 while `is_missing` is set.
 pub(crate) fn serve_unless(is_missing: Arc<AtomicBool>, bytes: Vec<u8>) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/box.raucb", listener.local_addr().unwrap());
@@ -92,7 +92,8 @@ pub(crate) struct RolloutCommands<'a> {
 }
 
 impl RolloutCommands<'_> {
-    /// Signs an offer of `artifact` and starts its rollout to everybody; returns its id. The first failure ends it.
+    /// Signs an offer of `artifact`, starts its rollout to all terminals, and returns the rollout's ID. The first
+    /// failure aborts it.
     pub(crate) fn offer(&self, firmware: u32, artifact: &[u8], url: &str) -> String {
         self.offer_with(firmware, artifact, url, &["--failure", "0"])
     }

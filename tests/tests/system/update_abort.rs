@@ -104,7 +104,7 @@ fn answer(mut stream: TcpStream, bytes: &[u8], gate: impl FnOnce()) {
     let _gone = sent.and_then(|()| stream.write_all(second));
 }
 
-/// What a terminal's folder says of it.
+/// A terminal, as observed through the files in its directory.
 struct Terminal {
     dir: std::path::PathBuf,
 }
@@ -136,7 +136,8 @@ impl Terminal {
     }
 }
 
-/// Until every node applied what any of them has by now: then each of them knows how the rollout stands.
+/// Waits until every node has applied everything that any node has by now, so that all of them know the rollout's
+/// status.
 async fn until_all_nodes_know(dir: &Path) {
     let applied = || {
         let status = muster_json(dir, &["cluster", "status", "--context", "context.json"]);

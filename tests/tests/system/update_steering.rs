@@ -91,7 +91,7 @@ async fn a_rollout_begins_with_a_group_shows_failures_with_reasons_and_continues
 
     assert_eq!(desk.status(&rollout)["cannot_download"], Value::Null);
 
-    // One of two failed: it cannot go on by itself, and says what to do.
+    // One of two terminals failed, so the rollout cannot continue by itself, and its status says what to do.
     let advice = format!("muster update retry {rollout}");
     until("the advice to retry", || {
         let status = muster(&dir, &[&["update", "status", &rollout][..], &context].concat());
@@ -119,7 +119,7 @@ async fn a_rollout_begins_with_a_group_shows_failures_with_reasons_and_continues
         fs::read_to_string(folders[2].join("agent.toml")).unwrap().contains("firmware = 2").then_some(())
     })
     .await;
-    // They start anew, as after an installation.
+    // Restart the agents, as after an installation.
     for (home, running) in &mut staged.stage.agents {
         running.stop().await.unwrap();
         *running = home.run().unwrap();

@@ -97,7 +97,7 @@ fn halve(value: &mut Value, place: &str) {
         None => {
             let before = list.last().and_then(|last| last.get("left_out")?.as_u64());
             list.truncate(keep);
-            // The former count was one of the omitted items.
+            // The previous `left_out` item was itself counted as omitted, so subtract one.
             list.push(json!({ "left_out": before.map_or(omitted, |before| before + omitted - 1) }));
         }
     }

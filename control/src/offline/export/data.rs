@@ -14,17 +14,17 @@ pub(super) fn data_of(event: &Event) -> Result<Value> {
     let mut data = value.get_mut("data").map(Value::take).unwrap_or(Value::Null);
     let Some(fields) = data.as_object_mut() else { return Ok(data) };
     match event {
-        // `from` is a time in `RejectionSummary`.
+        // Rename the field, because `from` is a time in `RejectionSummary`.
         Event::LicenseTransferred(event) => {
             fields.remove("from");
             fields.insert("from_device".to_owned(), json!(event.from));
         }
-        // `mismatched` has the components' names in `DeviceActivated`.
+        // Convert to names, because `mismatched` is a list of component names in `DeviceActivated`.
         Event::TamperReported(event) => {
             fields.insert("mismatched".to_owned(), json!(components(event.mismatched)));
             fields.insert("mismatched_bits".to_owned(), json!(event.mismatched));
         }
-        // `subject` is a text in `SubjectAllowed`.
+        // Avoid a type conflict: `subject` is a string in `SubjectAllowed`.
         Event::WriteConditioned(WriteConditioned { subject: WriteSubject::License(license), .. }) => {
             fields.insert("subject".to_owned(), json!(format!("license {license}")));
         }
@@ -47,7 +47,7 @@ mod tests {
     use events::vocabulary::operation::Cause;
     use std::path::Path;
 
-    /// One event of each kind, from the samples that pin their bytes.
+    /// One event of each kind, taken from the samples that pin the events' encoding.
     fn samples() -> Vec<Event> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../events/tests/golden");
         let of_kind = |kind: &u16| {
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn a_name_has_one_type_in_all_kinds_of_events() {
         let mut events = samples();
-        // The samples have the other cause.
+        // Add a ban that a flag caused, because the samples contain only the other cause.
         let by_flag = events.iter().find_map(|event| match event {
             Event::SourceBanned(ban) => {
                 let flag = events::ids::FlagId::from_bytes([1; 8]);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Where a name was first seen with a type.
+/// For each field name, its type and where it was first seen.
 type Seen = BTreeMap<String, (&'static str, String)>;
 
 /// Panics if a name has two types in these values. Each value comes with its origin, for the message.

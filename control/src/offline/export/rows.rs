@@ -218,7 +218,8 @@ fn heartbeats(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) 
         if !filter.devices.is_empty() && !device.is_some_and(|device| filter.wants_device(device.id())) {
             continue;
         }
-        // A routine heartbeat is in the current epoch, so the high bits are the device's.
+        // A routine heartbeat belongs to the device's current epoch, so take the high bits of the epoch from the
+        // device.
         let epoch = device.map(|device| device.epoch() & !Epoch::from(u16::MAX) | Epoch::from(row.epoch_low));
         put(vec![
             Cell::Number(folded.index),

@@ -72,7 +72,7 @@ impl Cell {
         value.map_or(Cell::Null, Cell::text)
     }
 
-    /// A time; zero is none.
+    /// A time cell. A zero timestamp becomes null.
     pub(super) fn time(value: Timestamp) -> Cell {
         if value == Timestamp::ZERO { Cell::Null } else { Cell::Time(value) }
     }

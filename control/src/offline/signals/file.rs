@@ -5,8 +5,8 @@
 //!   part = AES-256-GCM(snappy(postcard)), with a key of this file alone
 //! ```
 //!
-//! The header has the position of each kind, so that kinds that no scenario needs are not read. A file counts as
-//! missing if it cannot be decrypted, has another level, or has implausible sizes.
+//! The header stores the position of each signal kind, so that kinds that no scenario needs are skipped. A file is
+//! treated as missing if it cannot be decrypted, has another feature level, or has implausible sizes.
 
 use aes_gcm::Aes256Gcm;
 use aes_gcm::aead::{Aead, Nonce, Payload};
@@ -30,7 +30,7 @@ const TAG_BYTES: usize = 16;
 /// The longest accepted header, and the longest uncompressed part.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 const PART_BYTES_MAX: usize = 1 << 30;
-/// The part with all notes that are not signals.
+/// The ID of the part that contains all notes other than signals.
 const OTHERS: u8 = u8::MAX;
 /// The nonce of the header. A part's nonce is its number.
 const HEAD: u8 = u8::MAX - 1;
@@ -55,7 +55,7 @@ pub(super) struct Origin {
     /// The path relative to the data directory.
     pub name: String,
     pub bytes: u64,
-    /// A digest of its beginning and end.
+    /// A digest of the file's first and last bytes.
     pub mark: [u8; 32],
 }
 
@@ -71,7 +71,7 @@ struct FileHeader {
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Part {
-    /// The index of its kind in [`SignalKind::ALL`], or [`OTHERS`].
+    /// The index of the part's signal kind in [`SignalKind::ALL`], or [`OTHERS`].
     kind: u8,
     sealed_bytes: u64,
 }

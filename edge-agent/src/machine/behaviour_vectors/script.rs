@@ -109,7 +109,8 @@ impl World {
             })).collect::<Vec<_>>(),
             "firmware": Settings::default().firmware,
             "offered": offered().bits(),
-            // This agent sets this in every heartbeat, because it reads update plans. Other agents need not.
+            // This agent sets this condition bit in every heartbeat, because it supports update plans. Other agents
+            // need not set it.
             "condition": condition::KNOWS_PLANS,
         })
     }
@@ -265,7 +266,7 @@ impl<'a> Script<'a> {
         self.sends(TransmitKind::Activation)
     }
 
-    /// The next heartbeat.
+    /// Waits for the next heartbeat.
     pub fn beats(&mut self, epoch: Epoch) -> &mut Self {
         self.sends(TransmitKind::Heartbeat);
         self.epoch = epoch;
@@ -328,7 +329,7 @@ impl<'a> Script<'a> {
         self.hears(format_args!("a grant of epoch {epoch}"), &message);
     }
 
-    /// Opens a re-key as a node does.
+    /// Decrypts a re-key request as a node does.
     fn exporter(&self, request: &[u8]) -> ExporterSecret {
         let World { keyring, seed, .. } = self.world;
         let received = ReceivedActivation::parse(request).unwrap();

@@ -13,7 +13,8 @@ use zeroize::Zeroizing;
 #[serde(deny_unknown_fields)]
 pub struct NatsConfig {
     pub url: NatsServers,
-    /// The number of servers at the start of the list that belong to this region and share its terminals.
+    /// The number of servers at the start of the list that belong to this region. The region's terminals are spread
+    /// across them.
     pub own_servers: Option<usize>,
     pub user: Option<String>,
     #[serde(default, deserialize_with = "quoted_password")]
@@ -32,7 +33,7 @@ fn quoted_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Zeroizin
 }
 
 impl NatsConfig {
-    /// The servers in the order of the attempts: this region's at random, then the others as they are listed.
+    /// The servers in the order in which they are tried: this region's in random order, then the others as listed.
     pub(crate) fn shuffled_servers(&self) -> Vec<ServerAddr> {
         let mut servers = self.url.0.clone();
         if let Some(own) = servers.get_mut(..self.own_servers.unwrap_or(1)) {
@@ -65,7 +66,8 @@ impl fmt::Debug for NatsConfig {
     }
 }
 
-/// At least one server, in the order of the attempts. No URL contains a login, because URLs are shown and logged.
+/// At least one server, in the order in which they are tried. No URL contains credentials, because URLs are displayed
+/// and logged.
 #[derive(Clone)]
 pub struct NatsServers(Vec<ServerAddr>);
 

@@ -21,7 +21,7 @@ impl Default for SpoolConfig {
     }
 }
 
-/// Accepts either zero, or enough to keep every kind of evidence.
+/// Accepts either zero, or a spool size large enough to keep every kind of evidence.
 fn bodies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
     const MIN: usize = 8;
     let bodies = usize::deserialize(deserializer)?;

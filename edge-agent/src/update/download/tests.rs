@@ -25,7 +25,7 @@ enum ServerAction {
     Cut(Vec<u8>, usize),
     /// Ignores ranges.
     Whole(Vec<u8>),
-    /// The same, and closes this many bytes after the requested offset.
+    /// Ignores ranges, and closes the connection this many bytes after the requested offset.
     WholeCut(Vec<u8>, isize),
     Status(u16),
     /// Closes without an answer.
@@ -137,7 +137,7 @@ async fn completes(folder: &TempDir, servers: &[&Server]) {
     assert_eq!(fetch(folder, &offer(servers, &bytes)).await, (DownloadOutcome::Whole, Some(bytes)));
 }
 
-/// Also checks that nothing of the artifact stays.
+/// Asserts that the download fails, and that no part of the artifact is left behind.
 async fn fails(servers: &[&Server], failure: UpdateFailure) {
     let fetched = fetch(&TempDir::new().unwrap(), &offer(servers, &artifact_bytes())).await;
     assert_eq!(fetched, (DownloadOutcome::Failed(failure), None));

@@ -23,7 +23,7 @@ pub(super) struct Undescribed {
 
 impl Worker {
     pub(super) fn describe(&mut self, id: DirectiveId) {
-        // The hook runs once for each directive, also if the next one comes soon.
+        // The hook runs once per directive, so finish the previous one even if the next one arrives soon after it.
         self.described(None);
         self.undescribed = Some(Undescribed { id, questions: 0, due: Instant::now() });
         if self.config.keys.is_empty() {

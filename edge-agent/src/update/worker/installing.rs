@@ -23,7 +23,7 @@ use tokio::time::Instant;
 /// Exit code of a hook that wants to run again later: `EX_TEMPFAIL` of sysexits.h.
 const EXIT_TRY_LATER: i32 = 75;
 
-/// The artifact, as the hook gets it.
+/// The artifact, in the form in which the hook receives it.
 enum Prepared<'a> {
     File,
     Stream(Box<Feeder<'a>>),
@@ -31,7 +31,7 @@ enum Prepared<'a> {
 }
 
 impl Worker {
-    /// When the hook may run, if an operator set time windows or the hook answered "not now". None for at once.
+    /// When the hook may run, if an operator set time windows or the hook answered "not now". `None` means immediately.
     pub(super) fn may_install_at(&self) -> Option<Instant> {
         let now = Instant::now();
         // A manual update ignores installation windows.
@@ -121,7 +121,7 @@ impl Worker {
 
     fn install_later(&mut self, offer: &Offer, words: String) -> Result<(), JournalError> {
         self.not_before = Some(Instant::now() + self.config.not_now());
-        // The cluster may withdraw the rollout meanwhile.
+        // Reset the consent, because the cluster may withdraw the rollout before the hook runs again.
         self.consent = Consent::default();
         self.journal.advance(Step::Verified)?;
         self.report(0, &words)?;

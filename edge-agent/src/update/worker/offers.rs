@@ -14,7 +14,7 @@ use tokio::time::Instant;
 const GO_BACK_AFTER: Duration = Duration::from_secs(300);
 /// A failed rollout is accepted again at most this often.
 const RETRY_AFTER: Duration = Duration::from_secs(600);
-/// The most replaced rollouts that are remembered.
+/// The maximum number of replaced rollouts to remember.
 const REPLACED_ROLLOUTS_MAX: usize = 8;
 
 impl Worker {
@@ -65,7 +65,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Why a valid offer changes nothing; none if the worker should accept it.
+    /// The reason to refuse a valid offer that would change nothing; `None` if the worker should accept it.
     fn knows_already(&self, offer: &Offer, source: Source, attempt: u16) -> Option<UpdateRefusal> {
         let kept = self.journal.kept();
         let failed_before = self.journal.failure().is_some_and(|(rollout, failure)| {

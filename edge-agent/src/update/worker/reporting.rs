@@ -11,13 +11,13 @@ const VERDICTS_MAX: u32 = 64;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct ReportBackoff {
-    /// Verdicts that must come before the next attempt.
+    /// The number of verdicts to wait for before the next attempt.
     wait: u32,
     last_wait: u32,
 }
 
 impl Worker {
-    /// None for a job without a plan, because only a cluster that sent one understands reports.
+    /// Returns `None` for a job without a plan, because only a cluster that sends plans supports reports.
     pub(super) fn new_report(&self, result: u8, words: &str) -> Option<UpdateReport> {
         let job = self.journal.kept().job.as_ref()?;
         Some(UpdateReport::new(job.offer()?.rollout, job.plan.as_ref()?.attempt, result, words))
@@ -57,7 +57,7 @@ impl Worker {
             // The cluster now knows about the failure, so a verdict that announces the offer again is offering a retry.
             self.named = None;
         }
-        // The stored report is then repeated, and acknowledged once more.
+        // The acknowledgment may be for a note, so keep the stored report. It is then resent and acknowledged again.
         if self.notes.may_be_acknowledged() {
             return Ok(());
         }

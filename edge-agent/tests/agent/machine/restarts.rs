@@ -37,7 +37,8 @@ fn rule_5_boots_that_end_before_their_first_heartbeat_make_no_fork() {
     let mut sim = Sim::new(32);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
-    // Boots that end right after their grant was written: more successors of one epoch than the cluster keeps.
+    // Each of these boots ends right after its grant is written, which creates more successors of one epoch than the
+    // cluster keeps.
     for _ in 0..6 {
         let before = epochs(&sim, terminal).len();
         sim.power_cycle(terminal);
@@ -167,7 +168,8 @@ fn rule_8_a_grant_whose_memory_flash_lost_is_never_beaten_under_again() {
     sim.terminals[terminal].flash = sim.terminals[terminal].history.iter().rfind(is_pending).cloned();
     let first = epochs(&sim, terminal)[0];
     sim.power_cycle(terminal);
-    // The cluster grants the same epoch for the same activation; its keys sealed sequences 1 to 3 already.
+    // The cluster grants the same epoch for the same activation, and that epoch's keys have already encrypted sequence
+    // numbers 1 to 3.
     sim.run_until(300_000, |sim| sim.terminals[terminal].acknowledged() >= 6);
     assert_eq!(epochs(&sim, terminal)[1], first);
     assert!(epochs(&sim, terminal)[2] > first);

@@ -1,4 +1,5 @@
-//! Terminals after a restore from a backup, with the default timings, and what an attacker gains with restore notices.
+//! Tests terminals after a restore from a backup, with the default timings, and what an attacker can gain from restore
+//! notices.
 
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, Settings, StateSummary, TransmitKind};

@@ -73,7 +73,7 @@ fn too_many_changed_components_restrict_a_terminal_that_beats_on_under_its_sessi
     assert_eq!(sim.terminals[whole].machine.standing(), Standing::Restricted);
 }
 
-/// A terminal that was activated and whose boot check fails from here on: it has a session and may not re-key.
+/// An activated terminal whose boot check fails from now on. It has a session, but may not re-key.
 fn with_a_failed_check(sim: &mut Sim) -> usize {
     let mut unit = sim.factory.burn(1, &mut sim.rng);
     sim.cluster.import(&unit.seed);

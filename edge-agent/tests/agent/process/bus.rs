@@ -33,7 +33,7 @@ impl Drop for Bus {
     }
 }
 
-/// `MUSTER_NATS_SERVER`, what `./ops/test` fetched, or PATH.
+/// Finds nats-server in `MUSTER_NATS_SERVER`, the download of `./ops/test`, or `PATH`.
 fn nats_server() -> PathBuf {
     let named = std::env::var_os("MUSTER_NATS_SERVER").map(PathBuf::from);
     let fetched = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../.local/nats-server"));
@@ -70,7 +70,7 @@ impl Bus {
         client.flush().await.unwrap();
         let mut model = ModelCluster::new(SeededRng::new(seed));
         model.interval_millis = 200;
-        // The agent's process has a real clock: a cluster from the future would look like a rollback.
+        // The agent process uses the real clock, so a cluster time in the future would look like a clock rollback.
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         model.stamp = Timestamp::from_millis(wall.as_millis() as u64);
         let bus = Bus {

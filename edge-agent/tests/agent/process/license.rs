@@ -10,7 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// A terminal that lists this test's user for `player` and somebody else's for `radio`.
+/// A terminal whose config lists this test's user for the app `player`, and another user for `radio`.
 fn terminal_with_apps(bus: &Bus, seed: u64) -> (Terminal, PathBuf) {
     let terminal = Terminal::new(bus, seed);
     let uid = rustix::process::getuid().as_raw();

@@ -11,7 +11,7 @@ use events::time::Timestamp;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// More than fit into the NATS client's queue.
+/// More requests than fit in the NATS client's queue.
 const ASKED_IN_THE_OUTAGE: u64 = 5_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

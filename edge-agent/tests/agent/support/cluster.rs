@@ -95,7 +95,7 @@ pub struct ModelDevice {
 #[derive(Clone, Copy, Debug)]
 pub struct Fork {
     pub at: LogIndex,
-    /// The branch that was current when it happened.
+    /// The branch that was current when the fork happened.
     pub other_branch: Epoch,
 }
 
@@ -107,7 +107,7 @@ pub enum Life {
         confirmed_at: LogIndex,
     },
     Dead,
-    /// Superseded so long ago that it is not kept.
+    /// Superseded so long ago that the cluster no longer stores it.
     Gone,
 }
 
@@ -203,7 +203,7 @@ impl ModelCluster {
         self.codes[&self.keyring.code_digest(code)]
     }
 
-    /// One message in, at most one answer out.
+    /// Handles one message, and returns at most one reply.
     pub fn handle(&mut self, kind: TransmitKind, bytes: &[u8]) -> Option<Vec<u8>> {
         let answered = match kind {
             TransmitKind::Hello => self.hello(bytes),

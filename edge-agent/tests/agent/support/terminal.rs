@@ -14,16 +14,16 @@ use std::sync::Arc;
 /// Where the power fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// Before step number `n` (from 0) has any effect.
+    /// Before step number `n` (from 0) takes effect.
     Before(u64),
-    /// Right after it had its effect, before the machine learns of it.
+    /// Right after that step takes effect, but before the machine learns of it.
     After(u64),
 }
 
 pub struct Terminal {
     pub device: DeviceId,
     pub machine: Machine,
-    /// What a boot would find.
+    /// The state that the next boot would read.
     pub flash: Option<Vec<u8>>,
     /// Every state that was ever durable, for simulating stale flash and clones.
     pub history: Vec<Vec<u8>>,

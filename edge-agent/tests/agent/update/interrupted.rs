@@ -81,7 +81,7 @@ async fn a_newer_offer_takes_the_place_of_one_whose_artifact_does_not_come() {
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Installed { rollout, firmware: 9 });
 }
 
-/// A version whose URL was dead, aborted and signed again with a good one.
+/// An operator aborts a rollout whose URL is dead, and signs the same version again with a working URL.
 #[tokio::test]
 async fn another_rollout_that_the_cluster_offers_takes_the_place_of_one_whose_artifact_never_comes() {
     let bench = Bench::new(GOOD_HOOK, artifact());

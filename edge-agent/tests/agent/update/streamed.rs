@@ -66,7 +66,7 @@ async fn the_example_gets_the_whole_image_over_broken_connections_and_the_state_
     let whole = Act::Serve(image());
     let (bench, offer, _) =
         streaming(script, vec![Act::Cut(300_000), whole.clone(), Act::Cut(600_000), whole]);
-    // The example must not ask this machine for a restart.
+    // The example must not reboot the machine that runs the test.
     fs::write(bench.path("example.sh"), fs::read_to_string(EXAMPLE).unwrap().replace("/run/muster/", ""))
         .unwrap();
     let (_updater, event) = install(&bench, &offer).await;

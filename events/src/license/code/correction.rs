@@ -7,9 +7,9 @@ use zeroize::Zeroizing;
 const SYMBOLS: usize = CODE_SYMBOLS + 1;
 const ONE_MISSING: usize = SYMBOLS - 1;
 const ONE_TOO_MANY: usize = SYMBOLS + 1;
-/// Stands for a letter that no code has.
+/// A placeholder for a character that cannot occur in a code.
 const UNREADABLE: u8 = 32;
-/// More than the number of candidates can ever be, so that their list is never reallocated.
+/// An upper bound on the number of candidates, so that their list is never reallocated.
 const FOUND_MAX: usize = 64;
 
 impl ActivationCode {

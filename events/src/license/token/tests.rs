@@ -154,7 +154,7 @@ fn a_token_that_would_not_fit_into_an_answer_is_not_issued() {
     assert!(matches!(check(&"x".repeat(LICENSE_TOKEN_BYTES_MAX + 1)), Err(TokenError::TooLong(_))));
 }
 
-/// A plan whose token is exactly as long as a token may be, or so many letters longer.
+/// A plan whose token has exactly the maximum length, plus `more` characters.
 fn plan_at_the_bound(more: usize) -> Plan {
     let plan = |letters: usize| {
         let entitlements = vec!["e".repeat(letters)];

@@ -22,7 +22,7 @@ fn entry(index: u64, bytes: &[u8]) -> Record {
     Record::Entry { at: LogPosition { term: 2, index }, body: EntryBody::Batch(bytes.to_vec()) }
 }
 
-/// Frames one after the other from the header on, each knowing the one before it durable.
+/// Builds a segment of consecutive frames, each of which marks the previous one as durable.
 fn segment(records: &[Record]) -> (Vec<u8>, Vec<u32>) {
     let (header, cipher) = fixtures::header().seal(&fixtures::key());
     let (mut file, mut offsets, mut durable) = (header.to_vec(), Vec::new(), HEADER_BYTES as u32);

@@ -20,7 +20,7 @@ pub struct Sealed {
     pub body: ActivationBody,
     pub offered: SuiteSet,
     ticket: Ticket,
-    /// Every byte of what the ephemeral key is derived from.
+    /// The byte that is repeated to form the seed of the ephemeral key.
     ephemeral: u8,
 }
 
@@ -65,7 +65,7 @@ pub fn with_code() -> Sealed {
     seal(body, SuiteSet::ALL, world::ticket(0x41, 1000, 0), 0x47)
 }
 
-/// Without a code, offering ChaCha20-Poly1305 only, long after.
+/// A much later re-key, without a code, that offers only ChaCha20-Poly1305.
 pub fn rekey() -> Sealed {
     let body = ActivationBody {
         code: None,

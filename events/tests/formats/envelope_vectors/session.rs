@@ -52,7 +52,7 @@ impl Epoch {
         hkdf(&[], self.secret.as_bytes(), &info, 32)
     }
 
-    /// Secret, keys, and a heartbeat of it with its verdict.
+    /// The vector for this epoch: its secret, its keys, and one heartbeat with its verdict.
     pub fn vector(&self, directive: Option<Directive>) -> Value {
         let EpochBinding { epoch, offered, suite, .. } = self.binding;
         let (up, down) = (self.key(b"muster v1 session up"), self.key(b"muster v1 session down"));
@@ -74,7 +74,7 @@ impl Epoch {
 
     fn heartbeat(&self, up: &[u8], spooled: &[SpooledBody]) -> (Value, Vec<u8>) {
         let EpochBinding { device, epoch, suite, .. } = self.binding;
-        // Other content, another sequence.
+        // Different content needs a different sequence number.
         let sequence = if spooled.is_empty() { 258 } else { 259 };
         let head = HeartbeatHead { device, epoch, sequence, acked: 257, seen: 0x0102_0304_0506 };
         let obeyed = DirectiveId { generation: GENERATION, index: 4_000, ordinal: 3 };

@@ -44,7 +44,7 @@ pub struct FeedCursor {
     generation: Generation,
     /// The reader has all changes up to this entry, or will have when its scan ends.
     index: LogIndex,
-    /// The log time at which its last complete scan began; zero before the first.
+    /// The log time at which the reader's last complete scan began; zero before the first scan.
     scanned: Timestamp,
     /// The start time and next slot of the scan in progress. The slot is zero if no scan is in progress.
     began: Timestamp,

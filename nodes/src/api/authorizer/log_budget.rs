@@ -10,7 +10,7 @@ const ENTRY_BYTES: u64 = 36;
 const REPORT_BYTES: u64 = 700;
 const BURST_BYTES: u64 = 60_000;
 const BYTES_AN_HOUR: u64 = 900_000;
-/// Further instances of one login share one budget.
+/// The maximum number of instances with their own budget. Further instances of one login share a single budget.
 const INSTANCES_MAX: usize = 32;
 
 /// For each login and instance, the time at which its budget is full again.

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 pub struct ArchiveView {
     /// Why archiving failed, or which archived copy is damaged.
     pub failure: Option<String>,
-    /// Where the archive contains segments from two histories.
+    /// Set if the archive contains segments from two different histories, and describes where.
     pub mixed: Option<String>,
     /// Directories that contain the histories from before each restore.
     pub earlier_histories: Vec<String>,

@@ -28,7 +28,7 @@ pub struct IssueCodes {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64)]
     pub reference: Option<String>,
-    /// Makes them top-up codes, which extend the license of the terminal on which they are entered.
+    /// If set, the codes are top-up codes, which extend the license of the terminal on which they are entered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub top_up: Option<TopUp>,
 }

@@ -91,8 +91,8 @@ pub struct KeyUse {
 }
 
 impl KeyUse {
-    /// Whether terminals would be lost without the key. A terminal's earlier sessions are kept only to recognize its
-    /// clones.
+    /// Whether any terminal would be lost without this key. A terminal's earlier sessions do not count, since they are
+    /// kept only to recognize its clones.
     #[must_use]
     pub fn is_needed(&self) -> bool {
         self.terminals.unwrap_or(self.secrets) > 0

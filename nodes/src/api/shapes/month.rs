@@ -26,7 +26,8 @@ const YEARS: std::ops::RangeInclusive<u32> = 1971..=9998;
 pub struct Month(u32);
 
 impl Month {
-    /// Reads `2026-11`, `11/2026`, `nov 2026`, `this` or `last`. A name alone is the latest month of that name.
+    /// Parses `2026-11`, `11/2026`, `nov 2026`, `this` or `last`. A month name without a year means the most recent
+    /// month with that name.
     pub fn read(text: &str, now: Timestamp) -> Result<Month, String> {
         let (this, lower) = (Month::of(now), trim(text).to_lowercase());
         let words = lower.split(|sign| is_dash(sign) || is_blank(sign) || matches!(sign, '/' | '.' | ','));

@@ -173,7 +173,8 @@ page_query! {
         /// never expire.
         #[serde(deserialize_with = "moment::upper_bound")]
         ends_before: Timestamp,
-        /// Licenses that were cancelled and not renewed since, ended or not; `false` for the others.
+        /// `true` for licenses that were cancelled and not renewed since, whether or not they have ended; `false` for
+        /// the others.
         cancelled: bool,
         /// Only licenses that changed at or after this time. Pass `as_of` from the previous poll, or 0 for the first
         /// poll.

@@ -69,7 +69,7 @@ pub struct SoldCode {
     pub extended: Option<LicenseId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
-    /// The device in `redeemed`, as long as it has that license.
+    /// The device in `redeemed`, if it still has that license.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device: Option<FoundDevice>,
 }
@@ -93,7 +93,7 @@ pub struct SaleDone {
     pub index: LogIndex,
     /// True if the requested state already existed, so nothing was changed.
     pub duplicate: bool,
-    /// The number of codes that are now void and were not redeemed.
+    /// The number of unredeemed codes that are now void.
     pub codes: u32,
     /// The number of licenses that have now ended, excluding those that were converted to a code before.
     pub licenses: u32,

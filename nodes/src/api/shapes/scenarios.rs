@@ -101,8 +101,8 @@ pub struct ScenarioReport {
     /// cluster does not know. They match nothing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unknown_names: BTreeMap<String, Vec<String>>,
-    /// What policies would do about the open flags of scenarios whose trial would end. Each action follows
-    /// the flag's next signal.
+    /// What policies would do about the open flags of scenarios whose trial would end. Each action would be taken when
+    /// the flag receives its next signal.
     pub preview: AdoptionPreview,
 }
 

@@ -99,7 +99,8 @@ pub struct FoundLicense {
     /// The code is void, and can be made valid again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restorable: bool,
-    /// The device that refused this unused code within the last week, because it has a license.
+    /// The device on which this unused code was rejected within the last week, because the device already has a
+    /// license.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_by: Option<FoundDevice>,
 }

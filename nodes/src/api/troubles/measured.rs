@@ -63,7 +63,7 @@ pub(super) fn unusually_silent(counted: &FleetCounts) -> Option<String> {
         all += heard + silent;
         if silent > usual {
             count += silent - usual;
-            // Terminals of an earlier version have no region.
+            // Terminals recorded by an earlier version have no region.
             regions.push(if region.is_empty() { "no region" } else { region });
         }
     }

@@ -37,7 +37,7 @@ pub fn troubles(state: &ApiState) -> Vec<Finding> {
         }
         BusHealth::Disconnected | BusHealth::Connected => {}
     }
-    // A node that cannot commit leaves the group by itself, so this is reported only without another cause.
+    // A node that cannot commit leaves the queue group on its own, so report this only if there is no other cause.
     if found.iter().all(|finding| finding.trouble.unready.is_none()) && !*deps.joined.borrow() {
         found.push(troubles::NOT_JOINED.found());
     }

@@ -103,7 +103,7 @@ fn at_the_breaker(status: &Status) -> Option<String> {
     })
 }
 
-/// Nodes of earlier versions do not say when a breaker closes.
+/// Older nodes do not report when a circuit breaker closes.
 fn stopped_until(until: Timestamp) -> String {
     if until == Timestamp::ZERO { String::new() } else { format!(" until {until}") }
 }

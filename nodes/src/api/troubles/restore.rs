@@ -7,9 +7,9 @@ use crate::troubles::{
 };
 use projector::view::RestoreProgress;
 
-/// By then part of any fleet has reconnected, so a completely silent fleet has another problem.
+/// After this time, part of any fleet has reconnected, so a completely silent fleet has another problem.
 const ALL_SILENT_MILLIS: u64 = 30 * 60_000;
-/// By then the slowest agents are back.
+/// After this time, even the slowest agents have reconnected.
 const SOME_SILENT_MILLIS: u64 = 2 * 3_600_000;
 
 /// Replaces the health issues about silent terminals that the restore explains.

@@ -96,7 +96,7 @@ impl Trends {
             (count.saturating_sub(since.refused.get(name).copied().unwrap_or(0)), name.clone())
         };
         let (count, name) = now.refused.iter().map(lately).max()?;
-        // Terminals try again within minutes, and each node sees its share.
+        // Terminals retry within minutes, and each node sees only its share of the attempts.
         (count >= COUNT_MIN.max(now.silent / 50)).then(|| {
             format!(
                 "{} terminals are silent, and it rejected {count} attempts within a minute ({name})",

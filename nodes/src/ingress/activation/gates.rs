@@ -24,13 +24,13 @@ use projector::outcome::Grant;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// Authentic activations of one device: mistyped codes and retries.
+/// The rate limit for authentic activations of one device, which allows for mistyped codes and retries.
 const RATE: Rate = Rate { burst: 12, every_millis: 10_000 };
 /// Additional activations of a cloned device, which are decrypted only to find the one with the owner's code. Otherwise
 /// the re-keys of many clones would lock the owner out.
 const CONTESTED_RATE: Rate = Rate { burst: 64, every_millis: 500 };
 const DEVICES_MAX: usize = 65_536;
-/// Repetitions of an activation, which anybody can send while its ticket is valid.
+/// The rate limit for duplicates of an activation, which anyone can send while its ticket is valid.
 const REPEATED_RATE: Rate = Rate { burst: 8, every_millis: 5_000 };
 
 pub struct Gates {
@@ -48,12 +48,13 @@ pub struct CheckedActivation {
     pub pre_shared: PreSharedKey,
     /// Uncompressed point, as the log has it.
     pub public_key: Vec<u8>,
-    /// What the ticket was checked against.
+    /// The generation against which the ticket was checked.
     pub generation: Generation,
     pub stamp: Timestamp,
     /// Collects duplicates with the same transcript that arrive in the meantime.
     pub first: FirstActivation,
-    /// It is above the device's rate limit, and passes only with the code of the device's license.
+    /// True if the activation exceeds the device's rate limit. It is then accepted only with the code of the device's
+    /// own license.
     pub needs_own_code: bool,
 }
 

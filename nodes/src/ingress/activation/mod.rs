@@ -59,7 +59,7 @@ pub(super) struct ActivationWaiter {
     code: Option<CodeDigest>,
     mismatched: Vec<ComponentKind>,
     attempts: u32,
-    /// Repetitions with the same transcript, each with a valid MAC and a ticket of its own.
+    /// Duplicates with the same transcript, each with a valid MAC and its own ticket.
     first: FirstRequest<[u8; 32], InboundMessage>,
 }
 
@@ -105,7 +105,7 @@ impl ActivationWaiter {
             return self.unavailable(context);
         };
         let event = Event::from(self.event(context, epoch));
-        // The first proposal of a message that lost a race is still in the queue's memory.
+        // If the message lost a race, the queue still remembers its first proposal.
         let tag = (self.attempts == 0).then(|| self.received.tag());
         if self.attempts == 0 {
             context.tell_connection(self.slot, self.verified.device, &self.received);
@@ -179,7 +179,7 @@ impl ActivationWaiter {
         match outcome {
             Outcome::Activated(grant) => {
                 let Ok(place) = context.pool.reserve(Work::Answer) else {
-                    // The projector keeps the grant, so a repetition of the message finds it.
+                    // The projector keeps the grant, so a retry of the message will find it.
                     return self.unavailable(context);
                 };
                 let context = Arc::clone(context);

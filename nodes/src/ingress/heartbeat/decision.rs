@@ -28,28 +28,28 @@ pub(super) enum Decision {
         own: bool,
     },
     Replay {
-        /// It came through the device's usual source.
+        /// The heartbeat came through the device's usual source.
         own: bool,
     },
-    /// Its sender knows more of the log than this node.
+    /// The sender has seen log entries that this node has not applied yet.
     Wait,
-    /// As above, and it waited long enough.
+    /// Like `Wait`, but the heartbeat has reached its wait limit.
     Unavailable,
-    /// Its epoch is not kept any more.
+    /// The heartbeat's epoch is no longer retained.
     Gone,
 }
 
-/// How it goes into the batch.
+/// How a heartbeat is added to the batch.
 #[derive(Clone, Copy)]
 pub(super) struct BatchPlacement {
     pub routine: bool,
-    /// It proves that two terminals hold one secret.
+    /// The heartbeat proves that two terminals hold the same secret.
     pub evidence: bool,
-    /// Another terminal with the device's identity sent it, so it has a budget of its own.
+    /// Another terminal with the device's identity sent the heartbeat, so it uses a separate budget.
     pub beside: bool,
     pub favour: Favour,
     pub rate: Rate,
-    /// How long it may wait for others, if it is routine.
+    /// How long a routine heartbeat may wait for others to fill the batch.
     pub budget: Duration,
 }
 

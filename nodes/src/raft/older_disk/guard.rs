@@ -112,7 +112,7 @@ impl DiskGuard {
     /// Answers a member's report with this node's.
     #[must_use]
     pub fn answer(&self, from: NodeId, theirs: &DiskReport, raft: &MusterRaft) -> DiskReport {
-        // The reply contains the sighting that the member's report may be about to replace.
+        // Build the reply first, since the member's report may replace the sighting that the reply contains.
         let answer = self.report_for(from, self.synced(raft));
         self.hear(from, theirs);
         answer

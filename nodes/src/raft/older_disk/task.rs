@@ -157,7 +157,8 @@ impl DiskTask {
         self.enter(DiskState::CatchesUp { term, longest: logs.into_iter().flatten().max() });
     }
 
-    /// The voters as the member with the most entries knows them, since they may have changed after the copy was made.
+    /// The voters according to the member with the most entries, since the membership may have changed after the disk
+    /// copy was made.
     fn other_voters(&self, reports: &[DiskReport]) -> Vec<PeerAddress> {
         let own = self.guard.held().index;
         let later = reports.iter().filter_map(|report| Some((report.own?.index, &report.voters)));

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// The maximum number of restarts because the node removed a file. Each attempt keeps what earlier ones copied.
 const ATTEMPTS_MAX: usize = 20;
-/// Each backup re-verifies about this many bytes of the previous one, or one part in [`SHARES_MAX`] if that is more.
+/// Each backup re-verifies about this many bytes of the previous one, or 1/[`SHARES_MAX`] of it if that is more.
 const VERIFIED_BYTES: u64 = 64 * 1024 * 1024;
 const SHARES_MAX: u64 = 256;
 
@@ -27,7 +27,7 @@ pub(super) struct Previous {
 }
 
 impl Previous {
-    /// `number` is that of the new backup. Any [`SHARES_MAX`] consecutive backups verify every file.
+    /// `number` is the number of the new backup. Any [`SHARES_MAX`] consecutive backups together verify every file.
     pub fn new(backup: Backup, number: u64, suspects: &BTreeSet<PathBuf>) -> Self {
         let shares = backup.summary.bytes.div_ceil(VERIFIED_BYTES).next_power_of_two().min(SHARES_MAX);
         let is_due = |digest: &str| {
@@ -104,7 +104,7 @@ impl Copier {
         let kept = match self.digests.get(&file.name) {
             _ if !file.has_copy_at(&to) => None,
             Some(digest) => Some(digest.clone()),
-            // An interrupted run left it, perhaps as a link to a damaged file.
+            // An interrupted run left this file, which may be a link to a damaged file.
             None => files::digest_of(&to)
                 .ok()
                 .filter(|left| files::digest_of(&file.path).is_ok_and(|it| it == *left))

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 /// Bytes copied at a time.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// What is in a folder; nothing if it is missing.
+/// Lists a folder's contents. Returns an empty list if the folder is missing.
 pub(super) fn entries_of(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     match std::fs::read_dir(dir).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -67,7 +67,7 @@ pub(super) fn link(from: &Path, to: &Path) -> Result<bool, StorageError> {
     make_way(&temporary).map(|()| true)
 }
 
-/// Removes a folder with all that is in it, if it exists.
+/// Removes a folder and its contents, if it exists.
 pub(super) fn remove_folder(dir: &Path) -> Result<(), StorageError> {
     match std::fs::remove_dir_all(dir) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::io("removing", dir)(error)),

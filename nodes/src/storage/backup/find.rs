@@ -47,7 +47,7 @@ impl Backup {
         }
     }
 
-    /// The newest backup beside this one that has intact files under these names, or does not need them.
+    /// Finds the newest sibling backup in which each of the `damaged` files is either intact or not needed.
     pub(super) fn sibling_without(&self, damaged: &[&Path]) -> Option<PathBuf> {
         let mut siblings = entries_of(self.dir.parent()?).ok()?;
         siblings.retain(|dir| *dir != self.dir && !dir.ends_with(UNFINISHED_FOLDER));

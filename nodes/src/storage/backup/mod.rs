@@ -74,7 +74,7 @@ pub struct BackupSummary {
     pub cluster: ClusterId,
     pub node: NodeId,
     pub taken_at: Timestamp,
-    /// The last entry that the copy knows to be committed. It may hold a few more.
+    /// The last entry that is known to be committed in the backup. The backup may contain a few later entries.
     pub last_index: LogIndex,
     pub bytes: u64,
     digests_sha256: String,
@@ -135,7 +135,7 @@ impl Backup {
     pub fn keys_missing_from(&self, keyring: &Keyring) -> Vec<(&'static str, u32)> {
         let missing = |list: KeyList| {
             let key = *self.summary.keys_in_use.get(list.as_str())?;
-            // A lower number was retired later.
+            // A missing key with a lower number was retired after the backup, and does not count.
             keyring.key_numbers(list).0.iter().all(|known| *known < key).then_some((list.as_str(), key))
         };
         KeyList::ALL.into_iter().filter_map(missing).collect()

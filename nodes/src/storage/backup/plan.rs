@@ -28,7 +28,7 @@ pub enum RestoreTarget {
     BackupFiles,
     Latest,
     Index(LogIndex),
-    /// The last entry of this time or before it.
+    /// The last entry at or before this time.
     Time(Timestamp),
 }
 
@@ -44,19 +44,19 @@ pub struct LeftOut {
 pub struct RestorePlan<'a> {
     pub backup: &'a Backup,
     pub(super) target: RestoreTarget,
-    /// The entry that the log begins after; none if it has the whole history.
+    /// The entry after which the log begins, or `None` if the log has the whole history.
     pub(super) base: Option<LogPosition>,
     pub(super) last: LogPosition,
     /// The time of the last entry that is kept.
     pub recovery_point: Timestamp,
     pub left_out: Option<LeftOut>,
-    /// Archives and other copies that continue the backup, each with its last entry.
+    /// Archives and other copies that continue the backup's history, each with its last entry.
     pub continued_by: Vec<(PathBuf, LogIndex)>,
-    /// Those with later entries that do not continue it, each with its last entry.
+    /// Sources that have later entries but do not continue the backup's history, each with its last entry.
     pub unconnected: Vec<(PathBuf, LogIndex)>,
     /// Members that the last entries removed.
     pub removed_members: BTreeSet<NodeId>,
-    /// The index of the backup's snapshot, unless it is of a later entry than the last one.
+    /// The index of the backup's snapshot, unless the snapshot is newer than the last restored entry.
     pub(super) snapshot: Option<LogIndex>,
     /// The backup and the sources that continue it, each with the last entry that is read from it.
     pub(super) parts: Vec<(HistorySource, LogIndex)>,
@@ -119,7 +119,7 @@ impl<'a> RestorePlan<'a> {
         self.snapshot.is_none()
     }
 
-    /// Appends each source that continues the history so far, the first one first.
+    /// Appends each source that continues the history so far, preferring earlier sources in the list.
     fn connect(&mut self, mut others: Vec<HistorySource>) {
         let first = |source: &HistorySource, index| source.history().range(index, 0).ok()?.into_iter().next();
         let mut last = self.parts.first().and_then(|(own, last)| first(own, *last));
@@ -199,7 +199,7 @@ impl<'a> RestorePlan<'a> {
     /// The entries before `first` are missing, so the log must continue the snapshot.
     fn begin_at(&mut self, first: LogPosition) -> Result<(), BackupError> {
         let floor = self.parts.first().and_then(|(own, _)| own.purge_floor());
-        // The log must know the term of the entry that it begins after.
+        // The log must know the term of the entry after which it begins.
         let base = floor.filter(|floor| floor.index + 1 == first.index).unwrap_or(first);
         self.base = Some(base);
         match self.snapshot >= Some(base.index) {

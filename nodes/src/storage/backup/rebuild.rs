@@ -81,7 +81,7 @@ pub fn rebuild(
     copy_entries(plan, config, &log, &outcome, progress)?;
 
     let at = LogPosition { term: membership.term_after(plan), index: plan.last.index + 1 };
-    // With the time in it, two rebuilds from one backup never elect leaders in the same term.
+    // The term includes the time, so two rebuilds from one backup never elect leaders in the same term.
     let vote = VoteRecord {
         term: at.term + REBUILD_TERMS + u64::from(note.generation),
         node: config.node,
@@ -134,7 +134,7 @@ fn copy_entries(
             let mut entries = history.range(next, READ_BYTES)?;
             entries.retain(|entry| entry.at.index <= through);
             let end = entries.last().map(|entry| entry.at).ok_or(BackupError::Unreadable { index: next })?;
-            // A floor of 0 counts as none.
+            // A purge floor of 0 is treated as no floor.
             let floor =
                 entries.iter().map(|entry| entry.at).rfind(|at| (1..=purge_through).contains(&at.index));
             unarchived += entries.iter().map(|entry| entry.body.bytes().len() as u64).sum::<u64>();

@@ -112,7 +112,8 @@ pub(super) struct Restoring<'a> {
 }
 
 impl<'a> Restoring<'a> {
-    /// Marks an empty data directory, or empties that of an interrupted restore. Returns the lock of its log too.
+    /// Marks an empty data directory as being restored, or empties the directory of an interrupted restore. Also
+    /// returns the lock on its log.
     pub fn begin(config: &'a NodeConfig) -> Result<(Self, Box<dyn DiskLock>), BackupError> {
         let (data, marker) = (&config.data_directory, config.data_directory.join(RESTORING_FILE));
         Backup::check_destination(config)?;
@@ -132,7 +133,7 @@ impl<'a> Restoring<'a> {
         let archive = retention.archive_of(self.config.node);
         let aside = (1..).map(|number| archive.with_extension(format!("before-restore-{number}")));
         let aside = aside.into_iter().find(|dir| !dir.exists()).unwrap_or_default();
-        // Recorded first: a restore that begins again must find it, and must not keep a half-written archive.
+        // Record this first: a restarted restore must find the renamed archive, and must not keep a half-written one.
         self.mark(&[archives_set_aside(self.config), vec![aside.clone()]].concat())?;
         if files::entries_of(&archive)?.iter().all(|entry| entry.ends_with("lost+found")) {
             return Ok(RestoreOutcome::NoArchive);
@@ -179,7 +180,8 @@ pub(super) fn archives_set_aside(config: &NodeConfig) -> Vec<PathBuf> {
     text.lines().map(|name| retention.archive_directory.join(name)).collect()
 }
 
-/// Whether an archive that has survived lists all segments that the backup's log lacks and that the backup's archive lists.
+/// Whether a surviving archive lists every segment that was removed from the backup's log and is listed in the backup's
+/// archive.
 fn fits(backup: &Backup, archive: &Path) -> Result<bool, StorageError> {
     let owner = Owner { cluster: None, node: None, keys: backup.keys.clone() };
     let retired = RetiredSegments::read(&OsDisk, &backup.data_directory().join(LOG_FOLDER), &owner)?;
@@ -204,7 +206,7 @@ fn copy_folder(
     count: &mut dyn FnMut(u64),
 ) -> Result<Vec<PathBuf>, BackupError> {
     let names = backup.digests.keys().filter_map(|name| name.strip_prefix(folder).ok());
-    // An earlier release backs up all files of a newer node.
+    // An earlier release backs up all files of a newer node, so the exclusions are applied here too.
     let mut names: Vec<&Path> =
         names.filter(|name| !NOT_BACKED_UP.iter().any(|own| name.ends_with(own))).collect();
     names.sort_by_key(|name| (name.ends_with(MANIFEST_FILE), *name == Path::new(MANIFEST_FILE)));

@@ -118,7 +118,7 @@ impl HistorySource {
         reader.report().standing.floor
     }
 
-    /// The index of the first entry from `from` on.
+    /// The index of the first entry at or after `from`.
     pub fn first_from(&self, from: LogIndex) -> Option<LogIndex> {
         self.dirs.iter().filter_map(|dir| self.indices(dir, from).next()).min()
     }

@@ -14,14 +14,15 @@ use std::path::{Path, PathBuf};
 
 const LOCK_FILE: &str = "lock";
 const DAMAGE_FILE: &str = "damaged.txt";
-/// A backup gets this name before it is deleted, so that a part of one is never taken for a backup.
+/// A backup is renamed to this before it is deleted, so that a partly deleted backup is never mistaken for a complete
+/// one.
 const PRUNED_FOLDER: &str = "pruned";
 
 /// Which backups to keep. The newest one always stays.
 #[derive(Clone, Copy, Debug)]
 pub struct KeepPolicy {
     pub last: usize,
-    /// The newest backup of each of this many days (UTC) that have one.
+    /// Keep the newest backup of each day (UTC), for this many days that have a backup.
     pub daily: usize,
 }
 
@@ -80,7 +81,7 @@ impl BackupStore {
         text.lines().map(PathBuf::from).collect()
     }
 
-    /// Replaces damaged files in earlier backups with those of `good`, where these should be equal.
+    /// Replaces damaged files in earlier backups with the files from `good`, where the two should be identical.
     pub(super) fn repair(&self, good: &Backup, names: &BTreeSet<PathBuf>) -> Result<(), StorageError> {
         for (_, dir) in
             numbered_in(&self.dir)?.into_iter().filter(|(_, dir)| !names.is_empty() && *dir != good.dir)
@@ -97,7 +98,7 @@ impl BackupStore {
 }
 
 impl KeepPolicy {
-    /// `backups` has the newest first.
+    /// Returns the backups that the policy does not keep. `backups` is sorted newest first.
     fn rejects(self, backups: Vec<PathBuf>) -> Vec<PathBuf> {
         let mut days = BTreeSet::new();
         let mut is_kept = |at: usize, dir: &Path| {

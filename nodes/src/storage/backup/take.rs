@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// In the data directory.
+/// The file's name within the data directory.
 pub(super) const LAST_BACKUP_FILE: &str = "last-backup.json";
 
 /// The record of a node's last good backup, from which the node reports its age.
@@ -171,7 +171,8 @@ fn check_copy(copier: &Copier, config: &NodeConfig, keys: &SegmentKeys) -> Resul
     Ok(last_index)
 }
 
-/// Refuses a copy that lacks segments which the node has archived. Returns what is missing for a known reason.
+/// Rejects a copy that lacks segments that the node has archived. Returns the history that is missing for a known
+/// reason.
 fn check_history(
     copy: &Path,
     config: &NodeConfig,
@@ -210,7 +211,7 @@ fn check_history(
     Ok(not_included)
 }
 
-/// Makes all names durable, and returns the digest of the list.
+/// Makes all file names durable, and returns the digest of the file list.
 fn write_digests(copier: &Copier) -> Result<String, StorageError> {
     let lines = copier.digests.iter().map(|(name, digest)| format!("{digest}  {}\n", name.display()));
     let path = copier.dir.join(DIGESTS_FILE);

@@ -54,7 +54,8 @@ impl LogReader {
         }
     }
 
-    /// Lets [`LogReader::starting_near`] begin within a segment, if the entry still lies there.
+    /// Lets [`LogReader::starting_near`] begin in the middle of a segment, if the entry is still at the hinted
+    /// location.
     #[must_use]
     pub fn with_hint(self, hint: Option<EntryPlace>) -> Self {
         LogReader { hint, ..self }
@@ -90,7 +91,7 @@ impl LogReader {
         newest.report.standing.committed.map(|at| at.index).filter(|_| is_intact)
     }
 
-    /// Begins with `segment`, whatever lies before it.
+    /// Starts reading at `segment`, ignoring everything before it.
     #[must_use]
     pub(in crate::storage) fn beginning_with(self, segment: u64) -> Self {
         LogReader { segment: segment - 1, trusts_next: true, gap_from: None, archived: None, ..self }
@@ -131,7 +132,7 @@ impl LogReader {
         SegmentFile::open_in(&*self.disk, &self.dir, segment, &self.owner).ok()
     }
 
-    /// The segment's frames from the hinted one on, if that is the entry.
+    /// Streams the segment's frames starting at the hinted frame, if that frame contains the expected entry.
     fn stream_at(&self, hint: EntryPlace) -> Option<(SegmentStream, SegmentHeader)> {
         let open = || {
             let (file, header) = self.header(hint.segment)?;

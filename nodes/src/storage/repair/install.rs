@@ -80,8 +80,8 @@ fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), StorageError> {
     disk.rename(from, to).map_err(StorageError::io("renaming to", to))
 }
 
-/// Copies a damaged file beside itself, since the file must stay until another replaces it. A copy that exists
-/// already is not written again.
+/// Copies a damaged file within its directory, since the original must stay until it is replaced. An existing copy is
+/// not written again.
 pub(in crate::storage) fn keep_damaged(
     disk: &dyn Disk,
     path: &Path,
@@ -92,7 +92,7 @@ pub(in crate::storage) fn keep_damaged(
     let is_held = holds_it(disk, path, &names, bytes);
     let Some(aside) = free_name(path, &names).filter(|_| !is_held) else { return Ok(()) };
     if let Err(error) = write_file(disk, &aside, bytes) {
-        // Removed, since the disk may be full.
+        // Remove the copy, since the disk may be full.
         let _ = remove_if_there(disk, &aside);
         return Err(error);
     }
@@ -109,12 +109,13 @@ fn holds_it(disk: &dyn Disk, path: &Path, names: &[String], bytes: &[u8]) -> boo
     })
 }
 
-/// Renames a damaged file, beside earlier ones of the same number. `names` are the files in its folder.
+/// Renames a damaged file, keeping any earlier damaged files with the same segment number. `names` lists the files in
+/// its folder.
 pub(super) fn rename_damaged(disk: &dyn Disk, path: &Path, names: &[String]) -> Result<(), StorageError> {
     free_name(path, names).map_or(Ok(()), |aside| rename(disk, path, &aside))
 }
 
-/// `….log.damaged`, `….log.damaged.2`, and so on: the first that none of `names` is.
+/// Returns the first of `….log.damaged`, `….log.damaged.2` and so on that is not in `names`.
 fn free_name(path: &Path, names: &[String]) -> Option<PathBuf> {
     let is_free = |aside: &PathBuf| {
         aside.file_name().is_some_and(|name| names.iter().all(|taken| name != taken.as_str()))

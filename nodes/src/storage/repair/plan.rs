@@ -35,8 +35,8 @@ pub struct RepairPlan {
     pub tail_is_lost: bool,
     /// The highest vote that was found: term, node, whether that node was known to lead.
     pub vote: Option<(u64, NodeId, bool)>,
-    /// Whether no later vote can be lost. If one can, every other member must first name its term, since a candidate
-    /// stores its term before it asks for votes.
+    /// True if no later vote can have been lost. Otherwise every other member must first report its term, since a
+    /// candidate stores its term before it requests votes.
     pub vote_is_known: bool,
     /// The last rebuilt segment, if all are ready to be put into place.
     pub rebuilt_through: Option<u64>,
@@ -65,7 +65,7 @@ impl RepairPlan {
         RepairPlan { acknowledged, ..self }
     }
 
-    /// Why the log in `dir` is not opened.
+    /// The error that explains why the log in `dir` cannot be opened.
     pub(super) fn refusal(self, dir: &Path) -> StorageError {
         StorageError::NeedsRepair { path: dir.join(REPAIR_PLAN_FILE), file: self.file, offset: self.offset }
     }

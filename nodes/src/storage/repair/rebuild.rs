@@ -54,7 +54,7 @@ impl Rebuild {
         need: RepairPlan,
     ) -> Result<Rebuild, StorageError> {
         let mut rebuild = Rebuild::begin_after(disk, entropy, options, need, None, |standing| standing.last)?;
-        // Marks entries as committed that no record marked yet.
+        // Marks as committed any entries that no record has marked yet.
         rebuild.take(Vec::new())?;
         Ok(rebuild)
     }

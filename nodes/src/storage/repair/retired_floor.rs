@@ -23,7 +23,7 @@ pub(super) fn retired_floor(
         if header.standing.committed >= last {
             break;
         }
-        // Entries that were not committed yet may have been written again, in a segment that is here.
+        // Uncommitted entries may have been rewritten in a segment that is still present.
         let mut stream = SegmentStream::open(opened)?;
         while let StreamItem::Record(record, _) = stream.step()? {
             if let Record::Truncation { keep } = record {

@@ -26,7 +26,8 @@ pub(in crate::storage) fn set_all_aside(disk: &dyn Disk, options: &LogOptions) -
     DamageNote::clear(disk, dir)
 }
 
-/// Entries of segments that were set aside, from `from` on until one is missing or it is the end of a segment.
+/// Returns entries from the segments that were set aside, starting at `from` and stopping at a missing entry or at the
+/// end of a segment.
 pub(in crate::storage) fn salvage_set_aside(
     disk: &dyn Disk,
     options: &LogOptions,

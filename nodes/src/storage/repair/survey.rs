@@ -31,7 +31,7 @@ use std::path::Path;
 /// How many generations after the last known one are tried for a segment without a header.
 const GENERATIONS_TRIED: u64 = 16;
 
-/// What is known so far.
+/// The survey's findings so far.
 #[derive(Default)]
 struct Findings {
     newest: Option<NewestSegment>,
@@ -39,7 +39,7 @@ struct Findings {
     generation: u64,
     /// The index after the last entry that was read or mentioned.
     next: LogIndex,
-    /// Frames in holes that may have been entries after that.
+    /// The number of frames in holes that may have been entries from `next` on.
     unaccounted: u64,
     /// Nothing was read of the last segment.
     tail_is_lost: bool,
@@ -51,7 +51,7 @@ struct Findings {
 enum VoteCertainty {
     #[default]
     Known,
-    /// This many frames are missing, and the next entry before them was this one.
+    /// `frames` frames are missing, and `next` was the next expected entry before them.
     InDoubt {
         frames: u64,
         next: LogIndex,
@@ -176,13 +176,13 @@ impl Findings {
         Ok(())
     }
 
-    /// Nothing of a segment could be read.
+    /// Records that a segment is completely unreadable.
     fn lose(&mut self) {
         self.vote_is_known = VoteCertainty::Unknown;
         self.tail_is_lost = true;
     }
 
-    /// What is left of a segment without a header.
+    /// Processes the remains of a segment that has no header.
     fn take_headless(&mut self, owner: &Owner, segment: u64, bytes: &[u8]) {
         let (Some(cluster), Some(node)) = (owner.cluster, owner.node) else { return self.lose() };
         let named = self.newest.filter(|newest| newest.segment == segment).map(|newest| newest.generation);
@@ -211,7 +211,7 @@ impl Findings {
                     Record::PurgeFloor(PurgeFloor { floor, history_through: None })
                 }
                 SalvagedPiece::Record(RecordPreview::Vote { .. }) => {
-                    // The candidate of the vote is unknown.
+                    // It is unknown which candidate this vote was for.
                     self.vote_is_known = VoteCertainty::Unknown;
                     continue;
                 }
@@ -271,19 +271,19 @@ impl Findings {
                 self.heard_vote(Some(vote));
                 self.vote_is_known = VoteCertainty::Known;
             }
-            // Rare, and the next segment's header says where it led.
+            // These records are rare, and the next segment's header contains the resulting state.
             SalvagedPiece::Record(Record::Truncation { .. } | Record::Closed) => {}
         }
     }
 
-    /// Entries below `next` exist by now. Checks whether they explain all missing frames.
+    /// Given that all entries below `next` are known to exist, checks whether they account for all missing frames.
     fn settle(&mut self, next: LogIndex, is_last_word: bool) {
         if let VoteCertainty::InDoubt { frames, next: expected } = self.vote_is_known {
             match next.saturating_sub(expected).cmp(&frames) {
                 Ordering::Equal => self.vote_is_known = VoteCertainty::Known,
                 Ordering::Less if !is_last_word => {}
-                // More entries than frames are missing, so the log jumped to a purge floor. That record may have been
-                // in the hole beside a vote.
+                // More entries than frames are missing, so the log jumped to a purge floor. The hole may have contained
+                // both that record and a vote.
                 Ordering::Less | Ordering::Greater => self.vote_is_known = VoteCertainty::Unknown,
             }
         }

@@ -10,13 +10,13 @@ use events::ids::LogIndex;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Each number is the last such segment; 0 for none.
+/// Segments that are absent from the archive. Each number is the last segment of its kind, or 0 if there is none.
 #[derive(Clone, Debug, Default)]
 pub struct AbsentSegments {
     archive: PathBuf,
-    /// The manifest does not list it, so it went to another archive.
+    /// A segment that the manifest does not list, so it went to another archive.
     unlisted: u64,
-    /// Its file is missing, although an earlier one is there. Cold storage takes the oldest files first.
+    /// A segment whose file is missing although an earlier file is present. Cold storage takes the oldest files first.
     hole: u64,
     /// The last entry in the oldest files, if these are missing.
     pub cold_through: Option<LogIndex>,

@@ -15,7 +15,7 @@ pub(super) enum CopyStatus {
     Same,
     /// No copy, a damaged copy, or a copy without a manifest line.
     Nothing,
-    /// Another segment, or one that the log does not have.
+    /// A different segment, or one that the log does not have.
     Other,
     /// Unknown, because the log's segment is damaged.
     Unknown,
@@ -25,9 +25,9 @@ pub(super) enum CopyStatus {
 pub(super) struct Survey {
     pub(super) headers: Headers,
     pub(super) manifest: Manifest,
-    /// The numbers of all files and lines of the archive.
+    /// The segment numbers of all files and manifest lines in the archive.
     pub(super) numbers: BTreeSet<u64>,
-    /// Those of them that the log has not removed.
+    /// The status of those segments that the log has not removed.
     compared: BTreeMap<u64, CopyStatus>,
 }
 
@@ -55,7 +55,8 @@ impl Retention {
         Ok(Survey { headers, manifest, numbers, compared })
     }
 
-    /// Unless it `reads_all`, files of one length and one header count as the same: each header has a random salt.
+    /// Unless `reads_all` is set, files with the same length and header count as identical, since each header has a
+    /// random salt.
     pub(super) fn compare(
         &self,
         headers: &Headers,

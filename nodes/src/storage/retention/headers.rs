@@ -18,7 +18,7 @@ pub(super) struct Headers {
     /// The highest number of a segment; 0 for none.
     pub(super) newest: u64,
     segments: Vec<(SegmentHeader, u64)>,
-    /// How many of them an open of the log does not need, are before any damage, and have a successor.
+    /// The number of segments that are not needed to open the log, precede any damage, and have a successor.
     history: usize,
     /// The first segment that is missing or has a damaged header.
     pub(super) damage: Option<Corruption>,
@@ -45,7 +45,7 @@ impl Headers {
                 whole = segments.len();
             }
         }
-        // The end of the last one before damage is unknown.
+        // The end of the last segment before the damage is unknown.
         let sure = if damage.is_some() { whole.saturating_sub(1) } else { whole };
         let history = first_needed(&segments, |(header, _)| Some(header.standing)).min(sure);
         Ok(Headers { retired: first - 1, newest: last, segments, history, damage })
@@ -66,17 +66,17 @@ impl Headers {
         (self.find(segment + 1)?.previous_length == *length).then_some((header, *length))
     }
 
-    /// The segments that no open of the log would read.
+    /// The segments that are not read when the log is opened.
     pub(super) fn history(&self) -> impl Iterator<Item = SegmentIdentity> + '_ {
         self.segments[..self.history].iter().map(|(header, _)| header.identity)
     }
 
-    /// How many segments are sealed and still needed by an open of the log.
+    /// The number of sealed segments that are still needed to open the log.
     pub(super) fn sealed_and_needed(&self) -> u64 {
         self.segments.len().saturating_sub(self.history + 1) as u64
     }
 
-    /// The last entry that the log held at the end of a segment of history, as the next one says.
+    /// The log's last entry at the end of a history segment, according to the next segment's header.
     pub(super) fn last_after(&self, segment: u64) -> Option<LogIndex> {
         self.find(segment + 1)?.standing.last.map(|last| last.index)
     }
@@ -85,13 +85,14 @@ impl Headers {
         self.segments.iter().map(|(_, length)| length).sum()
     }
 
-    /// The log's state once `segment` and all before it are removed; `None` unless one follows.
+    /// The log's state once `segment` and all earlier segments are removed, or `None` if no segment follows it.
     pub(super) fn retired_through(&self, segment: u64) -> Option<RetiredSegments> {
         Some(RetiredSegments::before(self.find(segment + 1)?, self.find(segment)?.identity.generation))
     }
 }
 
-/// What a file's header claims, unless it is damaged, and the file's length; `None` without a file. It needs no key.
+/// Returns a file's unverified header (unless it is damaged) and its length, or `None` if the file does not exist. It
+/// needs no key.
 pub(super) fn header_and_length(
     disk: &dyn Disk,
     path: &Path,

@@ -89,7 +89,8 @@ impl Retention {
         Ok(None)
     }
 
-    /// Whether the log has every entry of these copies: a repair wrote them again, and there is only one history.
+    /// Whether the log contains every entry in these copies. If so, a repair rewrote them, and there is only one
+    /// history.
     fn are_rewritten(&self, others: &BTreeSet<u64>) -> bool {
         let exists = |path: &Path| self.disk.open_read(path).is_ok();
         let copies = || others.iter().map(|segment| segment_path(&self.archive, *segment));
@@ -121,7 +122,7 @@ impl Retention {
         true
     }
 
-    /// Moves these segments into a folder of their own, with all that lies before them.
+    /// Moves these segments into a separate folder, together with all earlier segments.
     fn move_to_earlier(&self, survey: &Survey, others: &BTreeSet<u64>) -> Result<(), StorageError> {
         let (complete, next) = self.earlier_folders()?;
         let folder = match complete.last() {
@@ -146,7 +147,7 @@ impl Retention {
         Ok(())
     }
 
-    /// The same for the archive of fetched entries, without which an earlier history has gaps.
+    /// Does the same for the archive of fetched entries, without which an earlier history would have gaps.
     fn move_beside(&self, folder: &Path) -> Result<(), StorageError> {
         if names_in(&*self.disk, &self.archive)?.is_empty() || Manifest::read(&*self.disk, folder)?.is_some()
         {
@@ -185,14 +186,14 @@ impl Retention {
         Ok(true)
     }
 
-    /// Gives `folder` the archive's segments up to `through`, and a prepared manifest.
+    /// Fills `folder` with the archive's segments up to `through`, and prepares its manifest.
     fn fill(&self, folder: &Path, survey: &Survey, through: u64) -> Result<(), StorageError> {
         let segments = || survey.numbers.range(..=through).copied();
         Manifest::prepare(&*self.disk, folder, segments().filter_map(|it| survey.manifest.find(it)))?;
         segments().try_for_each(|segment| self.share(&self.archive, folder, segment))
     }
 
-    /// Takes segments out of the archive: their files, then their lines.
+    /// Removes segments from the archive: first their files, then their manifest lines.
     fn take_out(
         &self,
         survey: &Survey,
@@ -205,7 +206,8 @@ impl Retention {
         Manifest::install(&*self.disk, &self.archive)
     }
 
-    /// Gives the archive the segments of an earlier history up to `through`, the last one last.
+    /// Copies the segments of an earlier history, up to `through`, back into the archive. The last segment is added
+    /// last.
     fn bring_back(&self, folder: &Path, earlier: &Manifest, through: u64) -> Result<(), StorageError> {
         let mut manifest = Manifest::open(&*self.disk, &self.archive, &self.owner)?;
         let lacks =

@@ -63,7 +63,7 @@ impl ArchiveIdentity {
         };
         let why = match (read(&self.data)?, read(&self.archive)?) {
             (Some(known), Some(found)) if known.id == found.id => return Ok(Some(known.lost)),
-            // Releases before 0.2.0 recorded no id, but a log without its beginning has an archive.
+            // Releases before 0.2.0 recorded no id, but a log whose first segments were removed must have an archive.
             (None, _) if self.has_manifest()? || !self.has_removed_segments()? => return Ok(None),
             (Some(_), Some(_)) => "it has a different id".to_owned(),
             (Some(_), None) if self.has_manifest()? => format!("it has no {ARCHIVE_ID_FILE}"),

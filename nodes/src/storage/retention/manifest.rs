@@ -38,7 +38,7 @@ pub struct ArchivedSegment {
     pub node: NodeId,
     pub segment: u64,
     pub generation: u64,
-    /// The first and the last entry of the history that it holds; none if it holds none.
+    /// The first and last history entries in the segment, or `None` if it has no entries.
     pub first: Option<LogIndex>,
     pub last: Option<LogIndex>,
     /// Their timestamps, in milliseconds since 1970.
@@ -62,7 +62,7 @@ pub struct Manifest {
     lines: Vec<ArchivedSegment>,
     /// The position of the newest line about each segment.
     by_segment: BTreeMap<u64, usize>,
-    /// Bytes of whole lines.
+    /// The total length of the complete lines, in bytes.
     length: u64,
 }
 
@@ -114,7 +114,7 @@ impl Manifest {
         &self.lines
     }
 
-    /// The lines from the first to the last segment with entries of `span`, in order.
+    /// The manifest lines from the first to the last segment that contains entries of `span`, in order.
     pub(super) fn covering(&self, span: &RangeInclusive<LogIndex>) -> impl Iterator<Item = &ArchivedSegment> {
         let lines = || self.by_segment.values().map(|at| &self.lines[*at]);
         let overlaps =
@@ -145,7 +145,7 @@ impl Manifest {
         self.by_segment.get(&segment).map(|at| &self.lines[*at])
     }
 
-    /// Whether the copy of a line exists with the right length and, if `is_read`, with the right digest.
+    /// Whether the file that `line` describes exists with the right length and, if `is_read`, the right digest.
     pub(super) fn has_copy(
         &self,
         disk: &dyn Disk,
@@ -196,7 +196,7 @@ impl Manifest {
     }
 }
 
-/// Of a whole file, as `sha256sum` prints it.
+/// The digest of a whole file, as `sha256sum` prints it.
 pub(super) fn digest_of(disk: &dyn Disk, path: &Path) -> Result<String, StorageError> {
     let file = disk.open_read(path).map_err(StorageError::io("opening", path))?;
     let (mut digest, mut offset) = (Sha256::new(), 0);

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// The files to bring back. It is shown as "the archive DIR lacks FILE and the 2 segments after it".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingSegments {
-    /// Archives, each with consecutive numbers of segments.
+    /// Each archive, with a range of consecutive segment numbers.
     runs: Vec<(PathBuf, RangeInclusive<u64>)>,
     /// Their first and their last entry.
     pub from: LogIndex,

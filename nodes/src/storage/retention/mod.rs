@@ -99,13 +99,13 @@ pub struct Holdings {
     pub archived_through: Option<LogIndex>,
     /// Closed segments that are not archived yet, since Raft may still read or truncate them.
     pub waiting_segments: u64,
-    /// Those that may be removed, oldest first.
+    /// The segments that may be removed, oldest first.
     pub removable: Vec<RemovableSegment>,
-    /// Why nothing after them is archived, if the reason is damage or a full disk.
+    /// Why no later segments are archived, if the reason is damage or a full disk.
     pub unfinished: Option<String>,
 }
 
-/// The part of history in one file.
+/// The range of history that one file contains.
 #[derive(Clone, Copy, Default)]
 struct SegmentSpan {
     entries: Option<(LogIndex, LogIndex)>,
@@ -134,7 +134,7 @@ impl Retention {
         Retention { disk, log, archive, owner, reserve_bytes: 0, fetched: None, doubted: AtomicU64::new(0) }
     }
 
-    /// The archive of `fetched` belongs to the same history as this one.
+    /// Sets the retention of fetched entries. The archive of `fetched` belongs to the same history as this one.
     #[must_use]
     pub fn with_fetched(self, fetched: Arc<Retention>) -> Self {
         Retention { fetched: Some(fetched), ..self }
@@ -228,8 +228,8 @@ impl Retention {
         check_archive(&*self.disk, &self.archive, &self.log)
     }
 
-    /// Removes the segments up to `through` from the log, as far as the archive has the same bytes. Returns the last one
-    /// that was removed.
+    /// Removes the segments up to `through` from the log, as long as the archive has identical copies. Returns the last
+    /// segment removed.
     pub fn retire(&self, through: u64) -> Result<Option<u64>, StorageError> {
         let headers = Headers::read(&*self.disk, &self.log, &self.owner)?;
         let manifest = Manifest::open(&*self.disk, &self.archive, &self.owner)?;
@@ -255,7 +255,7 @@ impl Retention {
         Ok(open_if_there(&*self.disk, path)?.is_some())
     }
 
-    /// Keeps a copy, if there is one, under a name that no reader opens and no other file has.
+    /// Renames a copy, if it exists, to a unique name that no reader opens.
     fn rename_aside(&self, copy: &Path) -> Result<(), StorageError> {
         if !self.exists(copy)? {
             return Ok(());
@@ -316,7 +316,8 @@ impl Retention {
         Ok(())
     }
 
-    /// Copies a file beside `to`, and gives it that name once it is synced and `check` passed. Returns its length.
+    /// Copies a file to a temporary name next to `to`, and renames it to `to` once it is synced and `check` has passed.
+    /// Returns its length.
     fn copy_checked(
         &self,
         from: &Path,
@@ -330,7 +331,7 @@ impl Retention {
             Ok(length)
         });
         if copied.is_err() {
-            // Removed, since the disk may be full.
+            // Remove the copy, since the disk may be full.
             let _ = remove_if_there(&*self.disk, &temporary);
         }
         copied

@@ -38,7 +38,8 @@ pub(in crate::storage) struct RetiredSegments {
 }
 
 impl RetiredSegments {
-    /// Everything before the segment that `next` begins; the last of it has the generation `generation`.
+    /// The record for all segments before the one whose header is `next`. `generation` is the generation of the last of
+    /// them.
     pub(super) fn before(next: &SegmentHeader, generation: u64) -> RetiredSegments {
         let identity = next.identity;
         let Standing { vote, last, committed, floor } = next.standing;
@@ -71,7 +72,7 @@ impl RetiredSegments {
                 owner.check(&path, retired.cluster, retired.node)?;
                 return Ok(Some(retired));
             }
-            // The key's number may be damaged too.
+            // The stored key number may be damaged too.
             Err(error) if json_file::is_malformed(&error) || matches!(error, StorageError::Key { .. }) => {
                 error
             }
@@ -117,7 +118,8 @@ impl RetiredSegments {
             Err(StorageError::Corrupt(_)) => None,
             Err(other) => return Err(other),
         };
-        // Only the archive knows the generation of the last removed segment. It is not above this one.
+        // Only the archive knows the generation of the last removed segment, but it cannot be higher than this
+        // segment's.
         Ok(header.map(|header| RetiredSegments::before(&header, header.identity.generation)))
     }
 

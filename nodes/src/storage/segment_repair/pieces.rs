@@ -27,7 +27,7 @@ pub(super) struct Hole {
     first: LogIndex,
     count: u64,
     pub(super) entries: Vec<LogEntry>,
-    /// The first fetched entry is the one before the hole, and must equal it.
+    /// The entry just before the hole. The first fetched entry must equal it.
     after: Option<LogPosition>,
 }
 
@@ -172,7 +172,7 @@ pub(super) fn records(pieces: &[Piece], begin: Standing, end: Standing) -> Optio
 
 enum Part {
     Record(Record<Bytes>),
-    /// Bytes that belong to other records than entries.
+    /// Bytes that belong to records other than entries.
     Space(u64),
 }
 
@@ -187,7 +187,7 @@ fn unsaid(parts: &[Part], begin: Standing, end: Standing) -> Option<Vec<Record<B
     let vote = end.vote.filter(|_| standing.vote != end.vote).map(Record::Vote);
     let committed = end.committed.filter(|_| standing.committed != end.committed).map(Record::Committed);
     let floor = end.floor.filter(|_| standing.floor != end.floor);
-    // By now all entries up to it are here.
+    // At this point, all entries up to the purge floor are present.
     let floor = floor.map(|floor| PurgeFloor { floor, history_through: Some(floor.index) });
     Some(vote.into_iter().chain(committed).chain(floor.map(Record::PurgeFloor)).collect())
 }

@@ -14,9 +14,9 @@
 use super::PointFile;
 use events::ids::LogIndex;
 
-/// The gap at the first entry, in sizes of a point.
+/// The gap at the first entry, as a multiple of a point's size.
 const OLDEST_GAP: f64 = 192.0;
-/// A point is recent up to this age, in sizes of a point.
+/// A point is recent up to this age, as a multiple of a point's size.
 const RECENT_AGE: u64 = 4;
 /// Smaller states are treated as this size, since so little log replays almost instantly.
 const SIZE_MIN: u64 = 1024 * 1024;
@@ -54,7 +54,8 @@ impl Position {
 }
 
 impl Spacing {
-    /// For a log that ends at `through`, if the entries after `index` are like those before.
+    /// Estimates the spacing for a log that ends at `through`, assuming that the entries after `index` resemble the
+    /// earlier ones.
     #[must_use]
     pub fn estimated(position: Position, index: LogIndex, through: LogIndex) -> Self {
         let end = position.0 as f64 * (through as f64 + 1.0) / (index as f64 + 1.0);

@@ -24,12 +24,12 @@ const HEAD_KINDS: [u16; 2] = [1, 3];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Chunk {
-    /// All earlier entries.
+    /// The tree of all earlier entries.
     pub before: CompactRange,
     pub own: CompactRange,
-    /// The place of its first entry, or of an earlier one.
+    /// The location of the chunk's first entry, or of an earlier entry.
     pub first: Option<EntryPlace>,
-    /// The place of its last entry, or of an earlier one.
+    /// The location of the chunk's last entry, or of an earlier entry.
     pub last: Option<EntryPlace>,
     bytes: usize,
     /// A batch includes its time and its node's boot number, so it is unique to one history. Other entries are not.
@@ -49,7 +49,7 @@ struct SignedHead {
 }
 
 impl Chunk {
-    /// An empty chunk after this tree.
+    /// Creates an empty chunk that follows this tree.
     pub fn after(before: CompactRange, generation: Option<Generation>) -> Chunk {
         Chunk { own: CompactRange::empty_at(before.leaves().end), before, generation, ..Chunk::default() }
     }
@@ -64,7 +64,7 @@ impl Chunk {
         self.own.leaves()
     }
 
-    /// All entries up to its end.
+    /// The tree of all entries up to the end of this chunk.
     pub fn tree(&self) -> CompactRange {
         let mut tree = self.before.clone();
         tree.append(&self.own, |_, _| {});

@@ -15,10 +15,11 @@ use std::path::PathBuf;
 
 pub(super) const CHUNKS_PER_FILE: usize = 256;
 
-/// Files are far smaller; a larger one is not muster's.
+/// The file size limit. Real files are far smaller, so a larger one was not written by muster.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The contents begin with this. Another format gets another text, and makes its files again.
+/// The file contents begin with this marker. A new format uses a different marker, which causes the files to be
+/// rebuilt.
 const FORMAT: &[u8] = b"muster tree index v1";
 
 pub(super) struct IndexFolder<'a> {

@@ -38,12 +38,12 @@ pub struct LogTree<'a, S> {
     index: &'a TreeIndex,
     source: S,
     folders: Vec<LoadedFolder<'a>>,
-    /// Stored chunks with entries from this one on are of another history.
+    /// Stored chunks that contain this entry or later ones belong to a different history.
     pub(super) valid_before: LogIndex,
     /// Chunks that no file has, by their first entry.
     computed: BTreeMap<LogIndex, Chunk>,
     subtrees: BTreeMap<(u64, u64), TreeHash>,
-    /// The leaves of the last chunk that was computed, and of those that were read, by the chunk's entries.
+    /// The leaves of the last computed chunk and of the chunks that were read, keyed by each chunk's entry range.
     leaves: BTreeMap<(u64, u64), Vec<TreeHash>>,
 }
 
@@ -126,13 +126,13 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
         prove(request, head, note, entry, |leaves| root_from(leaves, |subtree| self.perfect_root(subtree)))
     }
 
-    /// Compares stored chunks with the log, from the newest back to one that proves both to be the same history.
+    /// Compares stored chunks with the log, newest first, until one proves that both have the same history.
     fn leave_out_other_history(&mut self) -> Result<(), S> {
         let mut newest = self.newest_stored();
         while let Some(chunk) = newest {
             let Range { start, end } = chunk.entries();
             if !self.leaves.contains_key(&(start, end)) {
-                // From the source, which prefers the log to its archive: after a restore these differ.
+                // Read from the source, which prefers the log to its archive, since the two differ after a restore.
                 let entries = self.read_from_source(&chunk)?;
                 self.keep_leaves(&chunk, &entries);
             }
@@ -226,7 +226,7 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
         nearest
     }
 
-    /// The entries of a chunk; its leaves are known from now on.
+    /// Reads the entries of a chunk, and caches its leaves.
     fn read(&mut self, chunk: &Chunk) -> Result<Vec<LogEntry>, S> {
         // Straight from the segment, since the source lists folders and reads manifests, which grow with the log.
         let folders = |dir: &'a Path| [dir.join(LOG_FOLDER), dir.to_owned(), dir.join(BACKFILL_FOLDER)];

@@ -51,8 +51,8 @@ pub type EntrySink<'a> = &'a mut dyn FnMut(&LogEntry, Option<EntryPlace>) -> boo
 pub trait HistorySource {
     type Error;
 
-    /// Passes on the entries from the start of `span` on, until `take` has enough or history ends. `take` has enough
-    /// at the end of `span`. `hint` is the place of that entry or an earlier one.
+    /// Passes entries to `take`, from the start of `span`, until `take` needs no more or history ends. `take` needs no
+    /// more at the end of `span`. `hint` is the location of the first entry, or of an earlier one.
     fn read_span(
         &mut self,
         span: RangeInclusive<LogIndex>,

@@ -21,21 +21,21 @@ pub struct IndexWriter {
     /// The beginning of each hole, and the tree at its end. Lowest first.
     holes: Vec<(Edge, CompactRange)>,
     end: Edge,
-    /// Two parts of the index that must be equal differ.
+    /// Two parts of the index that should be equal were found to differ.
     is_contradictory: bool,
 }
 
-/// A place at which the index grows.
+/// A position at which the index is being extended.
 #[derive(Default)]
 struct Edge {
-    /// The chunks of the last file before it.
+    /// The chunks of the last file before this position.
     file: Vec<Chunk>,
     open: Chunk,
 }
 
 impl IndexWriter {
-    /// Checks all files, and removes what is not of the first `size` entries of `source`. `goes_on` is
-    /// called between two files and may block; `None` if it returned false.
+    /// Checks all files, and removes anything that does not belong to the first `size` entries of `source`. `goes_on`
+    /// is called between files and may block. Returns `None` if it returned false.
     pub fn open(
         index: TreeIndex,
         entropy: Arc<dyn Entropy>,
@@ -92,8 +92,8 @@ impl IndexWriter {
         Ok(())
     }
 
-    /// Compares the index with the tree of what the node applied. If the index cannot reach that, since entries are
-    /// missing, it continues from there and leaves a hole.
+    /// Compares the index with the tree of the entries that the node has applied. If missing entries prevent the index
+    /// from reaching that tree, it continues from the tree and leaves a hole.
     pub fn follow(&mut self, applied: Frontier, generation: Generation) {
         let applied = CompactRange::from(applied);
         if self.end.size() >= applied.leaves().end {
@@ -139,7 +139,7 @@ impl IndexWriter {
         file.retain(|chunk| chunk.entries().end <= valid_before);
         for (number, (folder, found)) in self.index.folders().zip(found).enumerate() {
             let made_equal = match file.is_empty() {
-                // It may be readable later, and its entries may be in cold storage.
+                // Keep the file: it may become readable later, and its entries may be in cold storage.
                 true if found.is_none() && start < valid_before => Ok(()),
                 true => folder.remove(start),
                 false if found.as_ref() == Some(&file) => Ok(()),
@@ -167,7 +167,7 @@ impl IndexWriter {
             return Ok(());
         }
         let (stored_before, mut stored) = (edge.open.entries().start, Ok(()));
-        // Entries that cannot be read are missing here. Scrubbing and proofs report why.
+        // Unreadable entries are treated as missing here. Scrubbing and proofs report the cause.
         let _ = source.read_span(edge.size()..=size - 1, edge.open.last, &mut |entry, place| {
             // The first chunk ends early, so that the entries after a hole can be proven at once.
             if edge.open.ends_before(place) || edge.file.is_empty() && edge.open.has_batch {
@@ -203,7 +203,7 @@ impl IndexWriter {
 }
 
 impl Edge {
-    /// The number of entries before it.
+    /// The number of entries before this position.
     fn size(&self) -> u64 {
         self.open.entries().end
     }

@@ -179,9 +179,9 @@ fn still_used(list: KeyList, kept: &KeyUse) -> String {
 struct KeyStatus {
     purpose: &'static str,
     key: u32,
-    /// `seals`, `opens` or `staged`.
+    /// The key's role: `seals` (encrypts new data), `opens` (only decrypts) or `staged`.
     role: &'static str,
-    /// How many of the cluster's secrets are encrypted with it; none for segments, or if no node answered.
+    /// How many of the cluster's secrets are encrypted with this key; `None` for segment keys, or if no node responded.
     secrets: Option<u64>,
     /// For a session key: the number of terminals that use it.
     terminals: Option<u64>,

@@ -97,7 +97,7 @@ async fn extend(
         };
         let done = interrupt.or_result_of(write).await.map_err(|error| match code_of(&error) {
             REFUSED => error,
-            // A repeated command would count the days from the new end.
+            // Warn against a plain retry, which would add the days to the new end date.
             _ => error.context(format!(
                 "the days may have been added; check with `muster license show`. To retry safely, pass `--until \
                  {}` instead of --days",
@@ -127,7 +127,7 @@ fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
             }
             // Ignore renewals from before a cancellation.
             LicenseMove::Renewed { .. } if moved.cancelled => before = from,
-            // An undo, a refund or the end of a pause can move the end back, so only the latest one counts.
+            // An undo, a refund or the end of a pause can move the end date back, so only the latest end date counts.
             LicenseMove::Renewed { expires } => before = from.max(expires),
             _ => {}
         }

@@ -26,15 +26,15 @@ struct Stat {
     uncommitted: u64,
     first: Option<LogIndex>,
     last: Option<LogIndex>,
-    /// Missing entries: the first and the last of each gap.
+    /// The first and last index of each range of missing entries.
     gaps: Vec<(LogIndex, LogIndex)>,
     first_stamp: Option<Timestamp>,
     last_stamp: Option<Timestamp>,
-    /// Terms with committed entries.
+    /// The number of Raft terms that have committed entries.
     terms: u64,
     batches: u64,
     heartbeats: u64,
-    /// All bytes of the log divided by the routine heartbeats; none without heartbeats.
+    /// The total size of the log divided by the number of routine heartbeats; `None` if there are no heartbeats.
     bytes_per_heartbeat: Option<f64>,
     /// By name, or by number if the kind is unknown.
     events: BTreeMap<String, Weight>,

@@ -249,12 +249,12 @@ fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Ve
     arguments.since.iter().chain(&arguments.checkpoint).map(open).collect()
 }
 
-/// The history from all directories together.
+/// The result of reading all directories as one history.
 struct WholeHistory {
     tree: Option<(u64, String)>,
     heads: Vec<HeadCheck>,
     nodes: Vec<NodeComparison>,
-    /// Why it could not be read to its end.
+    /// Why the history could not be read to its end.
     broken: Option<String>,
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct CreateArguments {
     #[arg(long = "phase", value_name = "PHASE", value_parser = parse_phases,
         default_values = ["10:24h", "100:24h", "500:24h", "1000:0h"])]
     phases: Vec<Phases>,
-    /// Further phases after the first one without their own flag, as in the printed default
+    /// Additional phases that follow one --phase without repeating the flag, as the default value is printed
     #[arg(hide = true, requires = "phases", value_parser = parse_phases)]
     more_phases: Vec<Phases>,
     /// Share of the offered terminals that must run the new version before the next phase, in permille or as a

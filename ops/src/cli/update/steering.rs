@@ -173,7 +173,7 @@ pub(super) fn advice(view: &RolloutView) -> Option<String> {
         return Some(again);
     }
     let (since, pending) = (view.stalled?, pending(view));
-    // A device without an offer has not asked for one, because it is switched off or offline.
+    // If a device has no offer, it has not asked for one, because it is switched off or offline.
     let state = match (failed, pending) {
         (0, 0) => "waiting",
         (0, _) => "pending",

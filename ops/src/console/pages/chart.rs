@@ -13,7 +13,7 @@ const GAP: u64 = 2;
 const HEIGHT: u64 = 1_000;
 /// The minimum height of a bar, so that small values stay visible.
 const SEEN_MIN: u64 = 14;
-/// The number of bars. A new cluster has empty ones.
+/// The number of bars in a chart. For a new cluster, some of them are empty.
 const HOURS: usize = 48;
 const DAYS: [usize; 3] = [30, 90, 366];
 /// The number of labels below the plot.

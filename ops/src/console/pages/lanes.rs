@@ -48,7 +48,8 @@ pub(super) fn lanes(holders: &[HolderView]) -> Markup {
     }
 }
 
-/// Red marks the terminals that lost their service, or the latest one if they are not distinguished yet.
+/// Whether to mark a terminal in red: those that lost service, or the latest one if the terminals have not been told
+/// apart yet.
 fn is_suspicious(holder: &HolderView) -> bool {
     holder.has_lost_service() || (holder.legitimacy.is_none() && holder.is_current)
 }

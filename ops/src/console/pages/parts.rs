@@ -99,7 +99,7 @@ pub(super) fn headline(text: &str, label: Option<&str>) -> String {
     };
     let text = text.split(' ').map(name).collect::<Vec<_>>().join(" ");
     let first = text.split(' ').next().unwrap_or_default();
-    // Names and ids stay as they are.
+    // Do not capitalize names and IDs.
     if first.bytes().all(|letter| letter.is_ascii_lowercase()) { capitalized(&text) } else { text }
 }
 

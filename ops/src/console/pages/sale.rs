@@ -183,7 +183,7 @@ fn cells(code: &SoldCode) -> Markup {
     }
 }
 
-/// None if nothing is left of the order.
+/// The action that voids an order. `None` if the order has nothing left to void.
 fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_whole: bool) -> Option<Act> {
     let unused = codes.iter().filter(|code| code.fate == CodeFate::Unused).count();
     let top_ups = codes.iter().filter(|code| code.extended.is_some()).count();

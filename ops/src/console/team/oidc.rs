@@ -134,7 +134,7 @@ impl Provider {
                     );
                     claims.user_info = more;
                 }
-                // The ID token may be enough.
+                // Continue, because the claims in the ID token may be enough.
                 Err(error) => failure = Some(error.context("cannot read the identity provider's user info")),
             }
         }

@@ -52,7 +52,7 @@ impl Step<'_> {
         let policy = self.state.policy(&key.1).cloned();
         let asked = policy.as_ref().and_then(|policy| policy.ladder.get(usize::from(rung)));
         if let (Some(policy), false) = (&policy, asked.is_some_and(|rung| self.state.fits(&key.0, rung))) {
-            // The owner proved itself meanwhile, or the license is gone.
+            // Skip the step if the owner has since proved ownership, or the license is gone.
             return self.enter(policy, key, flag, (usize::from(rung), 0));
         }
         let climb = Climb {

@@ -16,14 +16,14 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 
-/// Only an operator can ban a NATS user that more terminals in good standing share, because one bad terminal would cut
-/// off many good ones.
+/// The maximum number of terminals in good standing that may share a NATS user that automation bans. Above this, only
+/// an operator can ban it, because one bad terminal would cut off many good ones.
 pub(crate) const SHARED_BY_MAX: usize = 3;
 
 /// A terminal that is inactive for this long, in milliseconds, no longer counts as using its NATS user.
 const IN_USE_MILLIS: u64 = 24 * 3_600_000;
 
-/// The same for a terminal with a license. It is longer than a shop is closed for a holiday.
+/// The inactivity limit for a licensed terminal. It is longer than a shop's holiday closure.
 const LICENSED_USE_MILLIS: u64 = 7 * IN_USE_MILLIS;
 
 /// A guard that keeps automation from banning a NATS user now.
@@ -164,7 +164,7 @@ impl Step<'_> {
         if let Some(trial) = &self.state.trial {
             return trial.fleet.shares(source);
         }
-        // At the auth callout each terminal has a name of its own.
+        // Behind the auth callout, each terminal has its own connection identity.
         if FlagSubject::Source(source.clone()).device().is_some() {
             return false;
         }

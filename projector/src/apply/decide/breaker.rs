@@ -24,7 +24,8 @@ impl WorkingState {
         lot.into_iter().chain(region).collect()
     }
 
-    /// The region of a NATS user and, if it is a single terminal at the auth callout, the lot of that one.
+    /// The parts that a NATS user belongs to: its region and, for a single terminal behind the auth callout, that
+    /// terminal's lot.
     pub(crate) fn parts_of_source(&self, source: &SourceId) -> Vec<FleetPart> {
         let device = FlagSubject::Source(source.clone()).device();
         let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
@@ -39,7 +40,7 @@ impl WorkingState {
 
     /// Whether the circuit breaker of the device's lot or region is open.
     pub(crate) fn part_is_stopped(&self, slot: Slot) -> bool {
-        // Nearly always there are none.
+        // Fast path: there is almost never a breaker for a part.
         !self.reactions.parts.is_empty() && self.any_is_stopped(&self.parts_of(slot))
     }
 
@@ -119,7 +120,7 @@ impl Step<'_> {
         }
     }
 
-    /// True if automation is stopped for this part now.
+    /// Opens this part's circuit breaker if it is at its limit. Returns true if automation is now stopped for the part.
     fn stop_if_full(&mut self, part: &FleetPart) -> bool {
         let limits =
             self.state.limits_of(self.state.reactions.parts.get(part).map_or(0, |part| part.devices));
@@ -157,7 +158,7 @@ impl Step<'_> {
         self.resume_parts(parts.filter(|(_, part)| part.breaker.is_open()).map(|(part, _)| part).collect())
     }
 
-    /// True if there are any.
+    /// Reports that automation resumed in these parts. Returns true if the list is not empty.
     fn resume_parts(&mut self, parts: Vec<FleetPart>) -> bool {
         let any = !parts.is_empty();
         parts.into_iter().for_each(|part| self.changed(Change::PartResumed { part }));

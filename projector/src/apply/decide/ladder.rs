@@ -60,7 +60,7 @@ impl Step<'_> {
         self.enter_again(policy, key, flag, from, None);
     }
 
-    /// Like [`Step::enter`], after an earlier flag led up to the step `reached`.
+    /// Like [`Step::enter`], when an earlier flag already escalated to the step `reached`.
     fn enter_again(
         &mut self,
         policy: &Policy,
@@ -167,7 +167,7 @@ impl Step<'_> {
             _ if self.state.undecided_until(&key, &climb).is_some() => climb.until,
             OperationKind::Revoke => Timestamp::ZERO,
             OperationKind::Notify => self.now.plus_millis(rung.lasts_ms),
-            // The terminal's answer ends it. A back-test gets no answers, so there it ends by time.
+            // A challenge ends when the terminal answers. A back-test gets no answers, so there it times out.
             OperationKind::Challenge if self.state.trial.is_none() => Timestamp::ZERO,
             _ => expires,
         };

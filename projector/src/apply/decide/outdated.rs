@@ -13,7 +13,7 @@ use events::vocabulary::shared::OperationKind;
 
 /// The maximum delay of a step against a device, in milliseconds.
 const LATE_MILLIS_MAX: u64 = 24 * 3_600_000;
-/// The same for a ban, which only stops messages that still come.
+/// The maximum delay of a ban, which is only useful while messages are still arriving.
 const BAN_LATE_MILLIS_MAX: u64 = 3 * 3_600_000;
 
 impl WorkingState {

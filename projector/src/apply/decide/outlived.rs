@@ -2,8 +2,8 @@
 //! step ends as planned. Its flag is then closed, as the escalation would have done, so one flag never triggers the
 //! same step twice.
 //!
-//! A restrictive step has a case that stays open while the step runs, whichever of the terminals with that identity it
-//! affects. A throttle has no case.
+//! A restrictive step has a case that stays open while the step runs, regardless of which terminals with that identity
+//! it affects. A throttle has no case.
 
 use super::POLICY;
 use crate::apply::step::Step;

@@ -42,7 +42,7 @@ impl WorkingState {
             return self.slot_of_subject(&flag.subject).into_iter().collect();
         };
         let mut slots = self.on_sources(std::iter::once(source)).remove(source).unwrap_or_default();
-        // A terminal that never had a session has no NATS user, but it took part.
+        // A terminal that never had a session has no NATS user, but is still a participant.
         let is_new = |slot: &Slot| self.rows.get(*slot).is_some_and(|row| row.source == NO_SOURCE);
         slots.extend(flag.devices().filter_map(|device| self.slot_of(&device)).filter(is_new));
         slots.sort_by_key(|slot| (!self.has_customer(*slot), *slot));

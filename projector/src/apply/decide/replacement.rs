@@ -106,7 +106,7 @@ impl Step<'_> {
                 self.state.set_climb((subject, name.clone()), Some(kept));
             }
         }
-        // Simulated counts of a different policy do not apply to this one.
+        // Discard simulation counts that were collected under a different policy.
         for (name, counts) in std::mem::take(&mut self.state.reactions.simulated) {
             let is_same =
                 |(old, new): &(&Policy, &Policy)| **old == Policy { name: name.clone(), ..(*new).clone() };

@@ -64,7 +64,7 @@ impl WorkingState {
         if likely.is_empty() && !all.iter().all(at_gate) {
             likely.extend(all.iter().filter(|one| one.proof.is_complete()));
         }
-        // The others may be earlier sessions of the same terminal.
+        // The other candidates may be earlier sessions of the same terminal.
         let last = *likely.iter().max_by_key(|one| one.row.last_heard)?;
         let is_rival = |other: &&Claimant<'_>| other.place != last.place && last.heard_with(other).is_some();
         (!likely.iter().any(is_rival)).then_some(last.place)

@@ -17,11 +17,12 @@ use events::update::cohort;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::Legitimacy;
 
-/// A phase that awaits results counts as stalled after its duration has passed again, and after this time at least.
+/// A phase that is waiting for results counts as stalled once its duration has passed a second time, but no sooner than
+/// this.
 const STALL_MILLIS_MIN: u64 = 3_600_000;
 
 impl WorkingState {
-    /// The rollout that is for this lot and has not ended.
+    /// The active rollout that targets this lot.
     pub(crate) fn active_rollout_of(&self, lot: &LotId) -> Option<u32> {
         let sku = &self.lots.get(lot)?.sku;
         self.index.active_rollouts.iter().find(|(_, active)| active.covers(lot, sku)).map(|(at, _)| *at)
@@ -180,7 +181,7 @@ impl Step<'_> {
         }
     }
 
-    /// A phase without terminals proves nothing, so in a planned rollout it is enlarged until there is one.
+    /// A phase without terminals proves nothing, so a planned rollout enlarges it until it includes a terminal.
     pub(crate) fn fill_phase(&mut self, at: u32) {
         let Some(rollout) = self.state.rollouts.get(at) else { return };
         let Some(active) = self.state.index.active_rollouts.get(&at) else { return };
@@ -210,8 +211,8 @@ impl Step<'_> {
         }
     }
 
-    /// Handles a phase whose duration has elapsed without the next phase starting. Notifies operators once that cannot
-    /// resolve by itself, or after the same duration has passed again.
+    /// Handles a phase whose duration has elapsed without the next phase starting. Notifies operators as soon as the
+    /// stall cannot resolve by itself, or after the duration has passed a second time.
     fn look_for_stall(&mut self, at: u32) {
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
         let (failed, lasts) = (rollout.failures(), u64::from(rollout.phase_lasts()) * 1000);

@@ -66,7 +66,7 @@ impl WorkingState {
         self.policy(&key.1)?.ladder.get(usize::from(climb.rung))
     }
 
-    /// When a step that begins now ends; zero if it has no end or is done at once.
+    /// The end time of a step that starts now. Zero if it has no end or completes immediately.
     fn end_of(&self, rung: &Rung, repeats: u8) -> Timestamp {
         match rung.kind {
             OperationKind::Revoke | OperationKind::Notify => Timestamp::ZERO,
@@ -132,11 +132,11 @@ impl WorkingState {
             | OperationKind::Restrict
             | OperationKind::Throttle
             | OperationKind::Revoke => slot.is_some(),
-            // The license is not suspended for what other terminals do.
+            // The license is not suspended for the behavior of other terminals with the same identity.
             OperationKind::SuspendLicense => {
                 slot.is_some_and(|slot| self.license_of(slot, LicenseState::Active) && !self.is_spared(slot))
             }
-            // The auth callout's own name stands for every terminal of the region.
+            // The auth callout's own NATS user represents every terminal in the region.
             OperationKind::BanSource => {
                 matches!(subject, FlagSubject::Source(source) if !source.is_gate())
             }

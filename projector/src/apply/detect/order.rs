@@ -6,7 +6,7 @@ use crate::rules::scenario::{OtherSignal, Scenario, ScenarioSet};
 use crate::rules::signal::Signal;
 use crate::state::counts::Counted;
 
-/// After the cluster was down, terminals get this long to come back before the absence of a signal counts.
+/// The grace period in which terminals can reconnect after a cluster outage, before a missing signal counts.
 const COMES_BACK_MILLIS: u64 = 30 * 60_000;
 
 impl Step<'_> {

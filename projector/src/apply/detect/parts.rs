@@ -9,10 +9,10 @@ use events::vocabulary::DeviceActivated;
 use events::vocabulary::shared::ComponentKind;
 
 impl Step<'_> {
-    /// Signals each component that differs now and did not before. What differs in the `first` session was not exchanged in
-    /// a running terminal.
+    /// Emits a signal for each component that has started to differ. A component that already differs in the `first`
+    /// session does not count, because it was not replaced in a terminal in service.
     pub(crate) fn compare_parts(&mut self, slot: Slot, event: &DeviceActivated, first: bool) {
-        // The parts of a copy say nothing about the device.
+        // A copy's components say nothing about the original device.
         if self.beside || !self.state.has_level(features::PART_EXCHANGES) {
             return;
         }

@@ -66,14 +66,14 @@ impl Step<'_> {
         Some(Counted { group, active, count, distinct, with, index: self.index, earlier: None })
     }
 
-    /// A back-test knows devices only by their signals.
+    /// A back-test learns about devices only from their signals.
     pub(super) fn learn_on_trial(&mut self, signal: &Signal) {
         if let (true, Some(known)) = (self.state.trial.is_some(), DeviceFacts::from_signal(signal)) {
             self.learn_device(&known);
         }
     }
 
-    /// `signal` is none if it came in an earlier entry.
+    /// `signal` is `None` if the signal occurred in an earlier entry.
     pub(super) fn count(&mut self, scenario: &Scenario, counted: Counted, signal: Option<&Signal>) {
         let groups = self.state.stored.detection.counts.entry(scenario.name.clone()).or_default();
         let overflow = groups.pour(scenario, &counted, self.now);
@@ -86,7 +86,8 @@ impl Step<'_> {
         let Some(overflow) = overflow else { return };
         let is_on_trial = scenario.status == Status::Experimental;
         let open = self.state.open_flag(scenario.raises, &group);
-        // A full flag, or another scenario's flag, does not list later participants, so only the last one is new.
+        // A flag that is full, or that another scenario raised, does not list later participants. In that case only the
+        // last participant counts as new.
         let names_all = open.and_then(|open| open.found.as_deref()).is_some_and(|found| {
             found.scenario == scenario.name && found.members.len() < DISTINCT_MAX as usize
         });

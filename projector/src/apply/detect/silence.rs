@@ -1,4 +1,4 @@
-//! Finds devices that fell silent. All devices are checked in turn, once a round, so that routine heartbeats need no
+//! Detects silent devices. A periodic scan (a *round*) checks each device in turn, so that routine heartbeats need no
 //! timers.
 
 use crate::apply::step::Step;
@@ -24,7 +24,7 @@ const SILENCE_MILLIS_MIN: u64 = 30 * 60_000;
 const CLUSTER_DOWN_MILLIS: u64 = 5 * 60_000;
 
 impl Step<'_> {
-    /// Checks as many devices as are due since the last time.
+    /// Advances the scan by the number of devices that have become due since the last call.
     pub(crate) fn look_for_silence(&mut self) {
         let last_entry = std::mem::replace(&mut self.state.round.last_entry, self.now);
         self.note_pause(last_entry);
@@ -65,8 +65,8 @@ impl Step<'_> {
             && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
     }
 
-    /// How long a terminal may have waited for its turn to log in. The log does not record the spread that the terminal
-    /// was given, so this is the longest spread that a node can announce.
+    /// The longest that a terminal may have delayed its login. The log does not record the jitter window that the
+    /// terminal was given, so this uses the longest window that a node can announce.
     fn longest_wait(&self, slot: Slot) -> u64 {
         let link = self.state.records.get(slot).and_then(|record| record.session.current.as_ref());
         let waits = self.state.has_level(features::LOGIN_SPREAD)

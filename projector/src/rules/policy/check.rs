@@ -4,7 +4,7 @@ use super::{INTERVAL_MS_MAX, Policy, Rung, takes};
 use events::span::millis_in_words;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
-/// An error in a single policy includes the number of the invalid step.
+/// The result of validating a single policy. An error includes the number of the invalid step.
 pub(crate) type CheckResult = Result<(), (usize, String)>;
 
 pub(crate) fn alone(policy: &Policy) -> CheckResult {
@@ -42,7 +42,7 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
     Ok(())
 }
 
-/// Limits that older texts may exceed.
+/// Checks the limits that older policy texts may exceed.
 pub(crate) fn limits(policy: &Policy) -> CheckResult {
     let longest = |rung: &Rung| u64::from(INTERVAL_MS_MAX).min(rung.lasts_ms);
     let is_wrong = |rung: &Rung| u64::from(rung.interval_ms) > longest(rung);

@@ -55,7 +55,8 @@ impl PolicyTargets {
         let mut raised = BTreeSet::new();
         for item in values(when, "scenario") {
             let name = item.get_ref().as_str().unwrap_or_default();
-            // The shipped policies name these, and an upgraded cluster can adopt them without those scenarios.
+            // The shipped policies name these scenarios, and an upgraded cluster can adopt those policies without
+            // having the scenarios.
             let for_service = || shipped().get(name).filter(|one| one.needs_level_12()).map(|one| one.raises);
             match self.scenarios.get(name).map(|finds| finds.kind).or_else(for_service) {
                 Some(kind) => drop(raised.insert(kind)),
@@ -138,7 +139,7 @@ impl PolicyTargets {
 const fn proven_about(kind: FlagKind) -> &'static [Field] {
     match kind {
         FlagKind::Clone | FlagKind::Rollback => &[Field::Device],
-        // Never the device that the record names.
+        // The subject is never the device that the record names.
         FlagKind::Tamper => &[Field::Record, Field::Lot, Field::Source],
         _ => &[],
     }
@@ -155,7 +156,7 @@ fn no_lot(name: &str, lots: &BTreeSet<LotId>) -> String {
     format!("the cluster knows no lot `{}`{meant}; {there}", excerpt(name))
 }
 
-/// The name that was probably meant. It comes before the list of all, which may be long.
+/// Suggests the name that was probably meant. It precedes the list of all names, which may be long.
 fn meant<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     near::near(name, known).map_or_else(String::new, |nearest| format!(" (did you mean `{nearest}`?)"))
 }

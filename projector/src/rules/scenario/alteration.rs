@@ -19,7 +19,7 @@ pub enum Alteration {
 }
 
 impl Alteration {
-    /// Compares a scenario with the one before it; none if both are equal.
+    /// Compares a scenario with its previous version. Returns `None` if they are equal.
     #[must_use]
     pub fn between(before: Option<&Scenario>, now: Option<&Scenario>) -> Option<Alteration> {
         match (before, now) {
@@ -35,13 +35,13 @@ impl Alteration {
         }
     }
 
-    /// Whether it is still unknown what the scenario detects.
+    /// Whether the scenario's detections are still untested.
     #[must_use]
     pub fn is_untried(self) -> bool {
         matches!(self, Alteration::New | Alteration::CountsOtherwise)
     }
 
-    /// Whether it can lead to a flag or a reaction that did not follow before.
+    /// Whether the change can cause a flag or a reaction that did not occur before.
     #[must_use]
     pub fn may_do_more(self) -> bool {
         self.is_untried() || self == Alteration::Armed

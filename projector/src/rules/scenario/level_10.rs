@@ -18,7 +18,8 @@ impl Scenario {
         let is_new = |field| {
             matches!(field, Field::Known | Field::Elsewhere | Field::Plan | Field::Weekday | Field::Part)
         };
-        // Without its share, a rule about routine signals may flag every device, and such a reader rejects that.
+        // Without its share, a rule about routine signals may flag every device, and a level 10 reader rejects such a
+        // rule.
         let counts_otherwise = self.share.is_some() && self.on.comes_with_each_start()
             || self.after.is_some()
             || self.without.is_some()
@@ -28,7 +29,7 @@ impl Scenario {
         if counts_otherwise { older.placeholder() } else { older }
     }
 
-    /// A placeholder keeps this scenario's name, so that such a reader can keep or remove it, but raises no flags.
+    /// A placeholder raises no flags. It keeps this scenario's name, so that a level 10 reader can keep or remove it.
     fn placeholder(self) -> Scenario {
         Scenario {
             status: Status::Experimental,

@@ -61,9 +61,9 @@ impl ScenarioSet {
         in_force.iter().find(|one| one.needs_level_12() && is_edited(one)).map(|one| one.name.as_str())
     }
 
-    /// Completes a set that an older reader sent. Unchanged placeholders become their scenarios again. If it sent no
-    /// placeholder at all, it adopts files that cannot contain such scenarios, so all of them are kept. Returns the names
-    /// of those that were kept this way.
+    /// Completes a set that an older reader sent, by replacing unchanged placeholders with their scenarios. If the set
+    /// has no placeholder at all, the reader is adopting files that cannot contain level 12 scenarios, so all of those
+    /// scenarios are kept. Returns the names of the scenarios that were kept for this reason.
     pub fn restore_level_12(&mut self, in_force: &ScenarioSet) -> Vec<String> {
         let newer = || in_force.iter().filter(|one| one.needs_level_12());
         let has_placeholders = newer().any(|one| self.get(&one.name).is_some());

@@ -42,7 +42,8 @@ pub mod limits {
     /// From one second to a year.
     pub const LEAK_MILLIS_MIN: u64 = 1_000;
     pub const LEAK_MILLIS_MAX: u64 = 366 * 86_400_000;
-    /// Fields of one `where`, and values of one field, enough for the terminals of a stolen pallet.
+    /// The maximum number of fields in one `where`, and of values in one field. The latter is enough to list the
+    /// terminals of a stolen pallet.
     pub const CONDITIONS_MAX: usize = 8;
     pub const VALUES_MAX: usize = 1_000;
     /// Characters of a name, and of a scenario's descriptive texts.
@@ -102,7 +103,7 @@ pub struct Scenario {
     pub utc_offset_minutes: Option<i32>,
     pub group_by: Field,
     pub distinct: Option<Field>,
-    /// The bucket's capacity; one more raises the flag.
+    /// The bucket's capacity. One more signal raises the flag.
     pub capacity: u32,
     /// The bucket's capacity as a share of the group's active devices, used if it exceeds `capacity`. In hundredths of
     /// a percent; `per_device = 2` is 200 %.

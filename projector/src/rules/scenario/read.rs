@@ -95,7 +95,7 @@ impl Reader<'_> {
         let tell_customer = wrong
             .keep(fields.get("tell_customer").map_or(Ok(String::new()), |item| self.tell_customer(item)));
 
-        // What else is allowed depends on the signal.
+        // The other allowed fields depend on the signal.
         let mut conditions = |key: &str, on| {
             wrong.keep(fields.get(key).map_or(Ok(Vec::new()), |item| self.conditions(item, key, on)))
         };

@@ -72,7 +72,7 @@ impl ScenarioSet {
     }
 }
 
-/// `[scenario.a] raises itself: …`
+/// Builds the error for a cycle: `[scenario.a] raises itself: …`
 fn sets_itself_off(chain: &[&Scenario]) -> String {
     let Some(first) = chain.first() else { return String::new() };
     let mut what =
@@ -89,5 +89,5 @@ fn sets_itself_off(chain: &[&Scenario]) -> String {
     )
 }
 
-/// The field that is to be changed, and why.
+/// The field that must be changed, and why.
 pub(crate) type Doubt = (&'static str, String);

@@ -38,7 +38,7 @@ words! {
         Activated => "activated",
         /// An activation with a code that the device may not use, whether or not the code exists.
         CodeRefused => "code_refused",
-        /// The refused code exists: it is another device's, void, or not for this device now.
+        /// The refused code exists, but it belongs to another device, is void, or cannot be used by this device now.
         CodeReused => "code_reused",
         /// An operator transferred a license to another device; `device` is the new owner.
         LicenseMoved => "license_moved",
@@ -75,13 +75,13 @@ words! {
         PartExchanged => "part_exchanged",
         /// Requests of a device exceeded its rate limit at the protected service.
         ServiceRateLimited => "service_rate_limited",
-        /// More players used a device's identity than it may have.
+        /// More players used a device's identity than are allowed.
         ServiceShared => "service_shared",
         /// A device uses the service and sends no heartbeats.
         ServiceWithoutHeartbeats => "service_without_heartbeats",
         /// A client used a license token older than that of the terminal that sends the device's heartbeats.
         ServiceOutdatedToken => "service_outdated_token",
-        /// A device is one of many at an address from which they send no heartbeats.
+        /// A device is one of many that use the service from an address from which they send no heartbeats.
         ServiceCrowdedAddress => "service_crowded_address",
     }
 }
@@ -102,8 +102,8 @@ words! {
         Record => "record",
         /// The region that a device connected from before.
         From => "from",
-        /// Minutes since the device connected from there, was last seen or was provisioned, or for which it used its
-        /// license.
+        /// A duration in minutes, depending on the signal: since the device last connected from its previous region,
+        /// since it was last seen, since it was provisioned, or for which it used its license.
         Minutes => "minutes",
         /// The hour of the day: in UTC, or by the scenario's offset.
         Hour => "hour",
@@ -137,7 +137,7 @@ words! {
         Weekday => "weekday",
         /// The hardware component that was exchanged.
         Part => "part",
-        /// The size of what an authorizer reported: requests a minute, networks or devices.
+        /// The amount that an authorizer reported: requests per minute, networks or devices.
         Amount => "amount",
     }
 }

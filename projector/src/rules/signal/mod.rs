@@ -44,7 +44,7 @@ pub struct Signal {
     pub record: Option<RecordDigest>,
     pub from: Option<RegionName>,
     pub minutes: Option<u32>,
-    /// When it came, in UTC. Monday is 0.
+    /// The day of the week on which it occurred, in UTC. Monday is 0.
     pub weekday: Option<u32>,
     pub hour: Option<u32>,
     pub minute: u32,

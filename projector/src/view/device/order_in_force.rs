@@ -70,7 +70,8 @@ impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn ban(&self) -> Option<&'a Ban> {
         let bans = &self.state.bans;
-        // Before its first message at the auth callout the device has no source, or that of an earlier connection.
+        // Before its first message through the auth callout, the device has no source, or still has that of an earlier
+        // connection.
         let at_gate = || bans.get(&SourceId::of_terminal(self.id()));
         // A heartbeat that was in flight at the auth callout may be logged after the ban.
         let counts = |ban: &&Ban| self.source().is_some_and(SourceId::is_gate) || ban.at >= self.last_heard();

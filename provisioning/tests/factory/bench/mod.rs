@@ -84,9 +84,9 @@ pub fn fingerprint(terminal: usize) -> Fingerprint {
 pub struct Cut {
     /// This many writes still succeed.
     pub after: u32,
-    /// This much of the write in progress happens.
+    /// The percentage of the interrupted write that completes.
     pub percent_done: usize,
-    /// This much of the journal bytes that were not fsynced survives.
+    /// The percentage of unsynced journal bytes that survives.
     pub percent_unsynced: usize,
 }
 
@@ -134,7 +134,7 @@ impl Power {
         self.0.lock().unwrap()
     }
 
-    /// How many of `length` bytes of this write happen: all, at the cut a share, and none after it.
+    /// How many of the `length` bytes are written: all before the power cut, some during it, and none after it.
     fn allow(&self, length: usize) -> (usize, io::Result<()>) {
         let mut supply = self.supply();
         let gone = || Err(io::Error::other("power cut"));

@@ -21,7 +21,8 @@ use std::time::{Duration, Instant};
 /// The timeout for one step. The longest step, from flood to restriction, takes twenty usage reports.
 const PATIENCE: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(500);
-/// Sent at once and larger than the burst, so that a batch exceeds the limit even if a busy machine delays the next one.
+/// The number of requests sent at once. It exceeds the burst limit, so that one batch is over the limit even if a busy
+/// machine delays the next one.
 const FLOOD_BATCH: usize = 3 * REQUEST_BURST as usize;
 const SHARED_COPIES: u8 = 4;
 const SIMULATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 66);
@@ -30,7 +31,7 @@ const SUPERSEDED: &str = "license_token_superseded";
 /// A terminal that is involved in an attack.
 pub(super) struct Terminal {
     pub device: DeviceId,
-    /// Its own player, without a session.
+    /// The terminal's own player, which has no session yet.
     pub owner: Player,
     /// Its license token and key, as they were before the attacks.
     pub copy: Identity,

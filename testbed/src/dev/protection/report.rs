@@ -31,7 +31,7 @@ pub struct UninvolvedPlayers {
 pub struct Flood {
     pub terminals: usize,
     pub requests: u64,
-    /// Counted by the service.
+    /// The number of requests that reached the service, as counted by the service.
     pub reached_service: u64,
     /// How many requests the rate limit allows per terminal over the duration of the flood.
     pub limit_per_terminal: u64,

@@ -5,7 +5,7 @@ use crate::dev::stage::AGENTS;
 use std::iter::once;
 
 const FLOODERS_MAX: usize = 3;
-/// The shipped rule needs ten.
+/// The number of simulated identities. The shipped rule needs ten to raise a flag.
 const SIMULATED: usize = 12;
 const UNINVOLVED_MAX: usize = 20;
 /// With this many terminals no attack is skipped, whatever the seed.

@@ -16,7 +16,7 @@ const AT_ONCE: usize = 20;
 const LINES: usize = 3;
 /// Terminals that guess through 500 connections.
 const SPREAD_OVER: u32 = 50;
-/// The pace of a patient attacker.
+/// The number of guesses per round in the slow attack.
 const GUESSES_OF_A_ROUND: u32 = 10;
 const PAUSE: Duration = Duration::from_secs(240);
 

@@ -38,7 +38,7 @@ pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A report with the key of a whole lot must not harm the device that it names.
+/// A report made with a lot's shared key must not harm the device that it names.
 pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
     let reported = trial.size();
     let lot = trial.environment.lot(reported).await?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Longer than the time after which a terminal counts as silent.
 const SILENT_FOR: Duration = Duration::from_secs(50 * 60);
-/// A patient attacker changes the region eight times in this time.
+/// The time in which the slow attacker changes region eight times.
 const EIGHT_MOVES_TAKE: Duration = Duration::from_secs(8 * 11 * 60);
 /// Terminals that send concurrently.
 const AT_ONCE: usize = 20;
@@ -46,7 +46,7 @@ pub async fn silence(trial: &mut Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// First as many terminals go silent as the rule tolerates, then a few more.
+/// First, exactly as many terminals go silent as the rule tolerates, and then a few more.
 pub async fn silence_of_many(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("silence-of-source")?;
     let all = trial.size();
@@ -64,7 +64,7 @@ pub async fn silence_of_many(trial: &mut Trial<'_>) -> Result<()> {
     trial.end_at(&scenario, "offline use of the terminals, until their license tokens expire").await
 }
 
-/// Those without a session activate first.
+/// Terminals without a session activate first.
 async fn speak(line: &Connection, terminals: &mut [ScriptedTerminal]) -> Result<()> {
     for some in terminals.chunks_mut(AT_ONCE) {
         let each = some.iter_mut().map(|terminal| async move {
@@ -98,7 +98,7 @@ async fn teleport(trial: &mut Trial<'_>, scenario: &str, pause: Option<Duration>
     trial.begin()?;
     for moves in 1..=trial.size() as usize {
         terminal.beat(&lines[moves % 2]).await?;
-        // A move counts when the terminal is back.
+        // A move is counted only once the terminal has returned.
         trial.check_at_threshold(&scenario, moves - 1)?;
         if let Some(pause) = pause.filter(|_| moves % 8 == 0) {
             trial.environment.be_down(pause).await?;

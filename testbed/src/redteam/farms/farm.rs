@@ -63,7 +63,7 @@ pub(super) struct FarmTerminal {
 }
 
 impl Farm {
-    /// Each order of magnitude is as likely as another.
+    /// Picks a random farm. Each order of magnitude is equally likely.
     pub fn draw(chance: &mut Chance) -> Self {
         let origin = Origin::ALL[chance.index(Origin::ALL.len())];
         let terminals = chance.spread(FARM_MIN.into(), FARM_MAX.into()) as u32;

@@ -52,9 +52,9 @@ pub struct WrongFinding {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FarmFinding {
     pub kind: FlagKind,
-    /// None if the protocol proved it.
+    /// The scenario that raised the flag, or `None` if a protocol check raised it.
     pub scenario: Option<String>,
-    /// Since the farm's first terminal started.
+    /// The time from the start of the farm's first terminal to the flag.
     pub after_hours: u64,
 }
 

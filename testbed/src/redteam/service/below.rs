@@ -25,7 +25,7 @@ enum Abuse {
     Flood,
     /// An access token is used from six networks.
     Share,
-    /// The same, counted from the moment when the owner types the code.
+    /// Like `Share`, but counted from the moment when the owner enters the activation code.
     ShareAfterCode,
     /// Ten copies of terminals that are online. One leaves before its token is superseded.
     OutdatedCopies,
@@ -122,7 +122,7 @@ impl Probe {
         self.players.iter_mut().for_each(|player| player.stream(world));
     }
 
-    /// The entries that count towards the scenario's fullest bucket.
+    /// The number of report entries that count toward the scenario's fullest bucket.
     fn counted(&self, world: &World) -> usize {
         let own: BTreeSet<DeviceId> =
             self.terminals.clone().map(|terminal| world.fleet.device(terminal)).collect();
@@ -151,7 +151,7 @@ impl Script for BelowThresholds {
         self.0.iter().any(|probe| !probe.is_at_threshold) && world.second < DEADLINE
     }
 
-    /// A scenario with a lower threshold may flag them.
+    /// These subjects may be flagged by a scenario with a lower threshold.
     fn suspects(&self, world: &World) -> Vec<FlagSubject> {
         self.0.iter().flat_map(|probe| probe.subjects(world)).collect()
     }

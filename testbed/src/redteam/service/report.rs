@@ -17,7 +17,7 @@ pub struct ServiceReport {
     pub virtual_seconds: u32,
     pub attacks: Vec<AttackOutcome>,
     pub legitimate: Vec<TrafficOutcome>,
-    /// Stable flags on anything but an attacker.
+    /// Flags from stable (non-experimental) rules on anything other than an attacker.
     pub false_positives: Vec<String>,
     pub log: LogGrowth,
     pub failures: Vec<String>,
@@ -31,7 +31,7 @@ pub struct AttackOutcome {
     pub seconds_to_flag: Option<u32>,
     /// Whether the attacker kept trying without being served; none if it is not expected to be stopped.
     pub stopped: Option<bool>,
-    /// Until the attacker's last served request.
+    /// The time until the attacker's last served request.
     pub seconds_to_stop: Option<u32>,
     pub requests: u64,
     pub served: u64,
@@ -48,7 +48,7 @@ pub struct TrafficOutcome {
     pub players: usize,
     pub requests: u64,
     pub requests_lost: u64,
-    /// Stable flags on its devices and addresses.
+    /// Flags from stable (non-experimental) rules on the group's devices and addresses.
     pub flags: usize,
 }
 

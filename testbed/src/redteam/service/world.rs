@@ -65,11 +65,11 @@ impl Layout {
     }
 }
 
-/// A stable flag.
+/// A flag that is not from an experimental rule.
 #[derive(Clone)]
 pub(super) struct StableFlag {
     pub subject: FlagSubject,
-    /// The scenario, or the kind of flag if the protocol proved it.
+    /// The scenario that raised the flag, or the flag kind if a protocol check raised it.
     pub rule: String,
     pub second: u32,
 }

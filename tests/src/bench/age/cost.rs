@@ -11,7 +11,7 @@ pub struct Cost {
     pub seconds: f64,
     /// The peak of resident memory.
     pub memory_bytes: u64,
-    /// From files, also from those in the page cache.
+    /// Bytes read from files, including reads served by the page cache.
     pub read_bytes: u64,
 }
 

@@ -126,7 +126,7 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
 /// A log that ends about now.
 fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedCluster> {
     let AgePlan { devices, segment_bytes, .. } = plan;
-    // Import, activations and outages take time, too.
+    // Allow extra time for the import, activations and outages.
     let begin = seconds_of(plan, heartbeats) * 101 / 100 + u64::from(*devices) / 500 + 60;
     let flags = format!(
         "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --segment-bytes {segment_bytes} --begin {begin}s"
@@ -137,7 +137,7 @@ fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedClus
     GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + raft)
 }
 
-/// The time in which the fleet sends so many heartbeats.
+/// The time that the fleet takes to send this many heartbeats.
 fn seconds_of(plan: &AgePlan, heartbeats: u64) -> u64 {
     heartbeats * INTERVAL_SECONDS / u64::from(plan.devices)
 }
@@ -176,7 +176,7 @@ impl Jobs<'_> {
         Cost::of_command(&mut command)
     }
 
-    /// Work that is done once, and has no goal.
+    /// Runs one-time preparation work, which has no performance goal.
     fn prepare(&self, line: &str) {
         (self.say)(&format!("once, muster {line}: {}", in_words(&self.command(line))));
     }

@@ -6,7 +6,7 @@ use crate::bench::machine::Machine;
 use serde::Serialize;
 use std::fmt::Write as _;
 
-/// The most that a job may cost on the longest history, as a multiple of its cost on the shortest.
+/// The maximum cost of a job on the longest history, as a multiple of its cost on the shortest.
 const RATIO_MAX: f64 = 2.0;
 /// The maximum size of derived data, as a percentage of the longest log.
 const DERIVED_PERCENT_MAX: f64 = 3.0;

@@ -96,7 +96,7 @@ impl Issuer {
             license: licensee.license,
             plan: name,
             entitlements,
-            // Older than any authorizer's state, so that the state decides.
+            // Make the token older than any authorizer's state, so that the state takes precedence.
             issued_at: Timestamp::from_millis(now().as_millis() - DAY_MILLIS),
             expires: now().plus_millis(DAY_MILLIS),
             confirmation: self.thumbprint.clone(),

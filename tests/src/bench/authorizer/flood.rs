@@ -12,7 +12,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 
 const ZOMBIE_PER_SECOND: u32 = 200;
-/// Each sends one request a second.
+/// The number of legitimate players per zombie. Each player sends one request per second.
 const PLAYERS_PER_ZOMBIE: usize = ZOMBIE_PER_SECOND as usize / 10;
 const CONNECTIONS: usize = 64;
 
@@ -28,7 +28,7 @@ pub struct FloodFigures {
     pub zombies: usize,
     pub zombies_per_second: f64,
     pub zombie_statuses: BTreeMap<u16, usize>,
-    /// The most requests of one zombie that reached the service.
+    /// The highest number of requests from one zombie that reached the service.
     pub zombie_served_max: usize,
     /// The burst, plus the rate limit over the length of the flood.
     pub zombie_limit: f64,

@@ -55,10 +55,10 @@ pub struct AuthorizerPlan {
     /// How long each side of a round sends requests through nginx.
     pub round_for: Duration,
     pub revocations: usize,
-    /// Each comes with twenty legitimate players.
+    /// The number of flooding devices. Each is accompanied by twenty legitimate players.
     pub zombies: usize,
     pub flood_for: Duration,
-    /// Devices of the measurement of memory and restart.
+    /// The number of devices for the memory and restart measurement.
     pub large_fleet: u32,
 }
 
@@ -107,7 +107,7 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
     let issuer = Issuer::new(fetch_keys(&api, keyring.cluster).await?, keyring.license_key)?;
     let players = issuer.players(&licensees(&api).await?)?;
     ensure!(players.len() == terminals as usize, "only {} of {terminals} terminals may play", players.len());
-    // The flood does not use these.
+    // The revoked players are not used in the flood.
     let (others, revoked) = players.split_at(players.len() - plan.revocations);
 
     let authorizer = AuthorizerProcess::start(muster, &context, &dir.join("high-limit"), HIGH_LIMIT).await?;
@@ -119,7 +119,8 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
             throughput::measure(plan, program, dir, (authorizer.process()?, &nginx), &players).await?;
         proxy = Some(nginx);
     }
-    // After the requests, because the players keep their first access tokens, and an outdated one costs more to check.
+    // Measure sessions after the requests, because the players keep their first access tokens, and an outdated token
+    // costs more to check.
     say("sessions, and their signature arithmetic");
     let sessions = sessions::measure(plan, &authorizer, &issuer, &players).await?;
     say("revocations");

@@ -61,7 +61,7 @@ pub async fn measure(
     }
     for number in 0..plan.rounds {
         let run = async |site| one_run(site, &requests, Pace::For(plan.round_for)).await;
-        // They take turns at going first, so that a drift of the machine favors neither.
+        // Alternate which side goes first, so that a drift in the machine's speed favors neither.
         rounds.push(match number % 2 {
             0 => ThroughputRound { authorizer: run(authorizer).await?, always_200: run(always_200).await? },
             _ => ThroughputRound { always_200: run(always_200).await?, authorizer: run(authorizer).await? },

@@ -113,7 +113,7 @@ fn simulate(case: Case, costs: Costs) -> Simulated {
 
 /// The attempts that terminals have planned.
 struct Attempts {
-    /// Their numbers, by tick.
+    /// The numbers of the terminals that make an attempt in each tick.
     due: Vec<Vec<usize>>,
     spread: u32,
     servers: usize,
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     const COSTS: Costs = Costs { login_ms: 4.2, shed_ms: 0.2 };
-    /// Perfectly paced, they take 500 s.
+    /// With perfect pacing, these terminals take 500 s to log in.
     const MILLION: Case = Case {
         terminals: 1_000_000,
         servers: 8,

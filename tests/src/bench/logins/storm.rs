@@ -104,7 +104,7 @@ impl Region {
     async fn log_in(&self, terminal: &Terminal) -> Result<Connection> {
         let mut stream = TcpStream::connect(self.server).await?;
         stream.set_nodelay(true)?;
-        // The next run needs its port.
+        // Free the port on close, because the next run needs it.
         stream.set_zero_linger()?;
         let mut line = String::new();
         BufReader::new(&mut stream).read_line(&mut line).await?;

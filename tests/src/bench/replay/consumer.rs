@@ -27,10 +27,10 @@ const SUBJECT: &str = "history";
 const ANSWERS: &str = "history.answers";
 /// Messages per request. Two requests are open at any time.
 const BATCH: usize = 8192;
-/// The size of a device's id and of the fields of a row.
+/// The size of a device ID plus the fields of a heartbeat row.
 const MESSAGE_BYTES: usize = 36;
 
-/// The consumer's data of a device.
+/// The consumer's state for one device.
 #[derive(Default)]
 struct Device {
     sequence: u32,

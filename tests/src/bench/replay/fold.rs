@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::process::Command;
 use testbed::generated::GeneratedLog;
 
-/// The measurements of one projector.
+/// The measurements of one replay.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FoldFigures {
     pub heartbeats_per_second: f64,
@@ -16,7 +16,7 @@ pub struct FoldFigures {
     pub heartbeats_per_cpu_second: f64,
     /// Events before the first routine heartbeat: imports, activations and first messages.
     pub events_before: u64,
-    /// CPU time of that part.
+    /// The CPU time spent on those earlier events.
     pub seconds_before: f64,
     /// The growth of resident memory.
     pub memory_bytes_per_device: f64,

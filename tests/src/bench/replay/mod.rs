@@ -33,10 +33,10 @@ pub struct ReplayPlan {
     /// Numbers of devices, each with its own log.
     pub devices: Vec<u32>,
     pub heartbeats: u64,
-    /// Heartbeats of one entry.
+    /// Heartbeats per log entry.
     pub batch: u32,
     pub rounds: usize,
-    /// Heartbeats in the JetStream.
+    /// The number of heartbeats in the JetStream stream.
     pub messages: usize,
     pub smoke: bool,
 }

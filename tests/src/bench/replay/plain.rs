@@ -1,4 +1,4 @@
-//! Measures only reading the files, which is the upper limit.
+//! Measures reading the files without processing them, which is the upper bound for replay throughput.
 
 use anyhow::{Context as _, Result};
 use ops::spent::Spent;

@@ -26,12 +26,12 @@ pub struct ReplayReport {
 pub struct SizeFigures {
     pub devices: u32,
     pub made_in_seconds: f64,
-    /// Bytes a second.
+    /// Bytes per second.
     pub plain: Vec<f64>,
     pub reader: Vec<ReaderFigures>,
     pub one_core: Vec<FoldFigures>,
     pub all_cores: Vec<FoldFigures>,
-    /// Heartbeats a second.
+    /// Heartbeats per second.
     pub consumer: Option<f64>,
 }
 
@@ -46,7 +46,7 @@ impl SizeFigures {
         median(self.reader.iter().map(|figures| figures.bytes_per_heartbeat).collect())
     }
 
-    /// Heartbeats a second.
+    /// Heartbeats per second.
     fn plain(&self) -> f64 {
         median(self.plain.clone()) / self.bytes_per_heartbeat()
     }
@@ -71,7 +71,7 @@ impl SizeFigures {
         median(self.one_core.iter().map(|f| f.events_before as f64 / f.seconds_before).collect())
     }
 
-    /// Whether every projector of a log gave the same state.
+    /// Whether every replay of this log produced the same state.
     fn digests_agree(&self) -> bool {
         let mut folds = self.one_core.iter().chain(&self.all_cores).map(|figures| &figures.digest);
         let first = folds.next();
@@ -136,7 +136,7 @@ impl ReplayReport {
         self.machine.cores
     }
 
-    /// Whether every projector of each log gave the same state.
+    /// Whether all replays of each log produced the same state.
     #[must_use]
     pub fn is_consistent(&self) -> bool {
         self.sizes.iter().all(SizeFigures::digests_agree)

@@ -21,13 +21,13 @@ pub(crate) trait Desk {
     fn find(&mut self, words: &str) -> String;
     /// Types into the form with this button, and presses it.
     fn press(&mut self, button: &str, fields: &[(&str, &str)]) -> String;
-    /// The buttons of the next step that are in sight.
+    /// The visible buttons in the next-step panel.
     fn next_buttons(&mut self) -> Vec<String>;
     /// The value of a field in the form with this button.
     fn typed(&mut self, button: &str, field: &str) -> String;
     /// Follows the first link whose text contains these words.
     fn open(&mut self, link: &str) -> String;
-    /// The file behind such a link.
+    /// Downloads the file behind the first link whose text contains these words.
     fn download(&mut self, link: &str) -> String;
     /// Continues as the user with this name.
     fn log_in(&mut self, name: &str);
@@ -79,7 +79,7 @@ impl Calls {
         calls
     }
 
-    /// Eight calls, on the boxes from the third on.
+    /// Runs eight support calls, using the third and later terminals.
     pub(crate) async fn about_licenses_and_bans(&self, desk: &mut impl Desk) {
         self.it_does_not_work(desk).await;
         self.my_code_is_refused(desk).await;

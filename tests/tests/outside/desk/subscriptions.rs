@@ -37,7 +37,7 @@ struct Terminal {
 
 pub(crate) struct Subscriptions {
     calls: Calls,
-    /// Three with a license, and two that are switched on and ask for a code.
+    /// Three licensed terminals, and two that are switched on and ask for a code.
     terminals: Vec<Terminal>,
     _spares: Vec<RunningAgent>,
 }

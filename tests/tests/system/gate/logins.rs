@@ -119,7 +119,7 @@ async fn a_terminal_without_a_key_may_only_report_that_and_ask_for_updates() {
         let subject = format!("muster.v1.{REGION}.up.gate.{lot}.{kind}");
         let reply = format!("_INBOX_{lot}.test.{number}");
         terminal.client.publish_with_reply(subject, reply, "no request".into()).await.unwrap();
-        // A refusal is an answer: it reached a node.
+        // Even a refusal shows that the message reached a node.
         timeout(PATIENCE, answers.next()).await.expect(kind).unwrap();
     }
     let device = world.terminal(0).device;

@@ -44,7 +44,8 @@ async fn an_agent_keeps_the_spread_that_a_node_tells_it() {
             Command::new(&plan.binary).args(["--json", "--config"]).arg(home.config()).arg("status").output();
         serde_json::from_slice::<Value>(&status.unwrap().stdout).unwrap()["state"]["spread_millis"].clone()
     };
-    // One terminal, and 250 logins a second. The node counts it after its first heartbeat, and tells it at a boot.
+    // The spread is for one terminal at 250 logins per second. The node counts the terminal after its first heartbeat,
+    // and sends it the spread at a later boot.
     let give_up = Instant::now() + PATIENCE;
     while spread() != 4 {
         assert!(Instant::now() < give_up, "{}", spread());

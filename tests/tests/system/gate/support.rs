@@ -35,7 +35,7 @@ impl DerefMut for World {
     }
 }
 
-/// A connection, and what the server complains about on it.
+/// A connection, and the errors that the server reports on it.
 pub struct Connection {
     pub client: Client,
     pub said: mpsc::UnboundedReceiver<Event>,
@@ -68,7 +68,7 @@ impl World {
         self.stage.terminal(number).unwrap()
     }
 
-    /// Logs in as a terminal does. The node may have been asked before it listened: terminals ask again too.
+    /// Logs in as a terminal does. Like a terminal, it retries, because the node may not have been listening yet.
     pub async fn enter(&self, terminal: &Terminal) -> Connection {
         let Terminal { device, key } = terminal;
         self.enter_by(|| by_key(&device.to_string(), key)).await
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// One attempt.
+    /// Makes one login attempt.
     pub async fn knock(&self, options: ConnectOptions) -> Result<Connection, String> {
         let (say, said) = mpsc::unbounded_channel();
         let tell = move |event| {
@@ -108,7 +108,7 @@ pub fn by_auth(auth: impl Fn(&[u8]) -> Auth + Send + Sync + 'static) -> ConnectO
 }
 
 impl Connection {
-    /// Whether the server ended it at some time. The client may have connected again since.
+    /// Whether the server has ever closed this connection. The client may have reconnected since.
     pub async fn was_cut(&mut self) -> bool {
         self.client.flush().await.unwrap();
         std::iter::from_fn(|| self.said.try_recv().ok()).any(|event| matches!(event, Event::Disconnected))

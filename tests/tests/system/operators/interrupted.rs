@@ -7,11 +7,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use tokio::net::TcpListener;
 
-/// Runs a command against a node that never answers, and sends the signal once the command waits for it. Returns its words.
+/// Runs a command against a node that never responds, and sends the signal once the command is waiting for it. Returns
+/// the command's output.
 async fn interrupt(who: &Operator, arguments: &[&str], signal: Signal) -> String {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut context = Context::load(Some(Path::new(&who.context))).unwrap();
-    // Each takes some seconds, so that the signal comes in time on a busy machine.
+    // Each URL takes a few seconds to time out, so that the signal arrives in time even on a busy machine.
     context.apis = vec![format!("https://{}", silent.local_addr().unwrap()); 10];
     context.save(&who.dir.join("silent.json")).unwrap();
     let mut command = Command::new(tests::muster());

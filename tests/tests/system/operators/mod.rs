@@ -18,13 +18,13 @@ use tests::TemporaryStage;
 const PATIENCE: Duration = Duration::from_secs(90);
 const DAY_MILLIS: u64 = 86_400_000;
 const NODES: [u64; 3] = [1, 2, 3];
-/// Stands for the operators where links are named by their ends.
+/// The pseudo node ID of the operators, in the pairs of endpoints that identify links.
 const OPERATORS: u64 = 0;
 
 /// A cluster with licensed terminals, whose connections can be cut.
 struct CuttableCluster {
     staged: TemporaryStage,
-    /// By the node that calls, and the one that is called.
+    /// Keyed by the calling node and the called node.
     links: BTreeMap<(u64, u64), Link>,
 }
 
@@ -60,7 +60,7 @@ impl CuttableCluster {
         Operator { dir, context: file.display().to_string() }
     }
 
-    /// The node loses its peers, and operators still reach it.
+    /// Disconnects the node from its peers. Operators can still reach it.
     fn cut_off(&self, node: u64) {
         let of_node = |(from, to): &(u64, u64)| *from != OPERATORS && (*from == node || *to == node);
         self.links.iter().filter(|(ends, _)| of_node(ends)).for_each(|(_, link)| link.cut(true));

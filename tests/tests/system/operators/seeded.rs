@@ -1,8 +1,8 @@
 //! Operators change the same licenses, devices and rules while nodes are cut off and killed. Each change that was confirmed
 //! has its effect once, and any other at most once.
 //!
-//! The seed decides the commands and the faults, but not how they fall together in time. `MUSTER_OPERATORS_SEED` chooses
-//! another one, and `MUSTER_OPERATORS_SECONDS` a longer run.
+//! The seed determines the commands and the faults, but not their timing. `MUSTER_OPERATORS_SEED` selects another seed,
+//! and `MUSTER_OPERATORS_SECONDS` a longer run.
 
 use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text};
 use serde_json::Value;
@@ -31,7 +31,7 @@ enum ChangeKind {
         license: String,
         days: u64,
     },
-    /// Of a license: a suspension, or its end.
+    /// Suspends or resumes a license.
     Switch,
     Order,
     ScenarioAdded,
@@ -72,7 +72,7 @@ async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_k
     eprintln!("seed {seed}: {confirmed} of {} changes were confirmed; {}", changes.len(), faults.join(", "));
     assert!(confirmed >= OPERATORS_AT_WORK, "{changes:?}");
 
-    // Requests that are still under way end with their nodes, so that the state stays as it is read.
+    // Kill the nodes to end any requests in flight, so that the state does not change while it is read.
     NODES.into_iter().for_each(|node| office.staged.stage.cluster.kill(node).unwrap());
     office.heal().await;
     block_until("a last write", || auditor.run("operation trip-breaker --reason audit").code == 0);
@@ -81,7 +81,7 @@ async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_k
     check_rules(&auditor, &changes);
 }
 
-/// One fault, and its end. Most last longer than a command waits before it asks the next node.
+/// Injects one fault and then ends it. Most faults last longer than a command waits before it tries the next node.
 async fn fault(office: &mut CuttableCluster, chance: &mut Chance) -> String {
     tokio::time::sleep(Duration::from_millis(300 + chance.index(1_500) as u64)).await;
     let (any, takes_leader) = (NODES[chance.index(NODES.len())], chance.index(2) == 0);
@@ -152,7 +152,7 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
                 read.stdout
             );
         }
-        // The first one stays to the end, and must survive all that the others do.
+        // The first scenario is kept until the end, and must survive everything that the other operators do.
         let is_first = !changes.iter().any(|change: &Change| change.what == ChangeKind::ScenarioAdded);
         if done.is_some() && what == ChangeKind::ScenarioAdded && !is_first {
             own_scenario = Some(name.clone());

@@ -42,7 +42,7 @@ async fn people<const N: usize>(staged: &mut TemporaryStage, logins: [(&str, &st
     })
 }
 
-/// Answers the question that `page` asks.
+/// Submits the confirmation form on `page`.
 fn answer(browser: &Browser, path: &str, page: &str, typed: &str) -> String {
     let field = |name: &str| between(page, &format!("name=\"{name}\" value=\""), '"');
     browser.send(

@@ -43,13 +43,13 @@ struct Newcomer {
 }
 
 struct Drill {
-    // First, so that the new nodes stop before their folder is deleted.
+    // Declared first, so that the new nodes stop before their directory is deleted.
     shell: Shell,
     authorizer: AuthorizerProcess,
     cluster: Cluster,
     programs: Programs,
     chance: Chance,
-    /// The confirmed orders: their reasons and log indices.
+    /// The acknowledged operator commands, with their reasons and log indices.
     orders: Vec<(String, u64)>,
 }
 
@@ -170,11 +170,11 @@ impl Drill {
         confirmed
     }
 
-    /// Everything here is lost: all terminals get new sessions, and the newcomers are activated.
+    /// Makes changes that the disaster will lose: all terminals get new sessions, and the new terminals are activated.
     async fn go_on(&mut self, newcomers: &mut [Newcomer]) -> Vec<testbed::fleet::Acknowledgement> {
         let stage = &mut self.cluster.staged.stage;
         let heartbeats = stage.crowd.stop().await.unwrap();
-        // With blank flash, each re-keys.
+        // With blank flash, each terminal re-keys.
         stage.crowd = SimulatedFleet::start(FleetPlan {
             nats_url: stage.nats.url(),
             login: Login::Source(&stage.users[sources::FLEET], sources::FLEET_TOKEN),

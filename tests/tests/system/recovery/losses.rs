@@ -68,7 +68,7 @@ async fn an_archive_that_is_not_mounted_is_not_written_and_fails_the_backup() {
 async fn a_flipped_bit_is_repaired_in_all_backups_and_root_leaves_no_files_of_its_own() {
     let staged = tests::staged_on(1, &tests::programs(), 3).await;
     let mut cluster = Cluster { staged, ordered: Vec::new() };
-    // A start ends the first segment.
+    // Restarting the node closes its first segment.
     cluster.staged.stage.cluster.stop(1).await.unwrap();
     cluster.staged.stage.cluster.launch().await.unwrap();
     let is_root = std::os::unix::fs::chown(cluster.data(1), Some(65_534), Some(65_534)).is_ok();

@@ -32,7 +32,7 @@ enum Step {
 struct Life {
     cluster: Cluster,
     programs: Programs,
-    /// When the backups began that fit the present members, and how many orders there were.
+    /// When the backups for the current members were started, and how many operator commands there were by then.
     backup: Option<(Instant, usize)>,
     rolled_back: Option<Range<Instant>>,
 }
@@ -107,7 +107,7 @@ impl Life {
         }
     }
 
-    /// All disks are lost, and the archive of node 2. The backups are of three moments.
+    /// Restores after the loss of all disks and of node 2's archive. The backups are from three different times.
     async fn restore(&mut self) {
         if self.backup.is_none() {
             self.back_up();
@@ -159,7 +159,8 @@ impl Life {
         self.backup = None;
     }
 
-    /// Every node's files replay to the same state with all that was acknowledged, and the cluster proves all of it.
+    /// Checks that every node's files replay to the same state, which contains everything that was acknowledged, and
+    /// that the cluster can prove all of it.
     async fn check(mut self) {
         if !self.archive(1).join(FIRST_SEGMENT).exists() {
             std::fs::rename(self.cold_segment(), self.archive(1).join(FIRST_SEGMENT)).unwrap();

@@ -35,7 +35,7 @@ fn lines_of<T: DeserializeOwned>(file: PathBuf) -> Vec<T> {
     text_of(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Fails with all differences to a release, but for those that its `changed.txt` names.
+/// Fails with a list of all differences from a release, except those that its `changed.txt` lists.
 #[track_caller]
 fn assert_kept(release: &std::path::Path, mut differences: Vec<String>) {
     let changed = std::fs::read_to_string(release.join("changed.txt")).unwrap_or_default();

@@ -7,7 +7,7 @@ use serde::Deserialize;
 #[derive(Deserialize)]
 struct ReleasedCommand {
     command: Vec<String>,
-    /// Those that must be given.
+    /// The number of required operands.
     operands: usize,
     flags: Vec<ReleasedFlag>,
 }
@@ -49,7 +49,7 @@ fn differences(released: &ReleasedCommand, programs: &[Command]) -> Vec<String> 
         if was.env.as_ref().is_some_and(|env| flag.get_env() != Some(env.as_ref())) {
             found.push(format!("{} no longer reads its variable", was.flag));
         }
-        // A flag without a list of values takes any.
+        // A flag without a list of possible values accepts any value.
         let values = flag.get_possible_values();
         let is_gone =
             |value: &&String| !values.is_empty() && !values.iter().any(|is| is.matches(value, false));

@@ -1,4 +1,5 @@
-//! A client that was generated from a released OpenAPI document can send what it sent, and read all that it gets.
+//! Tests that a client generated from a released OpenAPI document can still send the same requests and parse all
+//! responses.
 
 use super::{assert_kept, releases_with, text_of};
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ fn only_in(one: &Value, other: &Value) -> Vec<String> {
     names.filter(|name| !others.iter().any(|(other, _)| other == name)).collect()
 }
 
-/// Compares two schemas. Those that they refer to are compared on their own.
+/// Compares two schemas. Referenced schemas are compared separately.
 fn schema_differences(at: &str, was: &Value, is: &Value, way: Direction) -> Vec<String> {
     if was.is_null() || was == is {
         return Vec::new();

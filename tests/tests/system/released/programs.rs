@@ -19,7 +19,7 @@ use testbed::programs::Programs;
 use tests::TemporaryStage;
 use tests::wait::until;
 
-/// A member that missed a snapshot needs it, and what is a day old is removed.
+/// Settings under which a member that missed a snapshot must install it, and history is removed after one day.
 const SHORT_HISTORY: &str =
     "\n[raft]\nkeep_entries = 5\n\n[retention]\nage_days_max = 1\ncheck_seconds = 1\n";
 
@@ -35,7 +35,7 @@ fn has_newest_level(status: &Status) -> bool {
 /// Three nodes with terminals that send heartbeats all the time.
 pub(crate) struct Cluster {
     pub(crate) staged: TemporaryStage,
-    /// The reasons of the orders that were confirmed.
+    /// The reasons of the operator commands that were acknowledged.
     pub(crate) ordered: Vec<String>,
 }
 
@@ -58,7 +58,7 @@ impl Cluster {
         ran.stdout
     }
 
-    /// Waits until the statuses of the nodes that answer fit.
+    /// Waits until the statuses of the responding nodes satisfy `fit`.
     pub(crate) async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) {
         let deadline = Instant::now() + Duration::from_secs(90);
         loop {
@@ -78,7 +78,7 @@ impl Cluster {
         self.staged.stage.cluster.statuses().await.iter().map(|status| status.applied).max().unwrap()
     }
 
-    /// Terminals are answered, and the command lines of both versions write.
+    /// Checks that terminals get replies, and that the CLIs of both versions can write.
     pub(crate) async fn serves(&mut self) {
         let heard = || self.staged.stage.crowd.counters().heartbeats_acknowledged;
         let wanted = heard() + 20;
@@ -142,7 +142,8 @@ impl Cluster {
         }
     }
 
-    /// The nodes that run make snapshots, and purge all that they have now. They purge in the background, so they make several.
+    /// Makes the running nodes take snapshots and purge all their current entries. Purging runs in the background, so
+    /// this takes several snapshots.
     pub(crate) async fn purge(&mut self) {
         for _ in 0..3 {
             let now = self.applied().await + 10;
@@ -157,9 +158,9 @@ impl Cluster {
         }
     }
 
-    /// Has the released node remove its archived segments: their lines in the manifest are made two days older.
+    /// Makes the released node remove its archived segments, by backdating their lines in the manifest by two days.
     pub(crate) async fn remove_old_segments(&mut self, node: NodeId, released: &Programs) {
-        // A start begins a segment, whose header says which earlier ones raft no longer needs.
+        // A restart begins a new segment, whose header records which earlier segments Raft no longer needs.
         self.restart_as(node, released).await;
         let manifest = self.data(node).with_file_name(ARCHIVE).join(format!("node-{node}/manifest.jsonl"));
         until("an archived segment", || manifest.metadata().ok().filter(|file| file.len() > 0)).await;
@@ -191,7 +192,7 @@ impl Cluster {
         has_newest_level(statuses.iter().find(|status| status.node == node).expect("the node answers"))
     }
 
-    /// Both versions read the same from the log of a mixed cluster.
+    /// Checks that both versions read the same data from the log of a mixed-version cluster.
     async fn judge_alike(&self, node: NodeId, released: &Programs) {
         let (data, until) = (self.data(node), self.applied().await - 10);
         let archive = data.with_file_name(ARCHIVE).join(format!("node-{node}"));
@@ -291,7 +292,7 @@ async fn a_member_that_was_away_catches_up_by_the_snapshot_of_a_leader_of_the_ot
     cluster.ends_whole().await;
 }
 
-/// Commands for people, whose output the recorded session does not read, and writes that a command computes from a read.
+/// Commands with human-readable output, which the recorded session does not check, and read-modify-write commands.
 const COMMANDS: &str = "cluster status; member list; lot list; device list; device show DEVICE; device explain DEVICE --whole; \
     find DEVICE; flag list --all; flag report; case list --all; operation list; policy list; scenario list; source bans; \
     update status; code issue --count 2 --plan basic --out more.csv; code show; license list; \
@@ -302,8 +303,8 @@ const COMMANDS: &str = "cluster status; member list; lot list; device list; devi
     scenario remove replay --yes --reason unwanted; operation trip-breaker --reason doubts; \
     operation reset-breaker --reason looked; log checkpoint";
 
-/// The command line and the agents of `clients` work with a cluster of `nodes`. Then the agents are replaced by the other
-/// version, which goes on with their state.
+/// Checks that the CLI and agents of `clients` work with a cluster of `nodes`. Then replaces the agents with the other
+/// version, which continues from their state.
 async fn clients_are_served(nodes: &Programs, clients: &Programs) {
     let mut cluster = Cluster::start(&Programs { agent: clients.agent.clone(), ..nodes.clone() }).await;
     let device = cluster.staged.stage.agents[0].0.device.to_string();

@@ -30,7 +30,7 @@ struct RecordedRequest {
     answer: Value,
 }
 
-/// One JSON document, or a list of those on the lines; any other text stays one.
+/// Parses one JSON document, or JSON Lines as a list. Any other text becomes a string.
 fn parsed(text: &str) -> Value {
     let lines = || text.lines().map(serde_json::from_str::<Value>).collect();
     serde_json::from_str(text).or_else(|_| lines()).unwrap_or_else(|_| text.into())
@@ -63,7 +63,7 @@ fn differences(at: &str, was: &Value, is: &Value) -> Vec<String> {
     }
 }
 
-/// Runs the recorded commands with the programs in this folder, against today's node.
+/// Runs the recorded commands with the programs in this directory, against the current version's node.
 pub(super) async fn play_session(release: &Path, programs: &Path) {
     let (stored, mut found) = (RestartedNode::start(release).await, Vec::new());
     for was in lines_of::<RecordedCommand>(release.join("session.jsonl")) {

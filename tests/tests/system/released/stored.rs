@@ -1,4 +1,4 @@
-//! Today's node on the files that a release stored, at the time when they were recorded.
+//! Runs the current version's node on the files that a release stored, with the clock set to the time of the recording.
 
 use super::text_of;
 use crate::support::CommandOutput;
@@ -37,7 +37,7 @@ impl Clock for StoppedClock {
 pub(super) struct RestartedNode {
     pub(super) dir: TempDir,
     pub(super) api: SocketAddr,
-    /// Its address for peers. The log has another, as that of a member that moved.
+    /// The node's peer address. It differs from the one in the log, as for a member that has moved.
     peers: SocketAddr,
     /// Where the node sends its webhooks.
     pub(super) receiver: SocketAddr,
@@ -46,7 +46,7 @@ pub(super) struct RestartedNode {
     node: Node,
 }
 
-/// Git keeps no modes, and secrets that others can read are refused.
+/// Git does not store these file modes, and the node rejects secrets that other users can read.
 fn close(path: &Path) {
     fs::set_permissions(path, Permissions::from_mode(if path.is_dir() { 0o700 } else { 0o600 })).unwrap();
     path.read_dir().into_iter().flatten().for_each(|entry| close(&entry.unwrap().path()));
@@ -82,7 +82,7 @@ impl RestartedNode {
         let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
         let config = NodeConfig::load(&file(CONFIG)).unwrap();
         let time = Timestamp::from_millis(text_of(release.join("time.txt")).trim().parse().unwrap());
-        // The log's time would go on if it were ahead of the clock.
+        // Do not set the clock behind the log time, because log time would then keep advancing.
         let mut fold = Fold::new(open_logs(std::slice::from_ref(&config.data_directory), &keyring).unwrap());
         while fold.next_up_to(Moment::Index(u64::MAX)).unwrap().is_some() {}
         let clock = Arc::new(StoppedClock(time.max(fold.stamp()), SystemClock::new()));

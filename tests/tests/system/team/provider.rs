@@ -187,7 +187,7 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
         assert!(answer.text.contains(why) && !browser.is_logged_in().await.unwrap(), "{changes}: {answer:?}");
     }
 
-    // Somebody who read the address with the code, and has begun a login too.
+    // An attacker who has read the URL with the code, and has also started a login.
     let mut thief = console.visitor().unwrap();
     let with_own_state = provider.begin(&mut thief, json!({}), own()).await;
     let back = provider.begin(&mut browser, json!({}), own()).await;
@@ -286,7 +286,7 @@ async fn the_ways_of_common_providers_are_understood() {
         assert!(answer.text.contains(refusal) && is_logged_in == refusal.is_empty(), "{case}: {answer:?}");
     }
 
-    // Dex signs with a new key at once.
+    // Dex starts signing with a new key immediately.
     let (new_key, mut browser) = (KeyPair::generate_for(&PKCS_ED25519).unwrap(), console.visitor().unwrap());
     provider.prepared.lock().keys = jwks(&new_key);
     provider.log_in(&mut browser, json!({}), Signer::Key(&new_key)).await;

@@ -29,7 +29,7 @@ struct Site {
     cluster: DevCluster,
     server: Option<Child>,
     fleet: Option<JoinHandle<()>>,
-    /// The server's right one.
+    /// The server's correct configuration.
     config: String,
     url: String,
     authority: Authority,
@@ -164,7 +164,7 @@ async fn a_server_that_is_gone_expired_or_foreign_is_named_everywhere() {
     let mut site = Site::start().await;
     let mut observer = Observer::of(&site.cluster).await;
 
-    // The connections of the nodes stay, as they do when a certificate ends.
+    // The nodes' connections stay open, as they do when a certificate expires.
     let own = site.authority.own();
     let own = CertificateWithKey { certificate: own.certificate.clone(), key: own.key.clone() };
     site.certify(&Authority::load_for_nats(site.public.cluster, own, 2010).unwrap());
@@ -210,7 +210,7 @@ async fn wrong_settings_of_terminals_and_of_the_server_are_named_everywhere() {
     site.mend_server();
     observer.sees_all_clear().await;
 
-    // The nodes may answer the server, and no terminal.
+    // Allow the nodes to reply to the server, but not to terminals.
     site.restart_server(&[(
         r#""*.*", "*.*.*", "*.*.*.*""#,
         r#""$SYS._INBOX.>", "_INBOX_gate.>", "muster.v1.networks""#,

@@ -14,10 +14,10 @@ use testbed::children::{Child, spawn_with_output};
 use testbed::cluster::members::DevCluster;
 
 const PATIENCE: Duration = Duration::from_secs(90);
-/// These depend on the machine that runs the test.
+/// Health issues that depend on the machine that runs the test.
 static OF_THE_MACHINE: &[&Trouble] = &[&DISK_LOW, &VERDICTS_SLOW, &TIMERS_DO_NOT_FIT];
 
-/// What is still missing.
+/// The result of a check. The error describes what is still missing.
 type Check = Result<(), String>;
 
 pub struct Observer {
@@ -28,7 +28,7 @@ pub struct Observer {
     console: String,
     cookie: String,
     _console: Child,
-    /// Since the last all-clear.
+    /// The health issues seen since the last all-clear.
     seen: Vec<&'static Trouble>,
 }
 
@@ -101,7 +101,7 @@ impl Observer {
         .await;
         until("top", async || names(trouble, &self.run(&["top", "--json"]).1)).await;
         until("the console", async || {
-            // It shows commands as code or as buttons, and begins a sentence with a capital.
+            // The console shows commands as code or as buttons, and capitalizes the first letter of a sentence.
             let screen = self.first_screen().await.to_lowercase();
             let mut parts = trouble.next_step.split('`').step_by(2).chain([trouble.code]);
             check(parts.all(|part| screen.contains(&part.to_lowercase())), &screen)
@@ -178,7 +178,7 @@ impl Observer {
         std::fs::read_to_string(self.dir.join(format!("node-{node}.log"))).unwrap()
     }
 
-    /// Of the node's present process.
+    /// The last log line about this health issue from the node's current process.
     fn last_line(&self, node: NodeId, trouble: &Trouble) -> String {
         let (log, field) = (self.log(node), format!("trouble=\"{}\"", trouble.code));
         let mut lines = log.lines().rev().take_while(|line| !line.contains("the node is running"));

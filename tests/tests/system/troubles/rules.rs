@@ -141,7 +141,7 @@ pub fn firing(series: &[(String, String)]) -> Option<Vec<(String, String)>> {
     let read = series.iter().filter(|(name, _)| rules.contains(name.split('{').next().unwrap()));
     let input: Vec<_> =
         read.map(|(name, value)| json!({"series": name, "values": format!("{value}+0x6")})).collect();
-    // It expects none, so promtool prints those that fire.
+    // The test file expects no alerts, so promtool prints those that fire.
     let none =
         json!({"expr": "count by (alertname, severity) (ALERTS{alertstate=\"firing\"})", "eval_time": "2h"});
     let said = run(vec![json!({"interval": "20m", "input_series": input, "promql_expr_test": [none]})])?;

@@ -1,4 +1,4 @@
-//! A disk that went back in time, and clocks that went ahead.
+//! Tests a disk that reverted to an earlier state, and clocks that jumped ahead.
 
 use super::observer::Observer;
 use events::ids::NodeId;
@@ -120,7 +120,7 @@ async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_named_everywh
     observer.sees_all_clear().await;
     assert!(stage.cluster.statuses().await.iter().all(|status| seconds_ahead(status) == 0));
 
-    // For nodes that start, it looks as if the cluster had been off: they go on in the present at once.
+    // To a starting node, the jump looks like cluster downtime, so it adopts the new time immediately.
     restart_all(&mut stage.cluster, &clocks, TWO_DAYS_SECONDS).await;
     status_until(&stage.cluster, "the new time", |status| seconds_ahead(status) > TWO_DAYS_SECONDS - 60)
         .await;

@@ -19,7 +19,7 @@ pub struct State {
     pub bearer: Option<String>,
     pub renew_in: u32,
     pub expires_in: u32,
-    /// The route and raw response of the next requests to that route.
+    /// Scripted responses: each has a route, and the raw response to the next request to that route.
     pub script: VecDeque<(&'static str, String)>,
     nonces_issued: u8,
     /// The session of each unused nonce.

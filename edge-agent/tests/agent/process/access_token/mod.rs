@@ -126,7 +126,7 @@ fn https_server(not_before: SystemTime) -> (Authorizer, String) {
     let (authority, key) = (crate::https::authority(), KeyPair::generate().unwrap());
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.not_before = not_before.into();
-    // OpenSSL takes a certificate with its issuer's name for a self-signed one.
+    // OpenSSL treats a certificate that has the same name as its issuer as self-signed.
     params.distinguished_name.push(rcgen::DnType::CommonName, "site");
     let chain = vec![params.signed_by(&key, &authority).unwrap().der().clone()];
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))

@@ -27,7 +27,8 @@ fn uid() -> u32 {
     rustix::process::getuid().as_raw()
 }
 
-/// A terminal on which `player` may ask for the token of that app, and `screen` may activate.
+/// A terminal on which the user `player` may request the token of the app with that name, and the user `screen` may
+/// submit activation codes.
 fn terminal(bus: &Bus, seed: u64, player: u32, screen: u32) -> Terminal {
     let terminal = Terminal::new(bus, seed);
     terminal.configure(&format!(
