@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_context_is_a_wrong_file() {
+    fn an_invalid_context_file_is_reported_as_a_bad_input_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("context.json");
         std::fs::write(&path, "{\"cluster\":7}").unwrap();

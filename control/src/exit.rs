@@ -208,7 +208,7 @@ mod tests {
     use events::vocabulary::shared::ComponentKind;
 
     #[test]
-    fn what_the_factory_was_given_wrongly_ends_with_the_code_of_wrong_flags_and_files() {
+    fn invalid_factory_input_exits_with_the_usage_status() {
         for wrong in [
             anyhow::Error::new(LotError::NoQuota),
             anyhow::Error::new(PolicyError::NothingRequired),

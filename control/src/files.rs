@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn toml_that_was_pasted_from_a_page_is_read_and_a_mistake_is_left_as_it_is() {
+    fn toml_pasted_from_a_web_page_is_accepted_and_real_errors_are_left_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("settings.toml");
         for (saved, read) in [
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_an_editor_of_windows_saved_is_the_secret_alone() {
+    fn a_secret_saved_by_a_windows_editor_is_read_without_extra_bytes() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("password");
         write_secret(&path, "\u{feff}hunter two\r\n".as_bytes()).unwrap();

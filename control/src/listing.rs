@@ -151,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_one_array_for_programs() {
+    fn json_output_joins_pages_into_one_array() {
         assert_eq!(texts(Format::Json, &[&[1, 2], &[], &[3]]).concat() + "]", "[1,2,3]");
     }
 
     #[test]
-    fn pages_are_one_table_with_one_head_for_people() {
+    fn text_output_joins_pages_into_one_table_with_one_header() {
         let pages = texts(Format::Human, &[&[1], &[1_000_000_000]]);
         assert_eq!(pages[0], "number  twice\n1       2\n");
         assert_eq!(pages[1], "1000000000  2000000000\n");

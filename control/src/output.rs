@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_thing_is_named_as_one() {
+    fn a_count_of_one_uses_the_singular() {
         assert_eq!([1, 0, 1_200].map(|count| counted(count, "lot")), ["1 lot", "0 lots", "1,200 lots"]);
     }
 

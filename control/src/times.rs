@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_how_long_something_still_lasts() {
+    fn remaining_time_is_shown_in_readable_form() {
         let read = |seconds: u64| from_now(NOW.plus_millis(seconds * 1_000), NOW);
         let said = [90, 540, 86_399, 259_200].map(|seconds| read(seconds).unwrap());
         assert_eq!(said, ["90s", "9min", "23h 59m", "3 days"].map(|left| format!("{left} from now")));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_means_one_moment() {
+    fn every_time_format_parses_to_a_single_instant() {
         for (text, moment) in [
             ("now", "2026-11-22T19:03:23.042Z"),
             ("2026-11-22T14:34:00Z", "2026-11-22T14:34:00.000Z"),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_and_a_span_mean_what_they_are_said_for() {
+    fn days_and_durations_resolve_differently_as_since_until_and_end() {
         for (text, since, until, end) in [
             (
                 "2026-11-22",
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_be_read_in_two_ways_is_refused() {
+    fn ambiguous_times_are_refused() {
         for text in [
             "",
             "-",
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_with_the_year_last_is_refused_with_the_days_that_it_may_mean() {
+    fn a_date_with_the_year_last_is_refused_with_its_possible_readings() {
         for (text, days) in [
             ("11/12/2026", "write 2026-12-11 or 2026-11-12"),
             ("31.12.2027", "write 2027-12-31"),
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_in_the_future_and_before_the_year_10000() {
+    fn an_end_time_must_be_in_the_future_and_before_the_year_10000() {
         assert_eq!(end("2099-12-31", NOW, false).unwrap().to_string(), "2099-12-31T23:59:59.000Z");
         assert_eq!(end("9999-12-31", NOW, false).unwrap().to_string(), "9999-12-31T23:59:59.000Z");
         assert_eq!(end("9999999d", NOW, true), Err(TimeError::OutOfRange));
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_may_be_minutes_or_months_away_is_refused() {
+    fn a_duration_that_could_mean_minutes_or_months_is_refused() {
         assert_eq!(read_as(TimeRole::Since, "3m"), "2026-11-22T19:00:23.042Z");
         for (text, role) in [("3M", TimeRole::Since), ("3M ago", TimeRole::Until), ("12m", TimeRole::End)] {
             assert!(time(text, NOW, role).unwrap_err().to_string().contains("is ambiguous"), "{text}");

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn one_screen_says_whether_all_is_well_and_what_to_do_if_not() {
+    fn one_screen_shows_cluster_health_and_what_to_do_about_issues() {
         let found = drawn(&now(), 120, 30);
         let said =
             ["1 open flag  → muster flag list", "devices", "12", "restricted", "clone", "silent devices"];
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_terminal_is_no_panic() {
+    fn the_smallest_screen_size_does_not_panic() {
         for (width, height) in [(1, 1), (20, 5), (80, 12)] {
             let _ = drawn(&now(), width, height);
         }

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_of_an_unknown_kind_is_never_taken_for_an_empty_one() {
+    fn a_field_of_an_unknown_kind_is_never_treated_as_empty() {
         let read = read(&json!({ "reason": "look", "worst": "ghost" }));
         assert_eq!(read.known, None);
         let text = read.text(|_| unreachable!());
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_another_shape_stays_an_error() {
+    fn a_response_with_a_different_shape_is_still_an_error() {
         assert!(read_known::<Answer>(br#"{"kinds": ["ghost"], "reason": 7}"#).is_err());
         let error = read_known::<Answer>(br#"{"worst": "ghost"}"#).unwrap_err();
         assert!(error.to_string().contains("`ghost`"), "{error}");

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused_with_its_cause() {
+    fn unreadable_input_is_rejected_with_its_cause() {
         let without = |part: &str| TEXT.replace(part, "").into_bytes();
         for (file, cause) in [
             (Vec::new(), "empty"),

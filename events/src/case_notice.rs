@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_notice_survives_its_encoding_in_a_directives_fields() {
+    fn a_notice_round_trips_through_the_fields_of_a_directive() {
         for kind in FlagKind::ALL.iter().copied().map(Some).chain([None]) {
             let notice = CaseNotice { case: CaseNumber::of(7), kind, until: Timestamp::from_millis(9) };
             let (id, until) = notice.encode();

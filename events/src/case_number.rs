@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_six_digits_and_names_its_case() {
+    fn a_case_number_has_six_digits_and_identifies_its_case() {
         for at in [0, 1, 7, 89_999] {
             let number = CaseNumber::of(at);
             assert_eq!((number.at(), number.to_string().len()), (at, 7), "{number}");
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_number_names_no_case() {
+    fn a_mistyped_number_matches_no_case() {
         for at in (0..3000).chain([89_999, 90_000, 4_711_000]) {
             let right = CaseNumber::of(at).number().to_string();
             for place in 0..right.len() {

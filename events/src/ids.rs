@@ -356,7 +356,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_device_id_survives_its_text(bytes: [u8; 16]) {
+        fn every_device_id_round_trips(bytes: [u8; 16]) {
             let id = DeviceId::from_bytes(bytes);
             prop_assert_eq!(id.to_string().parse::<DeviceId>(), Ok(id));
             prop_assert_eq!(id.to_string().to_uppercase().replace("DEV_", "dev_").parse::<DeviceId>(), Ok(id));
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_id_reads_like_the_documentation_says() {
+    fn the_device_id_format_matches_the_documentation() {
         let id = DeviceId::from_bytes([0xff; 16]);
         assert_eq!(id.to_string(), "dev_zzzzzzzzzzzzzzzzzzzzzzzzzw");
     }
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_is_known_by_its_region_and_its_name() {
+    fn a_source_is_identified_by_its_region_and_name() {
         let (region, name) = ("eu-west".parse().unwrap(), "shop-7".parse().unwrap());
         let source = SourceId::new(&region, &name);
         assert_eq!(source.to_string().parse::<SourceId>(), Ok(source.clone()));
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_at_the_gate_is_a_source_of_its_own() {
+    fn a_terminal_that_logs_in_by_auth_callout_is_its_own_source() {
         let device = DeviceId::from_bytes([7; 16]);
         let source: SourceId = format!("eu-west.gate.{device}").parse().unwrap();
         assert_eq!(source.at_gate(), Some(&*device.to_string()));

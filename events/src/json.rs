@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_text_and_one_that_was_cut_off_are_called_so() {
+    fn empty_and_truncated_input_are_reported_as_such() {
         assert_eq!(read("{\"id\": 7}\n"), Ok(Key { id: 7 }));
         assert_eq!(read::<Key>(" \n"), Err(JsonError::Empty));
         assert_eq!(read::<Key>("<html>404</html>"), Err(JsonError::NoJson));

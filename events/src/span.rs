@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_span_is_a_number_of_the_usual_unit_or_has_its_own() {
+    fn a_duration_is_a_number_in_the_default_unit_or_has_an_explicit_unit() {
         for (text, seconds) in [
             ("90", 90 * DAY),
             (" 8H\r", 8 * 3_600),
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_span_that_may_be_minutes_or_months_is_refused_with_both() {
+    fn a_duration_that_may_be_minutes_or_months_is_rejected_with_both_spellings() {
         let refused = read("30M").unwrap_err().to_string();
         assert_eq!(refused, "`30M` is ambiguous; write 30min for minutes, or 30months");
         for text in ["30 M", "1H30M", "1M 2d", "1y6m", "6m15d", "1 30m"] {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_second_does_not_become_zero_which_means_no_end() {
+    fn a_subsecond_duration_is_rejected_instead_of_becoming_zero() {
         assert_eq!(
             seconds_of("500ms", Unit::Days),
             Err("`500ms` is not a whole number of seconds".to_owned())
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_takes_a_number_or_a_span_and_is_stored_as_before() {
+    fn a_field_takes_a_number_or_a_duration_and_is_stored_as_before() {
         let plan = |term: &str| {
             let text =
                 format!(r#"{{"name":"tv","entitlements":[],"term_seconds":{term},"lease_seconds":"30m"}}"#);
@@ -265,7 +265,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_printed_is_read_back(seconds in prop_oneof![0..200_000_u64, 0..1_u64 << 40]) {
+        fn a_printed_duration_parses_back(seconds in prop_oneof![0..200_000_u64, 0..1_u64 << 40]) {
             prop_assert_eq!(seconds_of(&in_words(seconds), Unit::Days), Ok(seconds));
             // The same number as milliseconds.
             prop_assert_eq!(read(&millis_in_words(seconds)), Ok(Duration::from_millis(seconds)));

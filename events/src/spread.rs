@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_fleet_is_back_at_once_and_no_fleet_waits_longer_than_the_limit() {
+    fn a_small_fleet_reconnects_at_once_and_no_fleet_waits_longer_than_the_limit() {
         assert_eq!(spread_millis(100, LOGINS_PER_SECOND), 470);
         assert_eq!(spread_millis(1_000_000, 8 * LOGINS_PER_SECOND), 588_235);
         assert_eq!(spread_millis(u64::MAX, 0), SPREAD_MILLIS_MAX);

@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_copied_with_its_markdown_fence_is_read_without_it() {
+    fn a_markdown_fence_around_pasted_text_is_stripped() {
         let read = |text: &str| decode(text.as_bytes()).unwrap().to_string();
         assert_eq!(read("```toml\na = 1\r\n```\n"), "       \na = 1\n   \n");
         assert_eq!(read("\n``` \na"), "\n    \na");
@@ -330,12 +330,12 @@ mod tests {
     }
 
     #[test]
-    fn what_fills_a_partition_after_a_text_is_no_part_of_it() {
+    fn partition_padding_after_the_text_is_ignored() {
         assert_eq!(decode(b"{\"a\":1}\n\x1a\0\0\0").unwrap().as_str(), "{\"a\":1}\n");
     }
 
     #[test]
-    fn utf16_without_a_mark_is_known_by_its_first_letter() {
+    fn utf16_without_a_bom_is_detected_by_its_first_character() {
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
             assert_eq!(decode(&utf16_of("code,reason\r\nä", bytes)).unwrap().as_str(), "code,reason\nä");
         }
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_of_an_old_editor_is_read_if_it_is_verified_afterwards() {
+    fn a_document_in_a_legacy_encoding_is_read_if_it_is_verified_afterwards() {
         let read = |bytes: &[u8]| decode_guessing(bytes).unwrap().to_string();
         assert_eq!(read(b"\x97 M\xfcnchen \x80\r\n"), "— München €\n");
         assert_eq!(read("— München €\r\n".as_bytes()), "— München €\n");
@@ -362,14 +362,14 @@ mod tests {
     }
 
     #[test]
-    fn a_document_keeps_its_lines_and_loses_what_copying_added() {
+    fn a_document_keeps_its_lines_and_copy_and_paste_artifacts_are_removed() {
         assert_eq!(tidy("\n \none \n\n  two\n\n\u{a0}\n"), "one\n\n  two\n");
         assert_eq!(tidy("one"), "one\n");
         assert_eq!(tidy(" \n"), "");
     }
 
     #[test]
-    fn typographic_signs_are_replaced_by_plain_ones() {
+    fn typographic_characters_are_replaced_by_plain_ones() {
         let pasted = "name\u{a0}= \u{201c}a b\u{201d}\u{200b}\n\tkey = \u{2018}c\u{2019}";
         assert_eq!(with_plain_signs(pasted).as_str(), "name = \"a b\" \n\tkey = 'c'");
         let pasted =
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pem_text_that_a_word_processor_changed_is_one_again() {
+    fn pem_text_changed_by_a_word_processor_is_normalized() {
         let saved = "A key \u{2013} public\n \u{2014}\u{2013}\u{2014} BEGIN PUBLIC KEY \u{2014}-\u{a0}\n MH\u{a0}Yw\u{200b}EA \n\n-----END PUBLIC KEY-----";
         let read = "A key \u{2013} public\n-----BEGIN PUBLIC KEY-----\nMHYwEA\n\n-----END PUBLIC KEY-----\n";
         assert_eq!(pem(saved).as_str(), read);
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_and_invisible_marks_are_cut_at_the_ends_only() {
+    fn whitespace_and_invisible_characters_are_trimmed_only_at_the_ends() {
         assert_eq!(trim("\u{feff} \u{a0}dev_1\u{200b}\r\n"), "dev_1");
         assert_eq!(trim(" a b "), "a b");
         assert!("‐‑‒–—―−-".chars().all(is_dash) && !is_dash('_'));

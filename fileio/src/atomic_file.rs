@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_closed_to_others_whatever_an_older_file_and_a_power_cut_left() {
+    fn a_secret_file_is_private_regardless_of_leftovers_from_an_older_file_or_a_power_cut() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("keyring.json");
         replace(&path, b"old", 0o644).unwrap();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_public_file_can_be_read_whatever_the_umask_takes_away() {
+    fn a_public_file_is_readable_regardless_of_the_umask() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("standing.json");
         let before = umask(Mode::from_raw_mode(0o077));

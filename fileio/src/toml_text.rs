@@ -122,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_was_pasted_from_a_page_is_read() {
+    fn text_pasted_from_a_web_page_is_parsed() {
         let config: Config = parse(&TEXT.replace(' ', "\u{a0}")).unwrap();
         assert_eq!((config.node, config.raft["heartbeat_ms"], config.members[0]["id"]), (1, 5, 1));
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_place_and_without_its_line() {
+    fn an_error_gives_the_position_without_quoting_the_line() {
         for (right, wrong, place, why) in [
             ("= 5", "= \"5\"", "line 5, column 16: field `raft.heartbeat_ms`: ", "whole number such as 12"),
             ("= 5", "= -5", "line 5, column 16: field `raft.heartbeat_ms`: ", "not negative"),

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_that_misses_an_entry_is_unknown_and_neither_signs_nor_judges() {
+    fn a_tree_with_a_missing_entry_is_unknown_and_neither_signs_nor_verifies() {
         let own = tree(9);
         let head = own.head().unwrap();
         own.push(1, 10, &EntryBody::<Vec<u8>>::Blank).unwrap();

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_read_in_both_forms_and_from_nothing_that_is_cut_off() {
+    fn expiry_parses_in_both_time_formats_and_never_from_truncated_input() {
         assert_eq!(read("a", 2027).end.as_millis(), NEW_YEAR);
         assert!(read("a", 2050).end.to_string().starts_with("2050-01-01T00:00:00"));
         let whole = certificate("a", 2027);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_near_from_thirty_days_before_and_very_near_from_seven() {
+    fn expiry_is_near_at_thirty_days_and_very_near_at_seven() {
         let (it, before) = (read("a", 2027), |millis| Timestamp::from_millis(NEW_YEAR - millis));
         assert_eq!(it.nearness(before(30 * DAY_MILLIS)), Nearness::Far);
         assert_eq!(it.nearness(before(30 * DAY_MILLIS - 1)), Nearness::WithinMonth);
@@ -157,14 +157,14 @@ mod tests {
     }
 
     #[test]
-    fn of_a_bundle_of_authorities_only_the_latest_that_signed_counts() {
+    fn in_a_ca_bundle_only_the_latest_signing_ca_counts() {
         let bundle = [read("other", 2020), read("ours", 2040), read("ours", 2027), read("another", 2045)];
         assert_eq!(read("ours", 2030).authority_among(&bundle), Some(&bundle[1]));
         assert_eq!(read("unknown", 2030).authority_among(&bundle), None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_operators_certificate_is_forgotten_when_it_is_renewed_has_ended_or_is_not_used() {
+    async fn an_operator_certificate_is_forgotten_when_renewed_expired_or_unused() {
         let seen = SeenCertificates::default();
         for (name, year) in [("kim", 2027), ("kim", 2028), ("kim", 2027), ("ada", 2027)] {
             seen.note_operator(name, &certificate(name, year));

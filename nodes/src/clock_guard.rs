@@ -277,13 +277,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_trusts_its_own_clock() {
+    fn a_single_node_trusts_its_own_clock() {
         let (_, guard) = guard(1);
         assert_eq!(guard.stamp(Timestamp::ZERO), Ok(Timestamp::from_millis(1_000_000)));
     }
 
     #[test]
-    fn rule_10_a_node_stamps_only_once_a_majority_agrees() {
+    fn rule_10_a_node_timestamps_entries_only_once_a_majority_agrees() {
         let (_, guard) = guard(3);
         assert_eq!(guard.stamp(Timestamp::ZERO), Err(NoStamp::Unjudged));
         assert_eq!(guard.judge(&[-40]), ClockVerdict::Agrees);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_10_a_node_off_its_peers_median_does_not_stamp_until_it_is_set_right() {
+    fn rule_10_a_node_off_the_peer_median_does_not_timestamp_until_its_clock_is_corrected() {
         let (_, guard) = guard(3);
         guard.judge(&[0, 0]);
         assert_eq!(guard.judge(&[9_000, 7_000]), ClockVerdict::Off { by_millis: 9_000 });
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn one_disagreeing_peer_proves_nothing_while_the_third_node_is_away() {
+    fn one_disagreeing_peer_proves_nothing_while_the_third_node_is_down() {
         let (_, guard) = guard(3);
         guard.judge(&[0, 0]);
         assert_eq!(guard.judge(&[60_000]), ClockVerdict::Agrees);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_10_a_jump_of_all_clocks_that_is_taken_back_never_reaches_the_log() {
+    fn rule_10_a_reverted_jump_of_all_clocks_never_reaches_the_log() {
         for (members, peers) in [(1, &[][..]), (3, &[0, 0])] {
             let (clock, guard) = guard(members);
             guard.judge(peers);
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_10_a_jump_that_stays_is_believed_after_its_own_length_and_at_most_15_minutes() {
+    fn rule_10_a_lasting_clock_jump_is_accepted_after_its_own_length_and_at_most_15_minutes() {
         for (jump, doubted) in [(8_000, 8_000), (2 * DAY, DOUBT_MILLIS_MAX)] {
             let (clock, guard) = guard(3);
             guard.judge(&[0, 0]);
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_jump_is_doubted_from_its_own_beginning() {
+    fn a_second_clock_jump_starts_its_own_waiting_period() {
         let (clock, guard) = guard(1);
         clock.jump_to(1_000_000 + DAY);
         guard.judge(&[]);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_that_the_log_has_made_is_believed_at_once() {
+    fn a_clock_jump_already_in_the_log_is_accepted_immediately() {
         let (clock, guard) = guard(1);
         clock.jump_to(2 * DAY);
         guard.judge(&[]);
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_10_a_cluster_that_was_off_for_two_days_stamps_the_present_at_once() {
+    fn rule_10_a_cluster_that_was_off_for_two_days_uses_the_current_time_immediately() {
         let (clock, _) = guard(3);
         clock.jump_to(1_000_000 + 2 * DAY);
         let started = ClockGuard::new(clock, 3);
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_10_log_time_that_is_ahead_goes_on_slower_until_the_clocks_have_caught_up() {
+    fn rule_10_log_time_that_is_ahead_slows_until_the_clocks_catch_up() {
         let (clock, guard) = guard(1);
         let mut log_time = stamp(&guard, 1_060_000);
         assert_eq!(guard.log_ahead_millis(Timestamp::from_millis(log_time)), 60_000);

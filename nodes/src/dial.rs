@@ -55,7 +55,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn dead_addresses_of_a_name_do_not_hide_the_one_that_answers() {
+    async fn dead_addresses_of_a_hostname_do_not_hide_the_live_one() {
         let (dead, _held) = dead().await;
         let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let addresses = [dead, dead, server.local_addr().unwrap()];

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_from_a_snapshot_keeps_the_changes_from_before() {
+    fn a_start_from_a_snapshot_keeps_earlier_changes() {
         let before = ChangeFeed::default();
         told(&before, 1..=7);
         let feed = started_anew(&before, 5);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_stored_before_a_gap_are_not_taken_for_complete() {
+    fn changes_stored_before_a_gap_are_not_treated_as_complete() {
         let before = ChangeFeed::default();
         told(&before, 1..=3);
         let feed = started_anew(&before, 5);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_recalled_than_is_kept() {
+    fn restored_changes_are_bounded_by_the_retention_limit() {
         let before = ChangeFeed::default();
         told(&before, 1..=RECENT_KEPT as u64 + 100);
         let feed = started_anew(&before, 5);

@@ -333,7 +333,7 @@ mod tests {
     const MEMBERSHIP: &str = "02 0101 020102 02 010161016e0172 020161016e0172";
 
     #[test]
-    fn stored_metadata_has_the_released_bytes() {
+    fn stored_metadata_matches_the_released_encoding() {
         assert_format(&membership(), MEMBERSHIP);
         assert_format(&SnapshotMeta::default(), "00 00 0000 00");
         let last_membership = StoredMembership::new(Some(log_id(2, 4)), membership());
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_have_the_released_bytes() {
+    fn appends_match_the_released_encoding() {
         let payloads = [
             EntryPayload::Blank,
             EntryPayload::Normal(Payload("xy".into())),
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn elections_and_transfers_have_the_released_bytes() {
+    fn elections_and_transfers_match_the_released_encoding() {
         let (vote, last_log_id) = (Vote::new(4, 2), Some(log_id(3, 7)));
         assert_format(
             &VoteRequest::<TypeConfig> { vote, last_log_id, leadership_transfer: true },

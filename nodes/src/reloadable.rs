@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_file_counts_at_once_and_one_that_cannot_be_used_changes_nothing() {
+    fn a_changed_file_takes_effect_immediately_and_an_invalid_one_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("number");
         let write = |text: &str| std::fs::write(&file, text).unwrap();

@@ -62,7 +62,7 @@ mod tests {
     use control::exit::{REFUSED, code_of, coded};
 
     #[test]
-    fn devices_that_a_refusal_names_are_found_in_their_lines() {
+    fn devices_named_in_a_refusal_are_mapped_to_their_input_lines() {
         let [one, other] = [7, 8].map(|byte| DeviceId::from_bytes([byte; 16]));
         let list = DeviceList { file: "lab.txt".into(), devices: vec![(1, one), (4, other)] };
         let explained = list.explain(coded(REFUSED, format!("1 of 2 devices are unknown: {other}")));

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_names_the_scenario_what_it_says_and_everybody_who_took_part() {
+    fn a_finding_names_the_scenario_its_description_and_all_participants() {
         let event = only(&of_scenario(false));
         let analytic = &event["finding_info"]["analytic"];
         assert_eq!((&analytic["name"], &analytic["version"]), (&json!("card-farm"), &json!("3")));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_on_trial_raises_no_alert() {
+    fn an_experimental_rule_raises_no_alert() {
         let (trial, stable) = (only(&of_scenario(true)), only(&of_scenario(false)));
         let seen = |event: &Value| {
             let state = event["finding_info"]["analytic"]["state"].clone();
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_became_of_a_finding_is_told_once_in_the_order_of_the_log() {
+    fn each_status_change_of_a_finding_is_emitted_once_in_log_order() {
         let flag = FlagView { confirmed: Some(Box::new(judged(20))), cleared: Some(judged(30)), ..flag() };
         let event = detection_findings(CLUSTER, &flag, Some(true));
         let seen: Vec<_> = event

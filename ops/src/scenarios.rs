@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mistakes_of_all_files_are_told_at_once() {
+    fn errors_in_all_files_are_reported_together() {
         let dir = tempfile::tempdir().unwrap();
         for name in ["a", "b", "c"] {
             let text = if name == "b" { rule(name) } else { rule(name).replace("1h", "soon") };

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_survive_their_text() {
+    fn keys_round_trip() {
         let path = Path::new("k");
         let private = signing_key_text(Kind::StationKey, "a note", &key());
         assert!(private.starts_with("muster station key v1\na note\n-----BEGIN PRIVATE KEY-----\n"));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_not_taken_for_one_of_another_purpose() {
+    fn a_key_for_another_purpose_is_rejected() {
         let text = signing_key_text(Kind::FactoryKey, "a note", &key());
         let refused = signing_key(Kind::StationKey, Path::new("k"), text.as_bytes()).unwrap_err();
         assert_eq!(
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_read_as_editors_and_mail_programs_leave_it() {
+    fn a_key_is_read_after_editors_and_mail_programs_reformat_it() {
         let text = public_key_text(Kind::FactoryPublicKey, "a note", &key().public());
         let windows = format!("\u{feff}{}\r\n\r\n", text.replace('\n', " \r\n"));
         let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -191,7 +191,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn bytes_survive_their_text(bytes: Vec<u8>) {
+        fn bytes_round_trip(bytes: Vec<u8>) {
             let text = encode_bytes(Kind::Manifest, "a note", &bytes);
             let windows = text.replace('\n', "\r\n");
             prop_assert!(text.lines().all(|line| line.len() <= PEM_WIDTH));
@@ -201,7 +201,7 @@ mod tests {
         }
 
         #[test]
-        fn a_terminal_finds_an_offer_in_the_text_that_is_written_here(bytes: Vec<u8>) {
+        fn a_terminal_parses_the_offer_text_that_provisioning_writes(bytes: Vec<u8>) {
             let text = encode_bytes(Kind::UpdateOffer, "a note", &bytes);
             prop_assert_eq!(events::update::offer_in_file(text.as_bytes()), Ok(bytes));
         }

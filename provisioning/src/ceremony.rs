@@ -123,7 +123,7 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 
     #[test]
-    fn the_factory_key_survives_its_files() {
+    fn the_factory_key_round_trips_through_its_files() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("factory");
         let key = create_factory_key(&folder, &mut UnwrapErr(SysRng)).unwrap();
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_update_key_survives_its_files_and_is_no_factory_key() {
+    fn the_update_key_round_trips_through_its_files_and_is_not_accepted_as_a_factory_key() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("updates");
         let key = create_update_key(&folder, &mut UnwrapErr(SysRng)).unwrap();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_field_in_the_public_file_is_refused_by_name() {
+    fn an_unknown_field_in_the_public_file_is_rejected_with_a_specific_error() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("public.json");
         let keyring = Keyring::generate(&mut UnwrapErr(SysRng), CLUSTER);

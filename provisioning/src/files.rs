@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_file_is_closed_to_others_in_a_closed_folder() {
+    fn a_secret_file_and_its_directory_are_private() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("factory/keys");
         secret_folder(&folder).unwrap();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_file_that_others_can_read_is_refused_with_what_to_do() {
+    fn a_secret_file_that_others_can_read_is_rejected_with_advice() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("station.key");
         create_secret(&path, b"secret").unwrap();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_open_to_others_is_refused_with_what_to_do() {
+    fn a_directory_open_to_others_is_rejected_with_advice() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("keys");
         fs::create_dir(&folder).unwrap();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn replacing_keeps_the_file_closed_to_others() {
+    fn a_replaced_file_stays_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lot.firmware.json");
         replace_secret(&path, b"one").unwrap();

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_certificate_takes_the_place_of_the_old_one() {
+    fn a_renewed_certificate_replaces_the_old_one() {
         let dir = tempfile::tempdir().unwrap();
         let (factory, station) = (a_key(), a_key().public());
         let mut lot = a_lot(&dir.path().join("lots"), &factory);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn two_who_certify_at_once_lose_no_station() {
+    fn concurrent_certifications_lose_no_station() {
         let dir = tempfile::tempdir().unwrap();
         let factory = a_key();
         let mut one = a_lot(&dir.path().join("lots"), &factory);

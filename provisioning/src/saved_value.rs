@@ -161,7 +161,7 @@ mod tests {
     use ComponentKind::{EmmcCid, MacAddress, SocSerial, TpmEndorsement, VendorDefined};
 
     #[test]
-    fn a_value_as_the_kernel_shows_it_or_a_chip_gives_it_is_taken() {
+    fn a_value_in_kernel_or_chip_format_is_accepted() {
         let wide_numbers = [0, 0x12, 0, 0x34];
         for (kind, value) in [
             (SocSerial, &b"4f3c2b1a00998878\n"[..]),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_people_and_their_programs_add_is_refused_by_its_cause() {
+    fn a_value_with_added_marks_quotes_or_labels_is_rejected_with_the_cause() {
         let utf16: Vec<u8> = "4f3c\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (kind, value, why) in [
             (SocSerial, &b"\xef\xbb\xbf4f3c\r\n"[..], UnlikelyValue::Marked),

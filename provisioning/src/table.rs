@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_table_is_refused_with_its_line_and_without_its_cells() {
+    fn an_invalid_table_is_rejected_with_its_line_and_without_quoting_its_cells() {
         assert!(refused("SECRET,lost\n").contains("`code`, `reason`"));
         assert!(refused("code,reason,code\nSECRET,lost,x\n").starts_with("line 1: the column `code`"));
         assert!(refused("code,reason\nSECRET,lost, again\n").starts_with("line 2 has more cells"));
@@ -314,7 +314,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cell_that_looks_like_a_formula_is_text_and_is_read_as_it_was(text in "['=+@-]{0,3}[a-z(]{1,5}") {
+        fn a_cell_that_looks_like_a_formula_is_written_as_text_and_round_trips(text in "['=+@-]{0,3}[a-z(]{1,5}") {
             let cell = shown(&text);
             prop_assert!(!cell.starts_with(['=', '+', '-', '@']));
             prop_assert_eq!(plain(&cell), &text);

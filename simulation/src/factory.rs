@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_unit_passes_its_boot_check_also_with_another_flash_chip_and_is_the_same_each_time() {
+    fn a_unit_is_deterministic_and_passes_its_boot_check_even_with_another_flash_chip() {
         let factory = Factory::new();
         let units = factory.burn(3);
         assert_eq!(units.iter().map(|unit| unit.number).collect::<Vec<_>>(), [1, 2, 3]);

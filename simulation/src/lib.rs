@@ -93,7 +93,7 @@ mod tests {
     use projector::scenario::ScenarioSet;
 
     #[test]
-    fn a_seed_repeats_every_byte_of_the_log_and_another_one_does_not() {
+    fn the_same_seed_reproduces_the_log_byte_for_byte_and_another_seed_does_not() {
         let (fleet, rules) = (Fleet::new(Size { terminals: 60, new: 6 }), Rules::shipped());
         let live =
             |seed| World::new(&fleet.base, &fleet.start, seed).live(&rules, &AtomicBool::new(false)).unwrap();
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_is_the_same_however_many_threads_made_it() {
+    fn a_report_does_not_depend_on_the_thread_count() {
         let fleet = Fleet::new(Size { terminals: 20, new: 2 });
         let report = || simulate_worlds(&fleet, &Rules::shipped(), 1_000, 3, |_| ());
         let first = report();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn each_life_gives_the_signals_by_which_a_careless_rule_finds_it() {
+    fn each_customer_profile_emits_signals_that_trigger_a_careless_rule() {
         let careless = [
             ("forks", "fork", "new_address = true", 0, &[Life::Carrier, Life::Hotel][..]),
             ("moves", "moved", "", 4, &[Life::Ferry]),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_finds_each_new_customer_counts_all_of_them_also_those_that_the_breaker_spares() {
+    fn a_rule_that_flags_every_new_customer_counts_all_of_them_even_if_the_breaker_holds_steps() {
         let rules = scenario("new", "activated", "first = true", 0)
             + &scenario("pallet", "activated", "lot = \"lot_g40r40g\"", 0);
         let policy = |ladder| format!("[policy.new]\nwhen = {{ scenario = \"new\" }}\nladder = [{ladder}]\n");

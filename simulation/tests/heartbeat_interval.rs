@@ -48,7 +48,7 @@ fn terminals_follow_longer_and_shorter_intervals_and_none_is_flagged_or_counted_
 }
 
 #[test]
-fn an_interval_in_which_leases_would_run_out_is_declined() {
+fn an_interval_in_which_leases_would_expire_is_declined() {
     let mut fleet = DrivenFleet::new(&["eu"]);
     fleet.activate(&Rules::shipped());
     // The lease is 72 hours.

@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agents_words_are_read_and_unknown_ones_passed_over() {
+    fn agent_output_is_parsed_and_unknown_words_are_skipped() {
         let read = |line: &str| serde_json::from_str::<ReportedEvent>(line).unwrap();
         let acknowledged =
             read(r#"{"event":"acknowledged","epoch":2,"sequence":7,"index":40,"status":"committed"}"#);

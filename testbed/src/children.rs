@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_child_is_dead() {
+    fn dropping_a_child_kills_it() {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new("sleep");
         command.arg("600");

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_was_named_and_is_not_there_is_told_by_its_path() {
+    fn a_missing_configured_server_is_reported_with_its_path() {
         assert!(absent(Path::new("/nowhere/nats-server")).unwrap().contains("/nowhere/nats-server"));
         assert_eq!(absent(Path::new("/bin/sh")), None);
     }

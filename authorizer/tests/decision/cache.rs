@@ -55,7 +55,7 @@ fn a_restarted_authorizer_decides_as_before_and_knows_the_age_of_its_state() {
 }
 
 #[test]
-fn a_damaged_cache_gives_an_earlier_state_with_its_cursor_or_none() {
+fn a_damaged_cache_loads_an_earlier_state_with_its_cursor_or_nothing() {
     let (world, dir) = (World::new(), tempfile::tempdir().unwrap());
     let (_, last) = fill(&world, dir.path());
     let (file, whole) =

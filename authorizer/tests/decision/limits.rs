@@ -7,7 +7,7 @@ use authorizer::decision::Refusal;
 use nodes::api::shapes::{DeviceAuthorization, DeviceLimit};
 
 #[test]
-fn a_device_gets_its_burst_and_then_its_rate_over_all_its_sessions() {
+fn the_burst_and_rate_limits_of_a_device_apply_across_all_its_sessions() {
     let world = World::new();
     let (zombie, neighbor) = (world.terminal(1), world.terminal(2));
     let authorizer = world.authorizer(Config::default(), &[&zombie, &neighbor]);
@@ -38,7 +38,7 @@ fn a_new_session_replaces_an_idle_one_and_is_otherwise_refused() {
 }
 
 #[test]
-fn sessions_that_were_opened_elsewhere_count_too() {
+fn sessions_opened_at_other_authorizers_count_toward_the_limit() {
     let world = World::new();
     let terminal = world.terminal(1);
     let authorizers = [(); 3].map(|()| world.authorizer(Config::default(), &[&terminal]));

@@ -38,7 +38,7 @@ fn networks_count_only_while_they_are_used_at_the_same_time() {
 }
 
 #[test]
-fn a_report_has_each_violation_once_and_only_networks_as_addresses() {
+fn a_report_lists_each_violation_once_and_reduces_addresses_to_networks() {
     let world = World::new();
     let terminal = world.terminal(1);
     let authorizer = world.authorizer(Config::default(), &[&terminal]);

@@ -36,7 +36,7 @@ fn a_replayed_request_gives_no_second_session_and_a_late_one_none() {
 }
 
 #[test]
-fn a_forged_request_is_refused_and_costs_the_named_device_nothing() {
+fn a_forged_request_is_refused_and_not_charged_to_the_named_device() {
     let (world, other_cluster) = (World::new(), World::new());
     let (victim, thief) = (world.terminal(1), world.terminal(2));
     let config =
@@ -83,7 +83,7 @@ fn an_access_token_never_outlives_its_license_token() {
 }
 
 #[test]
-fn an_altered_access_token_is_refused_and_costs_the_device_nothing() {
+fn an_altered_access_token_is_refused_and_not_charged_to_the_device() {
     let world = World::new();
     let terminal = world.terminal(1);
     let authorizer = world.authorizer(Config::default(), &[&terminal]);
@@ -114,7 +114,7 @@ fn an_altered_access_token_is_refused_and_costs_the_device_nothing() {
 }
 
 #[test]
-fn keys_rotate_without_a_refusal_also_while_one_authorizer_lags() {
+fn key_rotation_causes_no_refusals_even_while_one_authorizer_lags() {
     let world = World::new();
     let terminal = world.terminal(1);
     let [ahead, behind] = [(); 2].map(|()| world.authorizer(Config::default(), &[&terminal]));

@@ -23,7 +23,7 @@ fn the_documented_defaults_are_the_defaults() {
 }
 
 #[test]
-fn a_wrong_setting_is_refused_with_its_line_and_what_is_allowed() {
+fn an_invalid_setting_is_refused_with_its_line_and_the_allowed_values() {
     for (text, expected) in [
         (
             "apps = [\"tv\"]\ntoken_lifetime = \"2h\"",

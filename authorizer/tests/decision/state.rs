@@ -8,7 +8,7 @@ use projector::view::LostPeriod;
 use projector::view::ServiceReason::{self, *};
 
 #[test]
-fn every_reason_of_the_api_ends_a_running_session_under_the_same_name() {
+fn every_api_denial_reason_ends_a_running_session_with_the_same_reason_name() {
     let world = World::new();
     let terminal = world.terminal(1);
     let authorizer = world.authorizer(Config::default(), &[&terminal]);
@@ -28,7 +28,7 @@ fn every_reason_of_the_api_ends_a_running_session_under_the_same_name() {
 }
 
 #[test]
-fn the_current_entitlements_count_and_not_those_in_the_token() {
+fn current_entitlements_override_those_in_the_token() {
     let world = World::new();
     let terminal = world.terminal(1);
     let authorizer = world.authorizer(Config::default(), &[&terminal]);
@@ -40,7 +40,7 @@ fn the_current_entitlements_count_and_not_those_in_the_token() {
 }
 
 #[test]
-fn a_terminal_that_was_activated_after_the_last_page_is_served_until_the_feed_knows_better() {
+fn a_terminal_activated_after_the_last_feed_page_is_served_until_the_feed_says_otherwise() {
     for activated_after in [0, 60_000] {
         let world = World::new();
         let [first, second] = [(); 2].map(|()| world.authorizer(Config::default(), &[]));
@@ -84,7 +84,7 @@ fn a_new_listing_replaces_the_state_only_when_it_is_complete() {
 }
 
 #[test]
-fn a_terminal_whose_activation_a_restore_has_lost_plays_until_its_token_expires_or_it_is_revoked() {
+fn an_activation_lost_in_a_restore_stays_valid_until_token_expiry_or_revocation() {
     let world = World::new();
     let cancelled_before = world.terminal(1);
     world.wait(60_000);
@@ -111,7 +111,7 @@ fn a_terminal_whose_activation_a_restore_has_lost_plays_until_its_token_expires_
 }
 
 #[test]
-fn it_serves_without_the_cluster_up_to_the_configured_age() {
+fn the_authorizer_serves_without_the_cluster_up_to_the_configured_state_age() {
     let world = World::new();
     let terminal = world.terminal(1);
     assert_eq!(world.check(&world.empty_authorizer(Config::default()), "a.b.c"), Err(Refusal::NotReady));

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_number_itself_confirms_however_it_is_spelled() {
+    fn confirmation_accepts_only_the_exact_number_in_any_number_format() {
         for typed in ["1297\r\n", " 1,297 ", "1.297", "1\u{202f}297", "1'297", "１２９７"] {
             assert!(is_number(typed, 1_297), "{typed}");
         }

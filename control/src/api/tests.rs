@@ -51,7 +51,7 @@ fn api(urls: &[String]) -> Api {
 }
 
 #[tokio::test]
-async fn another_node_answers_for_a_silent_one_which_is_then_asked_last() {
+async fn requests_fail_over_from_an_unresponsive_node_which_is_then_tried_last() {
     let silent = SilentNode::start();
     let (url, mut asked) = node().await;
     let api = api(&[silent.url(), url.clone()]);
@@ -62,7 +62,7 @@ async fn another_node_answers_for_a_silent_one_which_is_then_asked_last() {
 }
 
 #[tokio::test]
-async fn a_request_that_an_older_node_does_not_know_goes_to_the_next_or_is_unavailable() {
+async fn a_request_unknown_to_an_older_node_goes_to_the_next_node_or_is_unavailable() {
     let refusal =
         serde_json::json!({ "code": "NOT_FOUND", "message": "there is no such path", "what_to_do": "look" });
     let old = serve(Router::new().fallback(async move || (StatusCode::NOT_FOUND, Json(refusal)))).await;
@@ -76,7 +76,7 @@ async fn a_request_that_an_older_node_does_not_know_goes_to_the_next_or_is_unava
 }
 
 #[tokio::test]
-async fn a_write_that_comes_to_two_nodes_has_one_key() {
+async fn a_write_sent_to_two_nodes_uses_one_idempotency_key() {
     let (tell, mut told) = unbounded_channel();
     let (tell_too, first_was_asked) = (tell.clone(), Arc::new(Notify::new()));
     let was_asked = first_was_asked.clone();
@@ -98,7 +98,7 @@ async fn a_write_that_comes_to_two_nodes_has_one_key() {
 }
 
 #[tokio::test]
-async fn a_write_without_a_key_goes_to_one_node_only_unless_that_cannot_be_reached() {
+async fn a_write_without_an_idempotency_key_fails_over_only_if_the_node_is_unreachable() {
     let (url, mut asked) = node().await;
     // The port is bound, but nothing listens on it.
     let socket = TcpSocket::new_v4().unwrap();
@@ -116,7 +116,7 @@ async fn a_write_without_a_key_goes_to_one_node_only_unless_that_cannot_be_reach
 }
 
 #[tokio::test]
-async fn a_write_without_a_key_that_a_node_may_have_done_goes_to_no_other_node() {
+async fn a_possibly_applied_write_without_an_idempotency_key_is_not_retried_on_another_node() {
     let perhaps_done = || {
         let (message, what_to_do) = ("no answer in 5000 ms".to_owned(), "post the same again".to_owned());
         let refusal = Refusal {
@@ -143,7 +143,7 @@ fn patient_api(urls: &[String]) -> Api {
 }
 
 #[tokio::test]
-async fn behind_a_proxy_a_stopped_node_is_a_page_of_html_and_the_next_node_gets_the_same_request() {
+async fn an_html_error_page_from_a_proxy_causes_failover_with_the_same_request() {
     for status in [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT] {
         let (tell, mut at_proxy) = unbounded_channel();
         let page = move |headers: HeaderMap| {
@@ -171,7 +171,7 @@ async fn cut_off_node(status: StatusCode, age: u32) -> String {
 }
 
 #[tokio::test]
-async fn old_state_counts_only_if_no_node_has_a_quorum_and_then_the_newest_one_with_its_age() {
+async fn without_a_quorum_reads_fall_back_to_the_newest_stale_state_and_report_its_age() {
     let (old, older) = (cut_off_node(StatusCode::OK, 40).await, cut_off_node(StatusCode::OK, 90).await);
     let (unaware, (current, _asked)) = (cut_off_node(StatusCode::NOT_FOUND, 60).await, node().await);
     let api = patient_api(&[older.clone(), unaware.clone(), current.clone()]);
@@ -184,7 +184,7 @@ async fn old_state_counts_only_if_no_node_has_a_quorum_and_then_the_newest_one_w
 }
 
 #[tokio::test]
-async fn a_node_proves_once_that_it_is_current_and_again_before_a_write_that_was_computed_from_a_read() {
+async fn node_freshness_is_checked_once_and_again_before_a_read_modify_write() {
     let proves = |headers: HeaderMap| std::future::ready(Json(headers.contains_key(READ_HEADER)));
     let api = api(&[serve(Router::new().fallback(proves)).await]);
     assert!(api.get::<bool>("/").await.unwrap());
@@ -194,7 +194,7 @@ async fn a_node_proves_once_that_it_is_current_and_again_before_a_write_that_was
 }
 
 #[tokio::test]
-async fn a_question_to_each_node_does_not_wait_for_a_silent_one() {
+async fn querying_all_nodes_does_not_wait_for_an_unresponsive_one() {
     let silent = SilentNode::start();
     let (url, _asked) = node().await;
     let answers = api(&[silent.url(), url]).get_from_each::<u32>("/").await;

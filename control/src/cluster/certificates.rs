@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_accepted_under_its_name_and_host_and_under_no_other() {
+    fn a_node_certificate_is_valid_only_for_its_name_and_host() {
         let cluster = ClusterId::from_bytes([7; 16]);
         let authority = Authority::generate(cluster, 2026).unwrap();
         let node = authority.certify_node(cluster, 2, "127.0.0.1").unwrap();
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_address_is_in_the_certificate_as_an_address() {
+    fn an_ipv6_host_is_certified_as_an_ip_address() {
         let cluster = ClusterId::from_bytes([7; 16]);
         let authority = Authority::generate(cluster, 2026).unwrap();
         for host in ["[::1]", "::1", "2001:db8::7"] {
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_that_was_kept_certifies_as_it_did_on_its_first_day() {
+    fn a_reloaded_ca_issues_certificates_that_the_original_ca_verifies() {
         let cluster = ClusterId::from_bytes([7; 16]);
         let first = Authority::generate(cluster, 2026).unwrap();
         let kept = || CertificateWithKey {
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_another_authority_is_refused() {
+    fn a_node_certificate_from_another_ca_is_refused() {
         let cluster = ClusterId::from_bytes([7; 16]);
         let authority = Authority::generate(cluster, 2026).unwrap();
         let stranger = Authority::generate(cluster, 2026).unwrap();

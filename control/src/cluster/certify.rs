@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_good_for_all_of_its_last_day() {
+    fn a_certificate_is_valid_through_its_last_day() {
         let day_after = |text: &str| {
             let since =
                 humantime::parse_rfc3339(text).unwrap().duration_since(std::time::UNIX_EPOCH).unwrap();

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_region_is_laid_out_with_its_servers_and_longer_timers_for_all() {
+    fn adding_a_region_configures_its_servers_and_lengthens_timers_on_all_nodes() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("cluster");
         let mut plan = plan();
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn one_more_node_is_laid_out_like_the_others_and_never_twice() {
+    fn an_added_node_is_configured_like_the_others_and_cannot_be_added_twice() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("cluster");
         let files = init(&dir, &plan(), &OsEntropy, 2026).unwrap();

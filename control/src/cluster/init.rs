@@ -256,7 +256,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn every_node_accepts_the_configuration_that_was_written_for_it() {
+    fn every_node_accepts_its_generated_configuration() {
         let dir = tempfile::tempdir().unwrap();
         let files = init(&dir.path().join("cluster"), &plan(), &OsEntropy, 2026).unwrap();
         assert_eq!(files.node_configs.len(), 3);
@@ -270,7 +270,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_the_nodes_would_refuse_lays_out_nothing() {
+    fn init_writes_no_files_for_an_invalid_configuration() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("cluster");
         let refused = |change: fn(&mut ClusterPlan)| {
@@ -292,7 +292,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_second_init_touches_nothing() {
+    fn a_second_init_changes_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("cluster");
         init(&dir, &plan(), &OsEntropy, 2026).unwrap();

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn terminals_get_the_name_of_a_load_balancer_and_nodes_those_of_the_servers() {
+    fn terminals_get_the_load_balancer_name_and_nodes_get_the_server_names() {
         let (mut regions, ap) = (three_regions(), "ap".parse::<RegionName>().unwrap());
         regions.nats_names.push(NatsHost { region: ap.clone(), host: "ap.example".into(), port: 443 });
         let text = terminals_text(&regions, &ap);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_is_told_its_own_regions_servers_first() {
+    fn a_terminal_gets_the_servers_of_its_own_region_first() {
         let text = terminals_text(&three_regions(), &"us".parse().unwrap());
         assert!(
             text.contains(r#"url = ["nats://n-us:4222", "nats://n-eu:4222", "nats://n-ap:4222""#),

@@ -192,7 +192,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn timers_go_by_the_voters_that_are_furthest_apart_and_by_a_long_way_where_nobody_told_it() {
+    fn timers_use_the_longest_round_trip_between_voters_and_assume_a_long_one_if_unknown() {
         let regions = three_regions();
         let voters = |names: &[&str]| names.iter().map(|name| region(name)).collect::<BTreeSet<_>>();
         assert_eq!(regions.longest(&voters(&["eu", "us", "ap"])), (150, false));
@@ -202,7 +202,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_round_trip_names_two_regions_whatever_stands_between_them() {
+    fn a_round_trip_argument_parses_into_two_regions_even_with_hyphenated_names() {
         let known: Vec<RegionName> = ["eu-west", "us", "eu", "west-us"].map(region).into();
         assert_eq!(
             round_trip("eu-west-us=80", &known[..2]).unwrap().between,
@@ -216,7 +216,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_was_described_is_read_back() {
+    fn a_written_region_description_is_read_back() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Regions::load(dir.path()).unwrap(), Regions::default());
         three_regions().save(dir.path()).unwrap();

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_source_may_publish_as_itself_only() {
+    fn a_nats_user_may_publish_only_as_itself() {
         let users = [User {
             name: "shop-1".into(),
             password: "p".into(),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_of_any_signs_is_text() {
+    fn a_password_with_special_characters_is_written_as_a_string() {
         let users =
             [User { name: "nodes".into(), password: "pa\"ss\\w\tord".into(), may: Permissions::Nodes }];
         let text = config_text("127.0.0.1:4222", "home", &users, None, None);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nodes_speak_where_inboxes_are_and_never_as_a_source() {
+    fn nodes_may_publish_to_inboxes_but_never_as_a_nats_user() {
         let nodes = [User { name: "nodes".into(), password: "p".into(), may: Permissions::Nodes }];
         let text = config_text("127.0.0.1:4222", "home", &nodes, None, None);
         assert!(text.contains(r#"publish: { allow: ["*.*", "*.*.*", "*.*.*.*"] }"#), "{text}");

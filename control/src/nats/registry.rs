@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_was_let_in_stands_in_the_servers_configuration_until_it_is_removed() {
+    fn an_added_nats_user_stays_in_the_server_configuration_until_removed() {
         let dir = tempfile::tempdir().unwrap();
         let mut sources = registry(dir.path());
         let name = "shop-1".parse().unwrap();
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_broke_off_is_done_by_the_next_whichever_half_of_it_was_done() {
+    fn an_interrupted_removal_is_completed_by_the_next_removal() {
         let dir = tempfile::tempdir().unwrap();
         let mut sources = registry(dir.path());
         let (one, other) = ("shop-1".parse().unwrap(), "shop-2".parse().unwrap());
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_server_could_not_read_as_its_address_is_refused_and_nothing_begins() {
+    fn an_invalid_listen_address_is_refused_and_nothing_is_created() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("nats");
         let create = |listen| Registry::create(&dir, "home".parse().unwrap(), listen, None, &OsEntropy);
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_source_again_keeps_its_password_and_another_device_under_its_name_is_refused() {
+    fn adding_a_nats_user_again_keeps_its_password_and_a_different_device_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let mut sources = registry(dir.path());
         let name = "shop-1".parse().unwrap();
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_certificate_stays_in_its_configuration_whoever_is_let_in_or_shut_out() {
+    fn the_server_certificate_stays_configured_when_users_are_added_or_removed() {
         let dir = tempfile::tempdir().unwrap();
         let tls = ServerTls::new("/etc/nats/tls.pem".into(), "/etc/nats/tls.key".into());
         let region = "home".parse().unwrap();
@@ -434,7 +434,7 @@ mod tests {
 
     /// nats-server rejects a reload that changes its login rate limit.
     #[test]
-    fn the_limit_of_logins_changes_only_when_it_is_asked_for() {
+    fn the_login_limit_changes_only_on_request() {
         let dir = tempfile::tempdir().unwrap();
         let (mut sources, tls) = (registry(dir.path()), ServerTls::new("a.pem".into(), "a.key".into()));
         let has = |limit: u32| {
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_gate_a_new_source_changes_nothing_that_the_server_reads() {
+    fn with_auth_callout_a_new_nats_user_does_not_change_the_server_configuration() {
         let dir = tempfile::tempdir().unwrap();
         let mut sources = registry(dir.path());
         let (shop, gateway, monitor) =
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_for_their_owner_only() {
+    fn passwords_are_readable_only_by_their_owner() {
         use std::os::unix::fs::PermissionsExt as _;
         let dir = tempfile::tempdir().unwrap();
         let mut sources = registry(dir.path());

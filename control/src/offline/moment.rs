@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_a_log_index_and_all_else_a_time() {
+    fn a_number_parses_as_a_log_index_and_anything_else_as_a_time() {
         let now = Timestamp::from_millis(1_795_374_203_042);
         let read = |text| Moment::parse(text, now, TimeRole::Until);
         assert_eq!(read("0"), Ok(Moment::Index(0)));

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_is_gone_without_the_end_of_the_log_is_an_error_and_no_end() {
+    fn a_reader_thread_that_exits_before_the_end_of_the_log_is_an_error() {
         let (sender, parts) = sync_channel(PARTS_AHEAD);
         let report = LogReport::default();
         let mut ahead =

@@ -96,14 +96,14 @@ mod tests {
     use nodes::api::shapes::Month;
 
     #[test]
-    fn a_span_is_told_in_the_units_that_fit() {
+    fn a_duration_is_shown_in_suitable_units() {
         const MINUTE: u64 = 60_000;
         let told = [40_000, 59 * MINUTE, 201 * MINUTE, 2_880 * MINUTE].map(lasted);
         assert_eq!(told, ["40s", "59m", "3h 21m", "2.0 days"]);
     }
 
     #[test]
-    fn a_month_is_read_as_people_write_it() {
+    fn a_month_parses_in_common_formats() {
         let january_2027 = Timestamp::from_millis(1_800_000_000_000);
         let read = |text| Month::read(text, january_2027).map(|month| month.to_string());
         for text in [
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_with_a_wrong_finding_is_shown_however_many_others_found_more() {
+    fn a_row_with_a_false_positive_is_always_shown_regardless_of_rank() {
         let row = |wrong| {
             let total = FindingCounts { wrong, ..FindingCounts::default() };
             ReportRow { name: None, experimental: false, total, before: total }

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_for_many_devices_is_one_and_what_automation_ordered_is_left_out() {
+    fn a_bulk_command_is_listed_once_and_automated_commands_are_omitted() {
         let by = |reason: &str| Cause::Operator { name: "kim".to_owned(), reason: reason.to_owned() };
         let (truck, lab, flag) =
             (by("a stolen truck"), by("the lab"), Cause::Flag(FlagId::from_bytes([1; 8])));

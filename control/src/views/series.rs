@@ -146,7 +146,7 @@ mod tests {
     use projector::view::RegionBar;
 
     #[test]
-    fn an_hour_in_which_nothing_was_logged_is_a_gap_and_not_left_out() {
+    fn an_hour_without_log_entries_is_shown_as_a_gap() {
         let bar = |hour: u64| ChartBar {
             began: Timestamp::from_millis(hour * HOUR_MILLIS),
             sessions: [(SessionStart::Resume, 2)].into(),
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn small_parts_stand_together_and_nothing_is_lost() {
+    fn small_parts_are_grouped_as_others_and_the_total_is_preserved() {
         let by_name = (1..=7_u64).map(|size| (format!("region-{size}"), vec![size, 0])).collect();
         let parts = largest(by_name);
         let names: Vec<_> = parts.iter().map(|part| part.name.as_str()).collect();

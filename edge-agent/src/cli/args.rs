@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_may_be_typed_with_blanks_and_without_its_flag() {
+    fn a_code_may_be_typed_with_spaces_and_without_its_flag() {
         for typed in [&["--code", "ab", "cd"][..], &["ab", "cd"], &["--code", "ab cd"]] {
             let args = Args::try_parse_from([&["muster-agent", "activate"][..], typed].concat()).unwrap();
             let Verb::Activate(wanted) = args.verb else { panic!("another command") };

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_that_comes_every_ten_seconds_is_written_72_times_a_day_and_hides_no_other() {
+    fn a_line_repeated_every_ten_seconds_is_logged_72_times_a_day_and_suppresses_no_other() {
         let (mut repeats, start) = (Repeats::default(), Instant::now());
         let mut written = [0, 0];
         for tick in 0..8_640 {

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_tells_whether_it_is_connected_and_since_when_nobody_answers() {
+    fn status_shows_whether_the_terminal_is_connected_and_since_when_it_has_had_no_reply() {
         let said = |connected, answered_seconds_ago| {
             describe_network(&NetworkState { connected, answered_seconds_ago, waits_seconds: None })
         };

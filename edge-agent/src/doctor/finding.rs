@@ -182,7 +182,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_code_is_one_of_its_kind_and_whatever_is_not_fine_says_what_to_do() {
+    fn finding_codes_are_unique_and_every_problem_has_advice() {
         let codes: BTreeSet<_> = FindingCode::ALL.iter().map(|code| code.as_str()).collect();
         assert_eq!(codes.len(), FindingCode::ALL.len());
         for code in FindingCode::ALL {

@@ -84,7 +84,7 @@ garbage
     }
 
     #[test]
-    fn a_folder_lies_on_the_deepest_mount_above_it() {
+    fn a_directory_belongs_to_the_deepest_mount_above_it() {
         assert_eq!(of("/data/muster").source, "/dev/mmcblk0p4");
         assert_eq!(of("/data/my box/muster").kind, "f2fs");
         assert_eq!(of("/database").source, "/dev/mmcblk0p2");
@@ -94,7 +94,7 @@ garbage
     }
 
     #[test]
-    fn partitions_of_a_pair_are_known_by_their_names() {
+    fn ab_slot_partitions_are_recognized_by_name() {
         for slot in ["rootfs_a", "system-B", "rootfs.0", "boot_1"] {
             assert!(is_slot_name(slot), "{slot}");
         }

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_system_that_is_full_or_read_only_is_found_and_one_without_a_size_is_not() {
+    fn a_full_or_read_only_file_system_is_reported_and_one_without_a_size_is_not() {
         let mut disk = statvfs("/").unwrap();
         disk.f_flag = StatVfsMountFlags::empty();
         (disk.f_frsize, disk.f_blocks, disk.f_bavail) = (4_096, 1_000, 100);

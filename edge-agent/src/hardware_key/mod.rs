@@ -174,7 +174,7 @@ mod tests {
     use events::identity::hardware_key::SoftwareKey;
 
     #[tokio::test]
-    async fn waiting_for_a_chip_that_works_is_not_its_failure() {
+    async fn waiting_for_a_working_chip_does_not_count_as_a_chip_failure() {
         let (key, digest) = (SoftwareKey::from_seed(b"chip"), [7; 32]);
         let (public, signature) = (key.public(), key.sign(&digest));
         let folder = tempfile::tempdir().unwrap();

@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_numbers_are_padded_and_long_or_cut_ones_refused() {
+    fn short_numbers_are_padded_and_long_or_truncated_ones_are_rejected() {
         let both = two_numbers(&[sized(&[7; 31]), sized(&[8; 32])].concat()).unwrap();
         assert_eq!((both[0], both[1], both[32]), (0, 7, 8));
         assert_eq!(two_numbers(&[sized(&[7; 33]), sized(&[8; 32])].concat()), None);

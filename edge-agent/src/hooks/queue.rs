@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failing_hook_is_tried_ever_more_rarely_but_always_again() {
+    fn a_failing_hook_is_retried_indefinitely_with_increasing_backoff() {
         let waits: Vec<_> = (1..=12).map(|failures| back_off(failures).as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
         assert_eq!(back_off(u32::MAX), RETRY_MAX);

@@ -201,14 +201,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn arguments_arrive_as_they_are_and_no_shell_reads_them() {
+    async fn arguments_are_passed_verbatim_without_a_shell() {
         let outcome = run(&["/bin/echo", "$HOME; `id` && 'x'"], LONG).await;
         assert_eq!(outcome.end, HookEnd::Done);
         assert_eq!(outcome.output, "$HOME; `id` && 'x'\n");
     }
 
     #[tokio::test]
-    async fn a_hook_sees_its_own_environment_and_nothing_of_the_agents() {
+    async fn a_hook_does_not_inherit_the_agent_environment() {
         let outcome = run(&["/usr/bin/env"], LONG).await;
         let mut lines: Vec<_> = outcome.output.lines().collect();
         lines.sort_unstable();
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hook_that_is_not_waited_for_any_more_ends_with_everything_it_started() {
+    async fn an_abandoned_hook_is_killed_with_its_child_processes() {
         let folder = tempfile::tempdir().unwrap();
         let pids = folder.path().join("pids");
         let script = format!("sleep 1000 & echo $! > {0}.new; mv {0}.new {0}; wait", pids.display());
@@ -252,14 +252,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn output_without_end_is_read_and_cut() {
+    async fn unbounded_output_is_drained_and_truncated() {
         let outcome = run(&["/bin/sh", "-c", "head -c 1000000 /dev/zero | tr '\\0' x; exit 3"], LONG).await;
         assert_eq!(outcome.end, HookEnd::Failed(Some(3)));
         assert_eq!(outcome.output.len(), OUTPUT_BYTES_MAX);
     }
 
     #[tokio::test]
-    async fn the_last_words_are_those_of_the_errors_however_much_was_said_before() {
+    async fn the_last_output_line_comes_from_stderr_even_after_long_output() {
         let script =
             "echo fine; yes | head -c 100000 >&2; echo >&2; echo 'no space on slot B' >&2; echo >&2; exit 1";
         assert_eq!(run(&["/bin/sh", "-c", script], LONG).await.last_words, "no space on slot B");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hook_that_is_not_there_is_said_to_be_so() {
+    async fn a_missing_hook_is_reported_as_missing() {
         let outcome = run(&["/nonexistent/hook"], LONG).await;
         assert!(
             matches!(outcome.end, HookEnd::NotStarted(why) if why.starts_with("/nonexistent/hook: No such"))

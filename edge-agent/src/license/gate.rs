@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn an_app_is_who_the_kernel_says_and_nobody_else() {
+    fn an_app_is_identified_only_by_its_kernel_peer_credentials() {
         let mut gate = gate();
         assert_eq!(gate.enter(peer(0, 1)), Err(LicenseRefusal::NotAllowed), "not even root");
         assert_eq!(gate.enter(peer(1000, 1)), Ok(()));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_app_gone_wild_is_slowed_down_and_the_others_are_not() {
+    fn a_flooding_app_is_rate_limited_and_other_apps_are_not() {
         let mut gate = gate();
         for _ in 0..BURST {
             assert_eq!(gate.ask(1000, &app("player"), 0), Ok(()));
@@ -148,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_pause_fills_the_bucket_and_no_more() {
+    fn a_long_pause_refills_the_token_bucket_only_to_its_capacity() {
         let mut gate = gate();
         let granted = (0..100).filter(|_| gate.ask(1000, &app("player"), 86_400_000).is_ok()).count();
         assert_eq!(granted as u64, BURST);
     }
 
     #[test]
-    fn connections_are_bounded_for_each_process_and_each_user_and_given_back() {
+    fn connections_are_limited_per_process_and_per_user_and_released() {
         let mut gate = gate();
         let mut entered = |uid, pid| (0..100).filter(|_| gate.enter(peer(uid, pid)).is_ok()).count();
         assert_eq!([1, 2, 3, 4].map(|pid| entered(1000, pid)), [4, 4, 4, 0]);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_right_to_a_token_and_the_right_to_activate_are_separate_and_codes_are_few() {
+    fn token_and_activation_permissions_are_separate_and_code_attempts_are_rate_limited() {
         let mut gate = gate();
         assert_eq!(gate.may_activate(1000), Err(LicenseRefusal::NotAllowed));
         assert_eq!((gate.enter(peer(1003, 1)), gate.may_activate(1003)), (Ok(()), Ok(())));

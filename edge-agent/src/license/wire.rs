@@ -202,7 +202,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn every_refusal_survives_its_line_and_says_what_to_do() {
+    fn every_refusal_round_trips_and_includes_advice() {
         for refused in LicenseRefusal::ALL {
             let line = serde_json::to_string(&Reply::from(Err(*refused))).unwrap();
             assert!(line.len() < ANSWER_BYTES_MAX);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_with_a_field_too_many_or_a_nonce_too_short_is_none() {
+    fn a_request_with_an_extra_field_or_a_short_nonce_is_invalid() {
         let nonce = "00".repeat(32);
         assert!(serde_json::from_str::<Question>(&format!(r#"{{"app":"a","nonce":"{nonce}"}}"#)).is_ok());
         for wrong in [

@@ -29,7 +29,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_delay_never_exceeds_the_cap_nor_the_doubled_first_step(attempt in 0_u32..200, first in 0_u64..10_000, max in 0_u64..1_000_000) {
+        fn a_delay_never_exceeds_the_cap_or_the_exponential_bound(attempt in 0_u32..200, first in 0_u64..10_000, max in 0_u64..1_000_000) {
             let settings = Settings { backoff_first: first, backoff_max: max, ..Settings::default() };
             let delay = full_jitter(&settings, attempt, &mut Entropy);
             let doubled = first.saturating_mul(1 << attempt.saturating_sub(1).min(32));

@@ -179,7 +179,7 @@ fn computed() -> Value {
 }
 
 #[test]
-fn the_behaviour_vectors_are_what_this_agent_does() {
+fn the_agent_matches_the_behavior_vectors() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../events/vectors/behaviour.json");
     if !path.exists() && std::env::var_os("MUSTER_WRITE_VECTORS").is_some() {
         std::fs::write(&path, serde_json::to_string_pretty(&computed()).unwrap() + "\n").unwrap();

@@ -77,14 +77,14 @@ mod tests {
     }
 
     #[test]
-    fn the_floor_counts_on_with_the_uptime_and_a_wall_clock_that_was_set_back_changes_nothing() {
+    fn the_time_floor_advances_with_uptime_and_ignores_a_clock_rollback() {
         let time = KnownTime::start(at(1_000_000), at(0), now(50, 0));
         assert_eq!(time.at_least(now(50, 0)), at(1_000_000));
         assert_eq!(time.for_leases(now(4_050, 17)), at(1_004_000));
     }
 
     #[test]
-    fn before_a_sealed_answer_the_wall_clock_may_end_a_lease_and_afterwards_it_is_not_asked() {
+    fn leases_use_the_wall_clock_only_until_the_first_sealed_reply() {
         let mut time = KnownTime::start(at(1_000), at(0), now(0, 0));
         assert_eq!(time.for_leases(now(10, 9_000)), at(9_000));
         time.hear(at(5_000), now(10, 9_000));
@@ -92,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_comes_late_takes_nothing_back() {
+    fn a_late_reply_does_not_move_the_known_time_back() {
         let mut time = KnownTime::start(at(0), at(0), now(0, 0));
         time.hear(at(5_000), now(100, 0));
         time.hear(at(4_000), now(200, 0));
         assert_eq!(time.at_least(now(200, 0)), at(5_100));
     }
     #[test]
-    fn what_an_earlier_boot_reached_counts_for_leases_and_not_against_the_wall_clock() {
+    fn time_reached_in_an_earlier_boot_counts_for_leases_but_does_not_raise_the_time_floor() {
         let time = KnownTime::start(at(1_000), at(8_000), now(50, 0));
         assert_eq!(time.for_leases(now(150, 17)), at(8_100));
         assert_eq!(time.at_least(now(150, 17)), at(1_100));

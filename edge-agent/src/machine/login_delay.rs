@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_spread_and_in_a_small_fleet_the_back_off_is_that_of_released_agents() {
+    fn without_a_spread_or_in_a_small_fleet_the_backoff_matches_released_agents() {
         for spread in [0, 470] {
             let bounds = [1, 2, 3, 6, 7, 500].map(|attempt| bound(attempt, spread, 1));
             assert_eq!(bounds, [500, 1_000, 2_000, 16_000, 30_000, 30_000]);
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_tries_every_server_at_its_turn_and_keeps_its_place_for_the_next() {
+    fn a_terminal_tries_every_server_in_its_login_slot_and_keeps_its_offset_for_the_next_round() {
         let bounds = [1, 2, 3, 4, 5, 7].map(|attempt| bound(attempt, 90_000, 2));
         assert_eq!(bounds, [90_000, 500, 1_000, 2_000, 4_000, 500]);
         assert_eq!([6, 11].map(|attempt| login_delay(attempt, 90_000, 2, 17)), [90_000; 2]);

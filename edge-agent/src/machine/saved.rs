@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_of_the_released_layout_is_read_as_one_without_a_case() {
+    fn state_in_the_released_layout_is_read_as_having_no_case() {
         let saved = SavedState { boot_count: 7, ..SavedState::fresh(DeviceId::from_bytes([4; 16])) };
         let newest = saved.encode();
         for (layout, missing) in EARLIER_LAYOUTS {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_a_boot_loader_fell_back_to_reads_what_it_knows_of_a_newer_state() {
+    fn after_a_boot_loader_fallback_the_agent_reads_the_known_fields_of_a_newer_state() {
         let saved = SavedState {
             boot_count: 7,
             restricted: true,

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_go_first_and_what_goes_is_told() {
+    fn the_oldest_entries_are_evicted_first_and_evictions_are_reported() {
         let mut spool = Spool::default();
         (1..=4).for_each(|number| spool.keep(body(number, 0), 4));
         assert!(!spool.dropped);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn where_evidence_begins_outlives_all_that_tells_nothing_new() {
+    fn the_first_entry_with_evidence_outlasts_routine_entries() {
         let mut spool = Spool::default();
         spool.keep(body(1, 0), 4);
         (2..=5).for_each(|number| spool.keep(body(number, condition::CLOCK_ROLLBACK), 4));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_heartbeat_brings_is_the_newest_and_stays_until_it_is_forgotten() {
+    fn a_heartbeat_carries_the_newest_entries_which_stay_spooled_until_removed() {
         let mut spool = Spool::default();
         (1..=40).for_each(|number| spool.keep(body(number, 0), 64));
         let brought = spool.newest();
@@ -119,7 +119,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_flood_of_evidence_breaks_the_bound_nor_loses_a_kind_of_it(
+        fn a_flood_of_evidence_neither_exceeds_the_limit_nor_evicts_a_kind_of_evidence(
             conditions in prop::collection::vec(0u8..8, 0..200), bodies_max in 4usize..20,
         ) {
             let (mut spool, mut told) = (Spool::default(), 0);
@@ -133,7 +133,7 @@ mod tests {
         }
 
         #[test]
-        fn a_body_on_flash_has_the_bytes_that_were_reckoned(
+        fn a_spooled_body_fits_its_size_limit(
             boot_count: u32, number: u32, uptime_seconds: u32, firmware: u32, made: u64, condition: u8,
         ) {
             let made = Timestamp::from_millis(made);

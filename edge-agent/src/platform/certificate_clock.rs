@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_lost_its_battery_gives_way_to_the_sealed_floor_and_one_that_runs_does_not() {
+    fn a_reset_clock_is_replaced_by_the_time_floor_and_a_working_clock_is_not() {
         let clock = CertificateClock::knowing(year(2030));
         assert!(is_about(clock.judge(year(1970)), year(2030)));
         assert_eq!(clock.judge(year(2031)), year(2031), "the floor makes no old certificate count");
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_that_knows_nothing_has_its_clock_alone() {
+    fn without_a_time_floor_the_terminal_uses_its_own_clock() {
         assert_eq!(CertificateClock::knowing(Timestamp::ZERO).judge(year(1970)), year(1970));
     }
 }

@@ -283,7 +283,7 @@ reply_timeout_ms = 700
     }
 
     #[test]
-    fn a_good_config_is_read_with_its_paths_anchored_at_the_file() {
+    fn a_valid_config_is_read_with_paths_relative_to_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("agent.toml");
         std::fs::write(&file, GOOD).unwrap();
@@ -335,14 +335,14 @@ reply_timeout_ms = 700
     }
 
     #[test]
-    fn a_password_without_quotes_is_not_repeated() {
+    fn an_unquoted_password_is_not_echoed_in_the_error() {
         let said = refused(&GOOD.replace("\"secret-word\"", "20261219"));
         assert!(said.starts_with("line 11, ") && said.contains("the password in quotes"), "{said}");
         assert!(!said.contains("20261219"), "{said}");
     }
 
     #[test]
-    fn one_nats_server_or_several_in_their_order_are_understood() {
+    fn one_nats_server_or_an_ordered_list_is_accepted() {
         let one = Config::parse(GOOD).unwrap();
         assert_eq!(one.nats.url.as_slice().len(), 1);
         let list = r#"["tls://a.example.net", "b.example.net:4223", "nats://[::1]:4224"]"#;
@@ -353,7 +353,7 @@ reply_timeout_ms = 700
     }
 
     #[test]
-    fn what_is_no_nats_server_is_refused_with_line_and_field_and_without_its_login() {
+    fn an_invalid_nats_url_is_rejected_with_line_and_field_and_without_its_credentials() {
         for (wrong, says) in [
             ("\"http://nats.example.net\"", "http"),
             ("\"ws://nats.example.net\"", "nats://"),
@@ -391,7 +391,7 @@ reply_timeout_ms = 700
     }
 
     #[test]
-    fn a_hook_that_is_no_list_or_no_absolute_path_is_refused_with_an_example() {
+    fn a_hook_that_is_not_a_list_or_not_an_absolute_path_is_rejected_with_an_example() {
         for wrong in ["\"/usr/bin/lock\"", "[]", "[\"lock\"]", "[\"/usr/bin/lock\", 7]"] {
             let said = refused(&format!("{GOOD}\n[hooks]\nrestricted = {wrong}\n"));
             assert!(said.starts_with("line 24, ") && said.contains("such as [\"/usr"), "{wrong}: {said}");
@@ -399,14 +399,14 @@ reply_timeout_ms = 700
     }
 
     #[test]
-    fn a_file_that_a_power_cut_left_empty_or_full_of_zeros_is_called_empty() {
+    fn an_empty_or_zero_filled_file_is_reported_as_empty() {
         for left in ["", "\n", &"\0".repeat(600)] {
             assert!(refused(left).starts_with("the file is empty"));
         }
     }
 
     #[test]
-    fn who_cannot_read_the_config_is_told_as_whom_to_run_this_or_how_to_name_another() {
+    fn an_unreadable_config_error_says_which_user_to_run_as_or_how_to_pass_another_file() {
         let error = |kind: ErrorKind| ConfigError::Read { file: "agent.toml".into(), source: kind.into() };
         assert!(error(ErrorKind::PermissionDenied).to_string().contains("sudo -u muster"));
         let missing = error(ErrorKind::NotFound).to_string();

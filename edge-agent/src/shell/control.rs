@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_code_that_comes_while_the_agent_starts_waits_until_it_listens_and_gets_its_outcome() {
+    async fn a_code_submitted_during_startup_waits_for_the_agent_and_gets_its_result() {
         let folder = tempfile::tempdir().unwrap();
         let code = Zeroizing::new("abc".to_owned());
         let caller = hand_over(folder.path(), &code, Duration::from_secs(10));
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_agent_lives_while_its_loop_answers_and_not_because_its_socket_listens() {
+    async fn liveness_requires_a_reply_from_the_agent_loop_and_not_just_a_listening_socket() {
         let folder = tempfile::tempdir().unwrap();
         let mut socket = ControlSocket::listen(folder.path()).unwrap();
         let dir = folder.path().to_owned();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn garbage_is_hung_up_on_and_the_next_caller_is_served() {
+    async fn garbage_input_closes_the_connection_and_the_next_client_is_served() {
         let folder = tempfile::tempdir().unwrap();
         let mut socket = ControlSocket::listen(folder.path()).unwrap();
         for garbage in ["\n", "{\"deactivate\":1}\n", &"x".repeat(300)] {

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_directory_that_was_copied_is_told_from_one_that_was_born_there() {
+    fn a_copied_state_directory_is_distinguished_from_one_created_in_place() {
         let (folder, image) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         assert_eq!(look(folder.path()), FolderOrigin::Unknown);
         assert_eq!(settle(folder.path()).unwrap(), FolderOrigin::Same);
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_file_is_written_anew() {
+    fn a_torn_file_is_rewritten() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join(NAME), "{\"ino").unwrap();
         assert_eq!(settle(folder.path()).unwrap(), FolderOrigin::Same);

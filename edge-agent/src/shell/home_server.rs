@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_tells_its_region_by_its_name() {
+    fn the_region_is_derived_from_the_server_name() {
         let region: RegionName = "eu-west".parse().unwrap();
         assert!(is_abroad("us-1", &region) && is_abroad("eu-2", &region) && is_abroad("muster-us", &region));
         assert!(!is_abroad("eu-west-1", &region) && !is_abroad("muster-eu-west", &region));

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_is_called_by_name_and_one_without_by_number() {
+    fn a_user_is_shown_by_name_or_else_by_uid() {
         let users = "root:x:0:0:root:/root:/bin/sh\nmuster:x:990:990::/var/lib/muster:/usr/sbin/nologin\n";
         assert_eq!(named(users, 990).as_deref(), Some("muster"));
         assert_eq!(named(users, 991), None);

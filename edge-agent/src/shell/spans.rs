@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_span_lasts_from_the_request_to_its_first_answer() {
+    fn a_span_lasts_from_the_request_to_its_first_reply() {
         let dir = tempfile::tempdir().unwrap();
         let mut spans = spans(dir.path());
         let context = TraceContext::generate(&mut Entropy);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_sent_again_ends_its_first_span_as_an_error() {
+    fn a_retried_request_ends_its_first_span_with_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let mut spans = spans(dir.path());
         spans.begin(7, TraceContext::generate(&mut Entropy), "resume", "dev");
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn files_stay_bounded_and_so_do_requests_that_nobody_answers() {
+    fn trace_files_and_unanswered_requests_stay_bounded() {
         let dir = tempfile::tempdir().unwrap();
         let mut spans = spans(dir.path());
         spans.bytes_max = 2_000;
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_is_given_up_and_nothing_else_is() {
+    fn an_unwritable_trace_file_is_abandoned_without_affecting_anything_else() {
         let mut spans: Spans<u64> = Spans::open(Path::new("/dev/full"), "muster-agent").unwrap();
         for key in 0..3 {
             spans.begin(key, TraceContext::generate(&mut Entropy), "heartbeat", "dev");

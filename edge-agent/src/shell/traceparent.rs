@@ -58,7 +58,7 @@ mod tests {
     use crate::platform::entropy::Entropy;
 
     #[test]
-    fn a_traceparent_has_the_shape_of_the_standard_and_is_fresh() {
+    fn a_traceparent_has_the_standard_format_and_is_unique() {
         let generate = || TraceContext::generate(&mut Entropy).to_string();
         let (one, two) = (generate(), generate());
         let parts: Vec<&str> = one.split('-').collect();

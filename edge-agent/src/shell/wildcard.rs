@@ -39,7 +39,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_star_finds_the_card_of_one_controller_whatever_its_number_and_never_chooses_between_two() {
+    fn a_wildcard_matches_the_card_of_one_controller_and_rejects_ambiguous_matches() {
         let sys = tempfile::tempdir().unwrap();
         let card = |folder: &str| {
             let folder = sys.path().join(folder);

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_consents_after_some_questions_and_nothing_on_offer_does_not() {
+    fn unanswered_requests_eventually_allow_installation_and_a_withdrawn_offer_does_not() {
         let now = Instant::now();
         let mut silent = Consent::default();
         for _ask in 0..QUESTIONS_MAX {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_after_questions_that_found_no_connection_says_nothing() {
+    fn requests_made_without_a_connection_do_not_count_toward_consent() {
         let now = Instant::now();
         let mut unheard = Consent::default();
         for _ask in 0..10 * QUESTIONS_MAX {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_behind_which_nobody_listens_does_not_consent() {
+    fn a_server_without_responders_does_not_count_as_consent() {
         let (now, mut unheard) = (Instant::now(), Consent::default());
         for _ask in 0..10 * QUESTIONS_MAX {
             unheard = unheard.asked(now, TIMEOUT).question_left().unheard();

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn between_the_failures_of_two_rollouts_a_heartbeat_tells_none() {
+    fn a_heartbeat_without_a_failure_separates_the_failures_of_two_rollouts() {
         let rollout = |n| RolloutId::from_bytes([n; 16]);
         let mut shown = FailureReport::after_start(None);
         shown.fail(rollout(1), UpdateFailure::Digest);

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_artifact_goes_where_the_state_has_no_room_and_nowhere_else() {
+    fn the_artifact_is_deleted_only_when_the_state_has_no_free_space() {
         let state_dir = tempfile::tempdir().unwrap();
         assert!(!give_way_at(state_dir.path(), 0).unwrap(), "there is none");
         let folder = folder(state_dir.path());

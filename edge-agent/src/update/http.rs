@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_swallows_everything_hides_no_other() {
+    async fn an_unresponsive_address_does_not_block_other_addresses() {
         let (hole, _held) = black_hole().await;
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addresses = vec![hole, server.local_addr().unwrap()];
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_content_range_names_its_first_byte_and_the_whole() {
+    fn content_range_parsing_gives_the_first_byte_and_the_total_size() {
         assert_eq!(content_range("bytes 5-9/10"), Some((5, Some(10))));
         assert_eq!(content_range("bytes 5-9/*"), Some((5, None)));
         for wrong in ["bytes */10", "5-9/10", "bytes 5/10", "bytes -9/10"] {

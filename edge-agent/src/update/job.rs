@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_new_version_running_settles_every_step_even_if_the_power_failed_inside_the_hook() {
+    fn booting_the_new_version_completes_the_job_even_after_a_power_cut_in_the_hook() {
         for step in [Step::Verified, Step::Installing { tries: 1 }, installed()] {
             assert_eq!(job(step).settle(8, "two"), StartOutcome::Installed { floor: 6 });
         }
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hook_that_never_comes_to_its_end_is_not_run_for_ever_and_the_failure_says_so() {
+    fn a_hook_that_never_completes_has_limited_attempts_and_the_failure_says_so() {
         assert_eq!(job(Step::Installing { tries: 2 }).settle(7, "two"), StartOutcome::GoesOn);
         let third = job(Step::Installing { tries: 3 }).settle(7, "three");
         assert_eq!(third, StartOutcome::Failed(UpdateFailure::Interrupted));

@@ -229,7 +229,7 @@ mod tests {
     use data_encoding::HEXLOWER;
 
     #[test]
-    fn the_floor_never_goes_down_and_survives_what_follows() {
+    fn the_version_floor_never_decreases_and_survives_later_writes() {
         let folder = tempfile::tempdir().unwrap();
         let open = || Journal::open(FolderFlash::open(folder.path()).unwrap()).unwrap();
         let mut journal = open();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_a_boot_loader_fell_back_to_knows_the_floor_and_what_failed_under_a_newer_one() {
+    fn after_a_boot_loader_fallback_the_agent_reads_the_floor_and_failure_of_a_newer_journal() {
         let rollout = RolloutId::from_bytes([3; 16]);
         let plan = Some(TerminalPlan { attempt: 2, windows: vec![] });
         let job =
@@ -277,7 +277,7 @@ mod tests {
 
     /// Uses a journal as version 0.1.0 wrote it.
     #[test]
-    fn a_journal_of_terminals_in_the_field_is_read_with_its_job() {
+    fn a_journal_in_the_released_layout_is_read_with_its_job() {
         let rollout = RolloutId::from_bytes([3; 16]);
         let job = postcard::to_stdvec(&(vec![1_u8, 2], Step::Installing { tries: 1 }, Source::Cluster, true));
         let written = StoredUpdateState {

@@ -92,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_under_a_pinned_key_for_this_lot_is_taken() {
+    fn a_newer_version_signed_by_a_pinned_key_for_this_lot_is_accepted() {
         assert_eq!(judged(&signed(offer()), |_| {}), Ok(offer()));
         let by_sku = Offer { scope: UpdateScope::Sku("box".into()), ..offer() };
         assert_eq!(judged(&signed(by_sku.clone()), |_| {}), Ok(by_sku));
     }
 
     #[test]
-    fn every_reason_to_refuse_has_its_code() {
+    fn every_rejection_reason_has_a_code() {
         let good = signed(offer());
         let other_key = offer().sign(&key(2)).unwrap().encode();
         assert_eq!(judged(&other_key, |_| {}), Err(UpdateRefusal::NotAuthentic));

@@ -113,7 +113,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_place_that_asks_for_patience_gets_it_while_another_is_asked() {
+    fn a_mirror_that_asks_for_a_delay_is_skipped_while_another_is_tried() {
         let (mut mirrors, now) = (Mirrors::new(2), Instant::now());
         assert_eq!(mirrors.next(now), Some((0, None)));
         assert_eq!(mirrors.judge(AttemptResult::Away(Some(MINUTE)), now), None);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_cannot_send_a_terminal_away_for_years() {
+    fn a_retry_delay_requested_by_a_server_is_capped() {
         let (mut mirrors, now) = (Mirrors::new(1), Instant::now());
         assert_eq!(mirrors.next(now), Some((0, None)));
         assert_eq!(mirrors.judge(AttemptResult::Away(Some(Duration::MAX)), now), None);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn who_served_wrong_bytes_is_not_asked_again_and_there_is_no_hope_once_all_did() {
+    fn a_mirror_that_served_wrong_bytes_is_excluded_and_the_download_fails_once_all_are() {
         let (mut mirrors, now) = (Mirrors::new(2), Instant::now());
         mirrors.is_wrong(0);
         assert_eq!(mirrors.next(now), Some((1, None)));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn days_of_silence_and_a_dozen_tries_in_vain_end_a_download() {
+    fn a_download_ends_after_days_without_progress_and_a_dozen_failed_attempts() {
         let now = Instant::now();
         let tries = |met: AttemptResult| {
             let mut mirrors = Mirrors::new(1);

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_now_and_then_is_too_slow_and_a_slow_line_is_not() {
+    fn a_trickle_of_bytes_is_too_slow_and_a_slow_link_is_not() {
         let mut drip = SpeedMonitor::default();
         let kept_up = (0..10).take_while(|_| drip.keeps_up(1, Duration::from_secs(29))).count();
         assert_eq!(kept_up, 2);
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_quickly_does_not_excuse_a_drip_after_it() {
+    fn a_fast_start_does_not_excuse_a_later_trickle() {
         let mut pace = SpeedMonitor::default();
         assert!(pace.keeps_up(1_000_000, Duration::from_secs(1)));
         assert!(!(0..10).all(|_| pace.keeps_up(1, Duration::from_secs(29))));

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_is_read_as_people_write_it_and_shown_without_its_login() {
+    fn a_proxy_is_parsed_in_common_notations_and_shown_without_its_credentials() {
         for (text, shown, login) in [
             ("http://proxy.example.net:3128", "proxy.example.net:3128", None),
             (" HTTP://10.0.0.1:8080/\r\n", "10.0.0.1:8080", None),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hook_gets_the_login_percent_encoded() {
+    fn a_hook_gets_the_credentials_percent_encoded() {
         let proxy =
             Proxy::try_from(Zeroizing::new("shop\\kim:pa#s:s@%40%/@10.0.0.1:8080".to_owned())).unwrap();
         assert_eq!(*proxy.url, "http://shop%5Ckim:pa%23s%3As%40%40%25%2F@10.0.0.1:8080");

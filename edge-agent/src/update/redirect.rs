@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_redirect_names_its_place_in_every_way_that_servers_use() {
+    fn redirect_locations_are_resolved_in_all_common_forms() {
         let from: Uri = "https://a.example/updates/box/8?x=1".parse().unwrap();
         for (to, expected) in [
             ("https://cdn.example:8443/8#top", "https://cdn.example:8443/8"),
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_only_the_terminal_reaches_are_further_inwards_than_those_of_everybody() {
+    fn addresses_are_classified_and_ordered_as_public_site_local_or_link_local() {
         let reach = |text: &str| Reach::of(text.parse().unwrap());
         for link in ["127.0.0.1", "169.254.169.254", "0.0.0.0", "::1", "fe80::1", "::", "::ffff:127.0.0.1"] {
             assert_eq!(reach(link), Reach::Link, "{link}");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_says_how_far_inwards_it_is_also_without_a_resolver() {
+    fn the_scope_of_a_host_name_is_classified_without_a_resolver() {
         for (names, reach) in [
             (&["localhost", "A.Localhost.", "127.0.0.1", "127.1", "0x7f000001", "::1"][..], Reach::Link),
             (&["10.0.0.1", "router", "till.shop.local"], Reach::Site),

@@ -44,7 +44,7 @@ fn documented(heading: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_field_of_the_code_is_in_the_document_and_no_other() {
+fn the_document_lists_exactly_the_config_fields_in_the_code() {
     let smallest = blocks()[0];
     load(smallest).expect("the smallest example is a good config");
     let said = load(&format!("bogus = 1\n{smallest}")).unwrap_err();
@@ -67,14 +67,14 @@ fn every_kind_of_component_is_in_the_document() {
 }
 
 #[test]
-fn the_examples_are_good_configs() {
+fn the_examples_are_valid_configs() {
     for block in &blocks()[1..] {
         load(&format!("{}\n{block}", blocks()[0])).unwrap();
     }
 }
 
 #[test]
-fn the_defaults_of_the_document_are_those_of_the_code() {
+fn documented_defaults_match_the_code() {
     let config = load(&blocks()[0].replace("offset = 512\n", "")).unwrap();
     let settings = config.settings();
     assert_eq!(settings.reply_timeout, Settings::default().reply_timeout);

@@ -119,7 +119,7 @@ pub fn artifact() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_artifact_comes_whole_over_https_and_so_does_its_rest() {
+async fn full_and_resumed_downloads_work_over_https() {
     let authority = authority();
     let server = serve(&authority, "localhost", artifact());
     let terminal = believing(&authority);
@@ -128,7 +128,7 @@ async fn an_artifact_comes_whole_over_https_and_so_does_its_rest() {
 }
 
 #[tokio::test]
-async fn a_server_of_another_authority_or_of_another_name_is_not_asked_for_anything() {
+async fn no_request_is_sent_to_a_server_with_an_untrusted_ca_or_a_wrong_name() {
     let (ours, theirs) = (authority(), authority());
     let strange = serve(&theirs, "localhost", artifact());
     let misnamed = serve(&ours, "updates.example", artifact());
@@ -143,7 +143,7 @@ async fn a_server_of_another_authority_or_of_another_name_is_not_asked_for_anyth
 /// A certificate from 2040 is not yet valid on this machine, just like a current one on a terminal with a dead clock
 /// battery.
 #[tokio::test]
-async fn a_terminal_whose_clock_lost_its_battery_judges_certificates_by_the_sealed_time_on_its_flash() {
+async fn a_terminal_with_a_reset_clock_validates_certificates_against_the_stored_time_floor() {
     let authority = authority();
     let server = serve_since(2040, &authority, "localhost", artifact());
     let mut terminal = believing(&authority);
@@ -154,7 +154,7 @@ async fn a_terminal_whose_clock_lost_its_battery_judges_certificates_by_the_seal
 }
 
 #[tokio::test]
-async fn a_renewed_file_of_roots_counts_at_the_next_request() {
+async fn an_updated_ca_file_takes_effect_at_the_next_request() {
     let (old, new) = (authority(), authority());
     let server = serve(&new, "localhost", artifact());
     let terminal = believing(&old);
@@ -167,7 +167,7 @@ async fn a_renewed_file_of_roots_counts_at_the_next_request() {
 }
 
 #[tokio::test]
-async fn roots_that_cannot_be_read_are_named() {
+async fn an_unreadable_ca_file_is_named_in_the_error() {
     let authority = authority();
     let server = serve(&authority, "localhost", artifact());
     let terminal = believing(&authority);

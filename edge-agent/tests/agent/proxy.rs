@@ -58,7 +58,7 @@ fn client(dir: &Path, roots: &str) -> HttpClient {
 }
 
 #[tokio::test]
-async fn downloads_go_through_the_proxy_of_the_moment_which_cannot_stand_in_for_an_https_server() {
+async fn downloads_use_the_current_proxy_which_cannot_impersonate_an_https_server() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), authority());
     let proxy = proxy(serve(&authority, "files.test", artifact()).address).await;
     let mut http = client(dir.path(), &authority.pem());

@@ -35,7 +35,7 @@ fn offences(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn no_file_of_the_machine_names_a_clock_a_file_a_socket_or_entropy() {
+fn the_state_machine_source_uses_no_clock_file_socket_or_entropy() {
     let files = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/machine"));
     assert!(files.len() > 10);
     for file in files {
@@ -45,7 +45,7 @@ fn no_file_of_the_machine_names_a_clock_a_file_a_socket_or_entropy() {
 }
 
 #[test]
-fn the_check_itself_notices_a_clock() {
+fn the_purity_check_detects_a_clock() {
     assert_eq!(offences("let now = std::time::Instant::now();").len(), 1);
     assert!(offences("// std::time is for the shell").is_empty());
 }

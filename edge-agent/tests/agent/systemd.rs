@@ -29,7 +29,7 @@ fn parsed(unit: &str) -> BTreeMap<(String, String), String> {
 }
 
 #[test]
-fn the_unit_watches_the_agent_and_shuts_it_in() {
+fn the_unit_supervises_and_sandboxes_the_agent() {
     let settings = parsed(&text("muster-agent.service"));
     let service = |key: &str| settings.get(&("Service".to_owned(), key.to_owned())).map(String::as_str);
     for (key, value) in [
@@ -56,7 +56,7 @@ fn the_unit_watches_the_agent_and_shuts_it_in() {
 }
 
 #[test]
-fn user_and_folders_are_those_of_the_unit() {
+fn user_and_directories_match_the_unit() {
     assert!(text("muster-agent.sysusers.conf").contains("\nu muster 873 "));
     let tmpfiles = text("muster-agent.tmpfiles.conf");
     for line in ["d /var/lib/muster 0700 muster muster -", "d /run/muster 0755 muster muster -"] {
@@ -68,7 +68,7 @@ fn user_and_folders_are_those_of_the_unit() {
 }
 
 #[test]
-fn what_asks_for_a_restart_and_what_restarts_name_one_file() {
+fn hooks_and_restart_units_use_the_same_trigger_file() {
     let path = parsed(&text("muster-restart.path"));
     let wanted = &path[&("Path".to_owned(), "PathExists".to_owned())];
     assert_eq!(path[&("Path".to_owned(), "Unit".to_owned())], "muster-restart.service");
@@ -110,14 +110,14 @@ fn run(hook: &str, installer: &str) -> std::process::ExitStatus {
 }
 
 #[test]
-fn the_shell_finds_no_fault_with_the_example_hooks() {
+fn the_example_hooks_pass_the_shell_syntax_check() {
     for hook in HOOKS {
         assert!(Command::new("sh").arg("-n").arg(example(hook)).status().unwrap().success(), "{hook}");
     }
 }
 
 #[test]
-fn an_example_hook_fails_with_its_installer_and_not_because_a_restart_cannot_be_asked_for() {
+fn an_example_hook_fails_if_its_installer_fails_but_not_if_the_restart_request_fails() {
     for hook in HOOKS {
         assert!(run(hook, "exit 0").success(), "{hook}: installed is installed");
         assert!(!run(hook, "exit 1").success(), "{hook}");
@@ -155,18 +155,18 @@ fn the_mender_example_of_the_docs_commits_only_after_the_reboot() {
 
 /// RAUC changes the bundle's owner to root, and keeps its group permissions.
 #[test]
-fn the_agent_can_read_a_bundle_that_rauc_took_once_more() {
+fn the_agent_can_still_read_a_bundle_after_rauc_took_it() {
     assert!(run("rauc.sh", r#"[ "$1" = install ] && [ "$(stat -L -c %a "$2")" = 640 ]"#).success());
 }
 
 #[test]
-fn swupdate_is_asked_for_the_copy_that_does_not_run_where_the_agents_own_tmp_hides_nothing() {
+fn swupdate_targets_the_inactive_copy_and_uses_a_shared_temporary_directory() {
     assert!(run("swupdate.sh", r#"[ "$*" = "-v -e stable,copy-b $MUSTER_UPDATE_FILE" ]"#).success());
     assert!(run("swupdate.sh", r#"[ "$TMPDIR" = /run/swupdate ]"#).success());
 }
 
 #[test]
-fn systemd_itself_finds_no_fault_with_the_unit() {
+fn systemd_verifies_the_unit() {
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
         eprintln!("SKIPPED: systemd-analyze is not installed; the unit was parsed only");
         return;

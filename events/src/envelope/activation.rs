@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_component_of_a_newer_agent_is_left_out_and_the_others_count() {
+    fn an_unknown_component_from_a_newer_agent_is_skipped_and_the_others_are_kept() {
         let kinds = |numbers: &[u8]| {
             let mut bytes = vec![0; BODY_FIXED_BYTES - 1];
             bytes.push(numbers.len() as u8);

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_11_an_answer_belongs_to_one_request_and_one_secret() {
+    fn rule_11_a_reply_is_bound_to_one_request_and_one_secret() {
         let answer = Answer::Refused(RejectionReason::CodeRefused);
         let message = seal_activation_answer(&exporter(1), b"request", 9, [3; 12], &answer);
         assert_eq!(open_activation_answer(&exporter(1), b"request", &message), Ok((9, answer)));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spread_cannot_be_changed_or_cut_off() {
+    fn a_login_spread_cannot_be_modified_or_truncated() {
         let message = seal_activation_answer(&exporter(1), b"request", 9, [3; 12], &grant(None));
         let (spread, tag) = (message.len() - 20, message.len() - 16);
         let mut changed = message.clone();
@@ -248,7 +248,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_grant_survives_its_seal(
+        fn every_grant_round_trips_through_encryption(
             epoch: u32, server_nonce: [u8; 32], generation: u32, stamp: u64, interval_millis: u32, lease: u32,
             index: u64, token in proptest::option::of("[a-zA-Z0-9._-]{1,600}"), spread_millis: Option<u32>,
         ) {

@@ -221,7 +221,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_header_survives_its_bytes(
+        fn every_header_round_trips(
             suite: u8, device: [u8; 16], epoch: u32, sequence: u32, acked: u32, seen: u64,
         ) {
             let device = DeviceId::from_bytes(device);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn abilities_of_an_agent_are_not_taken_for_suites() {
+    fn agent_capabilities_are_not_mistaken_for_cipher_suites() {
         let both = [Suite::Aes256Gcm, Suite::ChaCha20Poly1305];
         let able = chacha().with_abilities(0x0f);
         assert_eq!((able.choose(&both), able.abilities()), (Ok(Suite::ChaCha20Poly1305), 0x0f));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn extensions_travel_in_the_header_and_count_only_with_their_bit() {
+    fn extensions_are_carried_in_the_header_and_apply_only_if_their_bit_is_set() {
         let device = DeviceId::from_bytes([1; 16]);
         let extended = chacha().with_abilities(1).with_extensions(0x8000_0001);
         let header = Header::offering(MessageKind::Resume, device, extended);

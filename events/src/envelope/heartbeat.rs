@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_with_spooled_ones_has_one_form() {
+    fn a_body_with_spooled_bodies_has_one_canonical_encoding() {
         let mut plain = Vec::new();
         encode_body(&HeartbeatBody::default(), &mut plain);
         let with = |version: u8, count: u8, bodies: usize| {
@@ -324,7 +324,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_body_survives_its_seal(
+        fn every_body_round_trips_through_encryption(
             number: u32, uptime_seconds: u32, firmware: u32, condition: u8, generation: u32, index: u64, ordinal: u16,
         ) {
             let obeyed = DirectiveId { generation, index, ordinal };
@@ -334,7 +334,7 @@ mod tests {
         }
 
         #[test]
-        fn every_spool_survives_its_seal(
+        fn every_spool_round_trips_through_encryption(
             raw in proptest::collection::vec(any::<(u32, u32, u32, u32, u64, u8)>(), 0..=SPOOLED_BODIES_MAX),
         ) {
             let bodies: Vec<SpooledBody> = raw

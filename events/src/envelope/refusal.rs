@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_survives_its_bytes() {
+    fn every_reason_round_trips() {
         for &reason in RejectionReason::ALL {
             let refusal = Refusal { reason, retry_after_millis: 1500 };
             assert_eq!(Refusal::parse(&refusal.encode()), Ok(refusal));

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_that_ends_like_the_announcement_is_not_cut() {
+    fn a_ticket_that_ends_with_the_announcement_bytes_is_not_truncated() {
         let answer = [ACCEPTED; 2 + Ticket::BYTES];
         assert_eq!(split_announcement(&answer), (&answer[..], false));
         assert_eq!(split_announcement(&announce_support(&answer)), (&answer[..], true));

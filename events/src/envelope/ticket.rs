@@ -169,7 +169,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_ticket_survives_its_bytes(generation: u32, random: [u8; 16], applied: u64, stamp: u64) {
+        fn every_ticket_round_trips(generation: u32, random: [u8; 16], applied: u64, stamp: u64) {
             let ticket = Ticket::issue(&key(), generation, random, applied, Timestamp::from_millis(stamp));
             prop_assert_eq!(Ticket::parse_answer(&ticket.encode_answer()), Ok(ticket));
         }

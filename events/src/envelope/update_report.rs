@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_long_text_the_last_part_is_kept() {
+    fn a_long_text_is_truncated_to_its_end() {
         let words = format!("{}ü{}", "a".repeat(300), "b".repeat(UPDATE_WORDS_BYTES_MAX - 1));
         let report = UpdateReport::new(RolloutId::from_bytes([7; 16]), 1, 6, &words);
         assert_eq!(report.words, "b".repeat(UPDATE_WORDS_BYTES_MAX - 1));

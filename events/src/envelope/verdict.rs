@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_a_notice_cannot_be_read_changed_cut_off_or_moved_to_another_request() {
+    fn notice_text_cannot_be_read_modified_truncated_or_moved_to_another_request() {
         let request = RequestDigest::of(b"request");
         let sealed = |words: &str| {
             let trailer = VerdictTrailer { words: Some(words.to_owned()), service: None };
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_notice_is_read_with_or_without_words_and_cannot_be_cut_off() {
+    fn a_service_notice_is_read_with_or_without_text_and_cannot_be_truncated() {
         let request = RequestDigest::of(b"request");
         let service = ServiceNotice::decode([9, 3, 1, 0, 0, 0, 0, 0, 0, 0]);
         for words in [None, Some("Call us".to_owned())] {
@@ -365,7 +365,7 @@ mod tests {
 
     /// Agents of the first release refuse a verdict with a higher number, and then stop sending.
     #[test]
-    fn no_operation_has_a_number_that_agents_in_the_field_do_not_know() {
+    fn every_operation_number_is_known_to_deployed_agents() {
         assert!(OperationKind::ALL.iter().all(|kind| *kind as u8 <= 10));
     }
 
@@ -385,7 +385,7 @@ mod tests {
 
     /// Agents of the first release read nothing of a directive whose operation is 0.
     #[test]
-    fn a_notice_changes_only_the_places_of_a_directive_that_is_not_there() {
+    fn a_notice_uses_only_the_bytes_of_an_absent_directive() {
         let notice = CaseNotice { case: CaseNumber::of(7), kind: None, until: Timestamp::from_millis(9) };
         let (with, without) =
             (encode_body(&VerdictBody { notice: Some(notice), ..body() }), encode_body(&body()));
@@ -396,7 +396,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_directive_survives_its_seal(
+        fn every_directive_round_trips_through_encryption(
             generation: u32, index: u64, ordinal: u16, kind in 1u8..=10, expires: u64, at: u64,
         ) {
             let id = DirectiveId { generation, index, ordinal };

@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_from_a_seed_differs_by_purpose() {
+    fn keys_derived_from_a_seed_differ_by_purpose() {
         let seed = seed(5);
         assert_ne!(seed.component_key()[..], seed.pre_shared_key().as_bytes()[..32]);
         assert_ne!(seed.nats_seed()[..], seed.component_key()[..]);

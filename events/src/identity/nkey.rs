@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_crc_is_the_published_one() {
+    fn the_crc_matches_the_published_value() {
         assert_eq!(crc16_xmodem(b"123456789"), 0x31c3);
     }
 

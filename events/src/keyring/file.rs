@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_place_and_never_a_key() {
+    fn an_error_names_the_location_and_never_a_key() {
         let text = keyring().to_json();
         let secret = data_encoding::HEXLOWER.encode(keyring().ticket_key.as_bytes());
         let misplaced = text.replacen("\"format\": 1", &format!("\"format\": \"{secret}\""), 1);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keyring_full_of_retired_keys_is_written_without_growing() {
+    fn a_keyring_with_many_retired_keys_fits_its_preallocated_buffer() {
         let mut keyring = keyring();
         for id in (u32::MAX - 200)..u32::MAX {
             keyring.cluster_keys.push(HpkeSecretKey::from_bytes(id, &[1; 48]).unwrap());

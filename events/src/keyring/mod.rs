@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keyring_survives_its_file_and_refuses_unknown_fields() {
+    fn a_keyring_round_trips_through_its_file_and_rejects_unknown_fields() {
         let keyring = keyring();
         let text = keyring.to_json();
         let read = Keyring::from_json(&text).unwrap();

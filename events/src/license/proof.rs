@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_holds_for_its_own_statement_and_for_no_other() {
+    fn a_proof_is_valid_only_for_its_own_statement() {
         let key = SigningKey::from_bytes(&[7; 48]).unwrap();
         let (player, radio): (AppName, AppName) = ("player".parse().unwrap(), "radio".parse().unwrap());
         let at = Timestamp::from_millis(5);

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_is_written_as_the_format_says_and_believed_with_the_public_key_alone() {
+    fn a_note_matches_the_format_and_verifies_with_the_public_key_alone() {
         let note = checkpoint().sign(&key(3));
         let lines: Vec<_> = note.lines().collect();
         assert_eq!(lines[0], format!("muster/{}/2", checkpoint().cluster));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_whose_signature_was_changed_on_its_way_is_read_or_malformed_and_never_a_forgery() {
+    fn a_note_with_a_corrupted_signature_is_valid_or_malformed_and_never_reported_as_forged() {
         let note = checkpoint().sign(&key(3));
         for dash in ["-", "--", "\u{2013}"] {
             let typed = note.replace('\u{2014}', dash);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_without_a_generation_is_still_read_and_another_generation_is_another_text() {
+    fn a_checkpoint_without_a_generation_is_still_read_and_the_generation_changes_the_text() {
         let old = Checkpoint { generation: None, ..checkpoint() };
         assert_eq!(Checkpoint::open(&old.sign(&key(3)), &key(3).public()), Ok(old));
         let other = checkpoint().sign(&key(3)).replace("generation 2", "generation 3");
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_makes_the_note_again_and_is_checked_without_it() {
+    fn a_note_is_rebuilt_from_its_signature_which_also_verifies_on_its_own() {
         let signature = checkpoint().signature(&key(3));
         assert!(signature.len() <= CHECKPOINT_SIGNATURE_BYTES_MAX);
         let note = checkpoint().note(&signature, &key(3).public());
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_of_others_beside_it_are_passed_over() {
+    fn signatures_of_other_signers_are_ignored() {
         let note = checkpoint().sign(&key(3));
         let witness = checkpoint().sign(&key(4));
         let both = format!("{note}{}\n", witness.lines().last().unwrap());
@@ -294,7 +294,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_checkpoint_survives_its_note(cluster: [u8; 16], generation: Option<u32>, size: u64, root: [u8; 32]) {
+        fn every_checkpoint_round_trips(cluster: [u8; 16], generation: Option<u32>, size: u64, root: [u8; 32]) {
             let cluster = ClusterId::from_bytes(cluster);
             let checkpoint = Checkpoint { cluster, generation, size, root };
             prop_assert_eq!(Checkpoint::open(&checkpoint.sign(&key(5)), &key(5).public()), Ok(checkpoint));

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn two_ranges_form_the_subtrees_of_the_whole_tree_wherever_it_is_cut() {
+    fn two_ranges_form_the_subtrees_of_the_whole_tree_at_any_split_point() {
         for (cut, end) in (0..35).flat_map(|end| (0..=end).map(move |cut| (cut, end))) {
             let mut all = CompactRange::from(leaves(0..cut).collect::<Frontier>());
             let mut rest = CompactRange::empty_at(cut);

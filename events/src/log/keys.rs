@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_is_authentic_under_one_key_and_with_one_division_into_parts_only() {
+    fn a_note_is_authentic_only_under_the_same_key_and_the_same_part_boundaries() {
         let (key, other) = (KeyEncryptionKey::new(1, [1; 32]), KeyEncryptionKey::new(1, [2; 32]));
         let tag = key.authenticate(&[b"name", b"text"]);
         assert_eq!(tag, key.authenticate(&[b"name", b"text"]));

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leaf_of_a_batch_is_made_as_the_format_says() {
+    fn the_leaf_of_a_batch_matches_the_format_specification() {
         let event = leaf_hash(&HEXLOWER.decode(b"000201aabb").unwrap());
         let row = leaf_hash(&HEXLOWER.decode(b"01040000000500060000000700000008000000090a").unwrap());
         let mut expected = vec![1];
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_of_one_item_shows_that_item_and_hashes_of_the_others() {
+    fn a_proof_of_one_item_reveals_that_item_and_only_hashes_of_the_others() {
         let mut batch = a_batch();
         let event: Event =
             CheckpointSigned { generation: 1, size: 2, root: [3; 32], signature: vec![] }.into();
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_batch_have_no_leaf() {
+    fn an_invalid_batch_has_no_leaf() {
         assert!(entry_leaf_hash(1, &EntryBody::Batch(vec![0; 30])).is_err());
     }
 }

@@ -155,7 +155,7 @@ mod tests {
         }
 
         #[test]
-        fn a_frontier_survives_its_bytes_and_grows_on(before: Vec<[u8; 32]>, leaf: [u8; 32]) {
+        fn a_frontier_round_trips_and_can_be_extended(before: Vec<[u8; 32]>, leaf: [u8; 32]) {
             let mut frontier: Frontier = before.into_iter().collect();
             let mut read = Frontier::decode(&frontier.encode()).unwrap();
             frontier.push(leaf);

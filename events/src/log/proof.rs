@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_of_the_largest_tree_are_found_without_its_leaves() {
+    fn proof_ranges_of_the_largest_tree_are_computed_without_its_leaves() {
         assert_eq!(inclusion_ranges(0, u64::MAX).unwrap().len(), 64);
         assert_eq!(consistency_ranges(u64::MAX, u64::MAX), Some(vec![]));
         assert!(consistency_ranges(u64::MAX - 1, u64::MAX).is_some());
@@ -248,7 +248,7 @@ mod tests {
         }
 
         #[test]
-        fn a_tree_is_consistent_with_its_beginning_and_with_no_other(
+        fn a_tree_is_consistent_only_with_its_own_prefix(
             leaves in prop::collection::vec(any::<[u8; 32]>(), 1..70),
             old in any::<prop::sample::Index>(), changed in any::<prop::sample::Index>(),
         ) {

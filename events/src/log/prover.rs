@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_survives_its_file_and_holds_with_the_public_key_alone() {
+    fn a_proof_round_trips_through_its_file_and_verifies_with_the_public_key_alone() {
         let head = head(23);
         for ask in [
             ProofRequest::Entry(0),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_that_lost_a_line_is_damaged_and_not_wrong() {
+    fn a_proof_with_a_missing_line_is_reported_as_damaged_and_not_as_invalid() {
         let older = head(11);
         for ask in [ProofRequest::Entry(7), ProofRequest::Item(7, 1), ProofRequest::Growth(11)] {
             let text = prove(ask, head(23)).unwrap().write();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_shown_from_its_own_beginning_only() {
+    fn a_consistency_proof_verifies_only_against_its_own_older_checkpoint() {
         let proof = prove(ProofRequest::Growth(11), head(23)).unwrap();
         assert_eq!(proof.check(&key().public(), None), Err(ProofError::NoOlder));
         let other = Checkpoint { root: [9; 32], ..head(11) };
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_shown_is_refused_and_says_why() {
+    fn an_impossible_proof_request_is_rejected_with_the_reason() {
         let refused = |ask, head| prove(ask, head).unwrap_err();
         let not_covered = ProverError::NotCovered { index: 23, size: 23 };
         assert_eq!(refused(ProofRequest::Entry(23), head(23)), not_covered);

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_goes_on_from_a_frontier() {
+    fn a_tree_continues_from_a_frontier() {
         let before: Frontier = (0..37).map(leaf).collect();
         let mut tree = RecentTree::from(before.clone());
         assert_eq!(tree.root_at(37), Some(before.root()));

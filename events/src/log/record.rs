@@ -326,7 +326,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_record_survives_its_parts(record in strategies::record()) {
+        fn every_record_round_trips(record in strategies::record()) {
             let mut body = Vec::new();
             record.write_body(&mut body);
             prop_assert_eq!(body.len(), record.body_length());
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_version_wrote_is_named_as_such() {
+    fn a_record_from_a_newer_version_is_reported_as_such() {
         let parts = RecordFields { kind: 99, schema: 1, form: 0, term: 0, index: 0 };
         assert_eq!(Record::assemble(parts, vec![]), Err(RecordError::UnknownKind(99)));
         let parts = RecordFields { kind: 1, schema: 2, ..parts };
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_beyond_its_floor_is_refused() {
+    fn a_purge_floor_record_with_history_beyond_the_floor_is_rejected() {
         let floor = LogPosition { term: 1, index: 4 };
         let mut body = vec![1];
         body.extend_from_slice(&5u64.to_le_bytes());

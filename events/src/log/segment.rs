@@ -278,7 +278,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_header_survives_its_bytes(
+        fn every_header_round_trips(
             segment: u64, generation: u64, previous_length: u64, salt: [u8; 32], birth: u64,
             vote in prop::option::of((any::<u64>(), any::<u64>(), any::<bool>())),
             last in prop::option::of(position()), committed in prop::option::of(position()),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forged_header_with_a_right_checksum_does_not_unlock() {
+    fn a_forged_header_with_a_valid_checksum_does_not_unlock() {
         let (mut bytes, _) = fixtures::header().seal(&fixtures::key());
         bytes[88] ^= 1;
         let checksum = crc32c::crc32c(&bytes[..188]);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keyring_without_the_key_or_with_another_one_is_told_apart() {
+    fn a_missing_key_and_a_wrong_key_give_different_errors() {
         let (bytes, _) = fixtures::header().seal(&fixtures::key());
         let unlock = |id| {
             let keys = SegmentKeys::new(vec![KeyEncryptionKey::new(id, [0x55; 32])]).unwrap();
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_file_and_a_newer_version_are_told_apart() {
+    fn a_short_file_and_a_newer_version_give_different_errors() {
         let (mut bytes, _) = fixtures::header().seal(&fixtures::key());
         assert_eq!(SealedHeader::parse(&bytes[..191]).err(), Some(HeaderError::Short));
         bytes[8] = 2;

@@ -205,7 +205,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_header_survives_its_bytes(index: u64, node: u64, meta_length: u64, state_length: u64, salt: [u8; 32]) {
+        fn every_header_round_trips(index: u64, node: u64, meta_length: u64, state_length: u64, salt: [u8; 32]) {
             let header = SnapshotHeader { index, node, meta_length, state_length, salt, ..header() };
             prop_assert_eq!(unlock(&header.seal(&key()).0).0, header);
         }
@@ -218,7 +218,7 @@ mod tests {
         }
 
         #[test]
-        fn every_part_survives_its_seal(content: Vec<u8>, number: u64) {
+        fn every_part_round_trips_through_encryption(content: Vec<u8>, number: u64) {
             let (bytes, cipher) = header().seal(&key());
             let mut part = content.clone();
             cipher.seal_part(number, &mut part);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_opens_only_in_its_place_and_whole() {
+    fn a_part_opens_only_if_complete_and_at_its_own_position() {
         let (_, cipher) = header().seal(&key());
         let mut part = b"state".to_vec();
         cipher.seal_part(1, &mut part);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_format_of_a_snapshot_stays_what_it_was() {
+    fn the_snapshot_format_is_stable() {
         let (header, cipher) = header().seal(&key());
         let mut part = b"metastate".to_vec();
         cipher.seal_part(0, &mut part);

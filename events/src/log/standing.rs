@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_standing_follows_from_the_records() {
+    fn the_log_state_is_derived_from_the_records() {
         let records = [
             vote(2, 1),
             entry(1, 0),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_never_goes_back_and_is_given_once_in_a_term() {
+    fn a_vote_never_regresses_and_is_cast_once_per_term() {
         let leader = |term, node| Record::Vote(VoteRecord { term, node, committed: true });
         assert!(refused(&[vote(3, 1)], vote(2, 1)));
         assert!(refused(&[vote(3, 1)], vote(3, 2)));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_committed_that_is_not_there() {
+    fn a_missing_entry_cannot_be_committed() {
         assert!(refused(&[entry(1, 0)], committed(1, 1)));
         assert!(refused(&[entry(1, 0), entry(1, 1), committed(1, 1)], committed(1, 0)));
     }

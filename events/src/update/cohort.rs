@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenth_of_the_parts_holds_about_a_tenth_of_the_terminals() {
+    fn a_tenth_of_the_cohorts_contains_about_a_tenth_of_the_terminals() {
         let rollout = RolloutId::from_bytes([7; 16]);
         let early = (0..10_000).filter(|n| cohort(&rollout, &subject(*n)) < 100).count();
         assert!((900..1100).contains(&early), "{early}");
@@ -57,7 +57,7 @@ mod tests {
 
     /// Nodes of two versions must agree on who is in a phase.
     #[test]
-    fn the_part_of_a_terminal_never_changes() {
+    fn the_cohort_of_a_terminal_never_changes() {
         let parts = [1, 2, 3].map(|n| cohort(&RolloutId::from_bytes([n; 16]), &subject(u32::from(n))));
         assert_eq!(parts, [442, 485, 283]);
     }

@@ -155,7 +155,7 @@ mod tests {
     const LOT: LotId = LotId::from_bytes([1, 2, 3, 4]);
 
     #[test]
-    fn a_device_asks_for_itself_and_a_terminal_without_a_key_for_its_lot() {
+    fn a_request_identifies_the_device_or_the_lot_if_the_terminal_has_no_key() {
         let device = DeviceId::from_bytes([5; 16]);
         let asked = UpdateRequest::of_device(device, LOT, 7);
         assert_eq!((UpdateRequest::parse(&asked.encode()), asked.encode().len()), (Ok(asked), REQUEST_BYTES));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_asks_for_another_is_malformed() {
+    fn a_request_on_behalf_of_another_device_is_malformed() {
         let asked = UpdateRequest::of_device(DeviceId::from_bytes([5; 16]), LOT, 7);
         let other = UpdateRequest { subject: [6; 16], ..asked };
         assert_eq!(UpdateRequest::parse(&other.encode()), Err(EnvelopeError::Malformed));
@@ -172,7 +172,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_answer_reads_back(
+        fn every_reply_round_trips(
             ask_after_millis: u32,
             offer in prop::collection::vec(any::<u8>(), 0..1400),
             plan in prop::option::of((any::<u16>(), prop::collection::vec(any::<(u16, u16, u8)>(), 0..=8))),

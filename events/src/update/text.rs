@@ -34,7 +34,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_offer_is_found_in_its_text_and_in_its_bytes(rest: Vec<u8>) {
+        fn an_offer_is_parsed_from_text_and_from_bytes(rest: Vec<u8>) {
             let bytes = [vec![1], rest].concat();
             let windows = format!("\u{feff}{}", text(&bytes, "\r\n"));
             let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_offer_is_refused_with_its_cause_and_not_as_an_unknown_version() {
+    fn text_that_is_not_an_offer_is_rejected_with_its_cause_and_not_as_an_unknown_version() {
         let whole = text(&[1, 2, 3], "\n");
         let cut = &whole.as_bytes()[..whole.len() - 10];
         assert_eq!(offer_in_file(cut), Err(ArmoredError::NoEnd));

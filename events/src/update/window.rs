@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_of_the_night_passes_midnight_and_belongs_to_the_day_on_which_it_begins() {
+    fn an_overnight_window_spans_midnight_and_belongs_to_its_start_day() {
         let nights = [window(22, 6, 0b001_1111)];
         assert_eq!(minutes_until_open(&nights, MONDAY + 21 * HOUR), 60);
         assert_eq!(minutes_until_open(&nights, MONDAY + 23 * HOUR), 0);

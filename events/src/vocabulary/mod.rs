@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_of_an_older_version_is_read_as_what_it_is_today() {
+    fn an_event_of_an_older_version_is_upcast_to_the_current_version() {
         let moved = |region: &str, by: Option<&str>| {
             third::Event::Moved(third::Moved { region: region.into(), by: by.map(String::from) })
         };
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn no_number_means_two_things() {
+    fn every_number_has_a_unique_meaning() {
         let mut numbers = [Event::KINDS, Event::OLD_KINDS].concat();
         numbers.sort_unstable();
         numbers.dedup();

@@ -106,7 +106,7 @@ fn rule_17_a_third_party_checks_the_signature_from_what_the_log_keeps() {
 }
 
 #[test]
-fn the_signature_shows_which_ticket_was_there_and_a_renewed_one_was_not() {
+fn the_signature_covers_the_original_ticket_and_not_a_renewed_one() {
     let world = World::new();
     let body =
         ActivationBody { random: ActivationBody::random_over(&world.ticket(), [3; 16]), ..world.body() };
@@ -182,7 +182,7 @@ fn an_activation_for_another_device_or_cluster_does_not_open() {
 }
 
 #[test]
-fn components_have_one_order_and_each_kind_once() {
+fn components_have_a_canonical_order_and_no_duplicate_kinds() {
     let world = World::new();
     let component = |kind| ComponentDigest { kind, digest: [6; 8] };
     let (soc, mac) = (component(ComponentKind::SocSerial), component(ComponentKind::MacAddress));

@@ -73,7 +73,7 @@ fn an_event_that_names_a_newer_component_has_the_level_of_that_component() {
 
 /// Nodes write only the newest version of an event, and only after all members support it.
 #[test]
-fn what_terminals_and_the_emergency_stop_need_during_an_upgrade_keeps_the_first_level() {
+fn events_that_terminals_and_the_emergency_stop_need_during_an_upgrade_keep_the_first_level() {
     let needed = [
         "Tick",
         "DeviceActivated",
@@ -93,7 +93,7 @@ fn what_terminals_and_the_emergency_stop_need_during_an_upgrade_keeps_the_first_
 
 /// The last release has level 10. It knows the kinds below, and the components up to number 8.
 #[test]
-fn what_the_last_release_does_not_know_has_a_higher_level() {
+fn events_unknown_to_the_last_release_have_a_higher_feature_level() {
     let released = [1..=5, 10..=15, 20..=27, 30..=31, 40..=42, 50..=51, 60..=63, 70..=77, 80..=98, 100..=101];
     for (kind, level) in Event::KINDS.iter().zip(Event::LEVELS) {
         assert_eq!(*level <= 10, released.iter().any(|kinds| kinds.contains(kind)), "event {kind}");

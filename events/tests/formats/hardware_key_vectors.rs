@@ -54,6 +54,6 @@ fn vectors() -> Value {
 }
 
 #[test]
-fn the_vectors_of_hardware_keys_are_what_this_code_computes() {
+fn the_hardware_key_vectors_match_the_implementation() {
     crate::golden::assert_vectors("hardware_key.json", &vectors());
 }

@@ -92,14 +92,14 @@ fn the_document_names_every_bit_of_a_condition() {
 }
 
 #[test]
-fn the_document_says_what_to_do_about_every_refusal() {
+fn the_document_gives_the_handling_of_every_refusal() {
     let told: Vec<_> = table("5.9 Handling refusals").into_iter().map(|row| row[0].clone()).collect();
     let code: Vec<_> = RejectionReason::ALL.iter().map(|reason| reason.as_str().to_owned()).collect();
     assert_eq!(told, code);
 }
 
 #[test]
-fn the_sizes_of_the_document_are_those_of_the_code() {
+fn documented_sizes_match_the_code() {
     let hello = ticket::encode_hello(DeviceId::from_bytes([0; 16])).len();
     let code = [
         ("up header", Header::BYTES),
@@ -124,7 +124,7 @@ fn the_sizes_of_the_document_are_those_of_the_code() {
 }
 
 #[test]
-fn the_limits_of_the_document_are_those_of_the_code() {
+fn documented_limits_match_the_code() {
     let code = [
         ("message, bytes", limits::MESSAGE_BYTES_MAX as u64),
         ("license token, bytes", limits::LICENSE_TOKEN_BYTES_MAX as u64),
@@ -163,7 +163,7 @@ fn the_document_lists_every_label_of_the_code_and_no_other() {
 }
 
 #[test]
-fn the_document_holds_every_rule_that_the_code_cites() {
+fn the_document_contains_every_rule_that_the_code_cites() {
     let rules: Vec<_> = numbered("Rules").into_iter().map(|(rule, _)| rule).collect();
     assert_eq!(rules, (1..=25).collect::<Vec<_>>());
 }

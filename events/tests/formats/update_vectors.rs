@@ -91,7 +91,7 @@ fn vectors() -> Value {
 }
 
 #[test]
-fn the_vectors_of_software_update_are_what_this_code_computes() {
+fn the_update_vectors_match_the_implementation() {
     crate::golden::assert_vectors("update.json", &vectors());
 }
 

@@ -138,7 +138,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_readable_time_is_added_to_times_only() {
+    fn a_readable_time_is_added_only_to_timestamp_fields() {
         let answer = json!({
             "devices": [{ "last_heard": 1_800_000_000_000_u64, "slot": 7, "reason": "says \"stamp\":5, \\" }],
             "expires": 0,
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn no_field_that_is_a_time_shares_its_name_with_another_number() {
+    fn no_timestamp_field_shares_its_name_with_another_numeric_field() {
         fn others(document: &Value, found: &mut BTreeSet<String>) {
             match document {
                 Value::Array(items) => items.iter().for_each(|item| others(item, found)),

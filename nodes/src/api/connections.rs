@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_connection_replaces_the_idle_one_that_was_used_longest_ago() {
+    async fn a_new_connection_evicts_the_least_recently_used_idle_one() {
         let connections = ApiConnections::new(4);
         let places: Vec<_> = (0..4).map(|n| connections.enter(address(n))).collect();
         let in_use = request_of(&places[0]);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_address_replaces_its_own_connections_and_never_all_others() {
+    async fn one_address_evicts_its_own_connections_and_never_all_others() {
         let connections = ApiConnections::new(4);
         let operator = connections.enter(address(1));
         let limiter: Vec<_> = (0..50).map(|_| connections.enter(address(2))).collect();
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_whose_place_is_taken_ends_at_once() {
+    async fn an_evicted_connection_closes_immediately() {
         let connections = ApiConnections::new(1);
         let place = connections.enter(address(1));
         let (near, mut far) = tokio::io::duplex(64);

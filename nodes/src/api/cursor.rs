@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_continues_its_own_query_and_no_other() {
+    fn a_cursor_is_valid_only_for_its_own_query() {
         let next = ask("devices", None).unwrap().next(41);
         assert_eq!(ask("devices", Some(&next)).unwrap().from, 41);
         assert!(ask("devices lot_1", Some(&next)).is_err());

@@ -261,7 +261,7 @@ mod tests {
     use events::time::Timestamp;
 
     #[tokio::test]
-    async fn a_query_that_cannot_be_read_names_its_parameter_and_what_was_expected() {
+    async fn an_invalid_query_names_the_parameter_and_the_expected_value() {
         let asked = async |query: &str| {
             let request = Request::builder().uri(format!("/v1/licenses?{query}")).body(()).unwrap();
             QueryParams::<LicenseQuery>::from_request_parts(&mut request.into_parts().0, &()).await
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_with_a_byte_order_mark_is_read_as_without() {
+    fn a_byte_order_mark_in_a_body_is_ignored() {
         let body = br#"{"state":"active"}"#;
         let marked = [BYTE_ORDER_MARK, body].concat();
         assert_eq!(read::<Value>(&marked).unwrap(), read::<Value>(body).unwrap());

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_watcher_that_reads_too_slowly_is_told_so_and_disconnected_and_the_feed_does_not_wait() {
+    async fn a_slow_watcher_is_notified_and_disconnected_without_blocking_the_feed() {
         let feed = ChangeFeed::default();
         let mut watcher = watching(&feed, None, ());
         for index in 1..=3 * crate::feed::LIVE_KEPT as u64 {
@@ -275,7 +275,7 @@ mod tests {
     struct DropSignal(#[expect(dead_code, reason = "its end is what is waited for")] oneshot::Sender<()>);
 
     #[tokio::test(start_paused = true)]
-    async fn a_watcher_that_never_reads_loses_its_place_with_events_and_without() {
+    async fn a_watcher_that_never_reads_loses_its_slot_with_or_without_events() {
         let feed = ChangeFeed::default();
         for events in [0, 100] {
             let (place, left) = oneshot::channel();
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stopping_node_ends_every_stream_and_a_client_that_leaves_frees_its_place() {
+    async fn a_stopping_node_ends_every_stream_and_a_departing_client_frees_its_slot() {
         let (feed, stopping) = (ChangeFeed::default(), CancellationToken::new());
         let mut watcher = Box::pin(watch(&feed, empty_fold(), Some(0), (), stopping.clone()));
         stopping.cancel();

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parameter_is_taken_out_wherever_it_stands() {
+    fn the_parameter_is_removed_from_any_position_in_the_query() {
         for (asked, wanted) in [
             ("/v1/devices?min_index=7", "/v1/devices"),
             ("/v1/devices?limit=1&min_index=7", "/v1/devices?limit=1"),

@@ -113,7 +113,7 @@ mod tests {
     use events::time::Timestamp;
 
     #[test]
-    fn a_part_of_the_log_answers_for_what_it_holds_and_for_nothing_else() {
+    fn a_change_range_answers_only_for_the_indices_that_it_covers() {
         let told = || FeedContent::Changes { stamp: Timestamp::ZERO, changes: Vec::new() };
         let changed = [12, 15, 20].map(|index| Arc::new(FeedEntry { index, content: told() }));
         let part = ChangeRange { after: 10, through: 20, changed: changed.into() };

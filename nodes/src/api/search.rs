@@ -336,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_case_number_may_be_read_out_with_the_words_before_it() {
+    fn a_case_number_is_recognized_after_leading_words() {
         for (read_out, meant) in [
             ("case 100-072", "100-072"),
             ("Case: 100 072", "100 072"),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_code_is_told_by_the_groups_that_differ() {
+    fn a_mistyped_code_is_reported_with_the_groups_that_differ() {
         let with_check = |check| format!("7KQ4M-0B1XZ-9D2RT-H5W8N-{check}").parse().ok();
         let code: ActivationCode = ('0'..='Z').find_map(with_check).unwrap();
         for (typed, told) in [
@@ -369,12 +369,12 @@ mod tests {
     }
 
     #[test]
-    fn an_id_may_be_copied_as_a_page_shortens_it() {
+    fn an_id_is_recognized_in_its_shortened_display_form() {
         assert_eq!(as_meant("dev_h79e8naf…"), "dev_h79e8naf");
     }
 
     #[test]
-    fn what_finds_nothing_but_looks_like_something_is_called_so() {
+    fn an_empty_search_result_explains_what_the_query_resembles() {
         let flag = FlagId::from_bytes([2; 8]).to_string();
         assert!(why_nothing(&flag).is_some_and(|why| why.contains("muster flag show")));
         assert!(why_nothing(as_meant("case 100-073")).is_some_and(|why| why.contains("check digit")));

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_waiting_caller_gets_the_next_free_place_or_gives_up() {
+    async fn a_waiting_caller_gets_the_next_free_slot_or_times_out() {
         let shares = Shares::of(4);
         let first = shares.enter("kim").ok().unwrap();
         let within = Duration::from_millis(100);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_without_places_is_forgotten_and_a_single_place_is_open_to_all() {
+    fn a_caller_without_slots_is_forgotten_and_a_single_slot_is_open_to_all() {
         let shares = Shares::of(1);
         for caller in ["kim", "lee", "kim"] {
             drop(shares.enter(caller).ok().unwrap());

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_that_leaves_still_gets_what_was_delivered_and_then_the_end() {
+    async fn a_departing_member_receives_delivered_messages_before_the_stream_ends() {
         let bus = MemBus::new();
         let mut subscription = bus.subscribe("a", "nodes").await.unwrap();
         bus.send(Message::new("a", "r", "1"));

@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_with_known_bypasses_is_refused_by_name() {
+    fn a_server_with_known_auth_bypasses_is_refused_with_a_specific_error() {
         for old in ["2.12.6", "2.11.20", "1.99.99", "", "two"] {
             let error = check_version(&a_server(old)).unwrap_err().to_string();
             assert!(error.contains("nats-1") && error.contains("2.12.7"), "{error}");
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_forbids_a_subscription_is_told_apart_from_other_trouble() {
+    fn a_denied_subscription_is_distinguished_from_other_errors() {
         let forbidden = r#"Permissions Violation for Subscription to "muster.v1.*.up.*.*.hello" using queue "muster-nodes""#;
         assert!(forbidden_subscription(&ServerError::Other(forbidden.into())).is_some());
         let publish = r#"Permissions Violation for Publish to "a""#;
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn reconnecting_starts_at_once_and_slows_down() {
+    fn reconnecting_starts_immediately_and_backs_off() {
         assert_eq!(reconnect_delay(1), Duration::ZERO);
         assert_eq!(reconnect_delay(1_000_000), Duration::from_millis(RECONNECT_DELAY_MILLIS_MAX));
     }

@@ -409,7 +409,7 @@ mod tests {
     use crate::dial::tests::dead;
 
     #[tokio::test]
-    async fn other_programs_on_this_host_use_up_a_bounded_number_of_files() {
+    async fn other_local_programs_can_consume_only_a_bounded_number_of_file_descriptors() {
         let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = format!("nats://{}", server.local_addr().unwrap()).parse().unwrap();
         let relay = Relay::listen(vec![address], Trust::System).await.unwrap();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unreachable_addresses_that_a_cluster_names_cost_no_time() {
+    async fn unreachable_addresses_advertised_by_a_cluster_cause_no_delay() {
         let ((dead, _held), (third, third_at, greeting)) = (dead().await, greets(&[]).await);
         let (first, first_at, named) = greets(&[dead, dead, third_at]).await;
         let relay =

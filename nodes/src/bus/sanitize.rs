@@ -293,7 +293,7 @@ mod tests {
     const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn what_an_honest_terminal_sends_is_unchanged() {
+    fn messages_from_a_legitimate_terminal_are_unchanged() {
         let plain = b"MSG muster.v1.eu.up.s.dev_x.hello 7 _INBOX_dev_x.1 5\r\n\x00\xff\r\n\x01\r\nPING\r\n-ERR 'x y'\r\n";
         assert_eq!(sanitized(plain), plain);
         let headers = format!("NATS/1.0\r\ntraceparent: {TRACE}\r\n\r\n");
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_that_is_no_text_never_becomes_a_valid_one() {
+    fn a_non_utf8_subject_never_becomes_a_valid_one() {
         assert_eq!(
             text(b"MSG a.\xff\xfe.hello 1 in\x0bbox\xc2\xa0 2\r\nhi\r\n"),
             "MSG a.??.hello 1 in?box?? 2\r\nhi\r\n"
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_that_is_too_large_is_cut_and_still_seen_to_be_too_large() {
+    fn an_oversized_payload_is_truncated_and_still_detected_as_oversized() {
         let delivered = [b"MSG s 1 1000000\r\n", &vec![7; 1_000_000][..], b"\r\nPONG\r\n"].concat();
         let expected =
             [format!("MSG s 1 {PAYLOAD_BYTES_MAX}\r\n").as_bytes(), &[7; PAYLOAD_BYTES_MAX], b"\r\nPONG\r\n"]
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_does_not_fill_memory() {
+    fn an_unterminated_line_does_not_exhaust_memory() {
         let mut from = BytesMut::from(&vec![b'x'; LINE_BYTES_MAX + 1][..]);
         assert!(Sanitizer::default().sanitize(&mut from, &mut BytesMut::new()).is_err());
     }
@@ -373,7 +373,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_come_out_once_and_as_text_wherever_reads_cut_them(
+        fn arbitrary_bytes_come_out_once_and_as_text_regardless_of_read_boundaries(
             messages in proptest::collection::vec(
                 (
                     proptest::collection::vec(any::<u8>(), 1..20),

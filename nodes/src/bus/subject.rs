@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_names_region_source_device_and_kind() {
+    fn a_subject_contains_region_nats_user_device_and_kind() {
         let text = heartbeat();
         let subject = UpSubject::parse(&text).unwrap();
         assert_eq!(subject.source_id().as_str(), "eu-west.shop-7");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn every_wrong_part_of_a_subject_is_named() {
+    fn every_invalid_part_of_a_subject_is_named() {
         let device = device();
         let parse = |text: String| UpSubject::parse(&text).map(|_| ());
         assert_eq!(parse(format!("muster.v2.eu.up.s.{device}.hello")), Err(SubjectError::Shape));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_in_another_spelling_is_refused() {
+    fn a_non_canonical_id_is_refused() {
         // All-zero ids may be spelt with `o`; a second spelling would be a second inbox.
         let spelt = DeviceId::from_bytes([0; 16]).to_string().replace("_0", "_O");
         assert!(spelt.parse::<DeviceId>().is_ok());
@@ -301,13 +301,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics_the_parser(text: String) {
+        fn arbitrary_text_does_not_panic_the_parser(text: String) {
             let _ = UpSubject::parse(&text);
             let _ = source_of(&text);
         }
 
         #[test]
-        fn no_text_behind_the_prefix_panics_the_parser(text: String) {
+        fn arbitrary_text_after_the_prefix_does_not_panic_the_parser(text: String) {
             let _ = UpSubject::parse(&format!("muster.v1.{text}"));
         }
     }

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsubscribe_reaches_the_server_at_once_and_ends_here_with_the_answer_to_a_ping() {
+    fn an_unsubscribe_is_sent_immediately_and_completes_locally_on_the_pong() {
         let unsubscribes = PendingUnsubscribes::default();
         let said = format!("PING\r\nUNSUB 7 {NOW}\r\nPING\r\nUNSUB 8 {}\r\nUNSUB 9 3\r\n", NOW - 1000);
         let heard = passed(said.as_bytes(), &[1000], &unsubscribes);
@@ -150,7 +150,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn other_lines_are_passed_on_unchanged_wherever_reads_cut_them(
+        fn other_lines_pass_through_unchanged_regardless_of_read_boundaries(
             payloads in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..60), 1..6),
             cuts in proptest::collection::vec(1usize..50, 1..20),
         ) {

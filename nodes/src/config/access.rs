@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_reads_as_it_is_written_and_knows_its_token() {
+    fn a_digest_round_trips_through_text_and_matches_its_token() {
         let digest = TokenDigest::of("0123456789abcdef0123456789abcdef");
         assert_eq!(digest.to_string().parse(), Ok(digest.clone()));
         assert!(

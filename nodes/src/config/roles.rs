@@ -192,7 +192,7 @@ mod tests {
     /// Lists each released permission with the permissions that its routes require today, and the roles that had it
     /// besides `admin`.
     #[test]
-    fn a_released_role_has_exactly_the_rights_that_it_had() {
+    fn a_released_role_keeps_exactly_its_permissions() {
         use AccessRole::{Admin, Factory, Operator, Seller, Support, Viewer};
         let released: [(&[Right], &[AccessRole]); 8] = [
             (&[Right::Look], &[Viewer, Operator, Factory, Support]),

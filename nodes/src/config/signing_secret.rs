@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn while_a_secret_is_replaced_a_delivery_has_a_signature_of_each() {
+    fn during_secret_rotation_a_delivery_is_signed_with_both_secrets() {
         let (new, old) = (SigningSecret::text(&[7; 32]), SigningSecret::text(&[8; 32]));
         let both = SigningSecret::parse(&format!("{}\n{}\n", *new, *old)).unwrap();
         let of = |text: &str| SigningSecret::parse(text).unwrap().sign("1.2.3", 4, b"{}");
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_secret_is_refused_without_being_repeated() {
+    fn an_invalid_secret_is_refused_without_being_echoed() {
         for text in ["hunter2hunter2hunter2hunter2", "whsec_aHVudGVyMg==", "whsec_%%%", ""] {
             let refused = SigningSecret::parse(text).unwrap_err().to_string();
             assert!(refused.contains("whsec_") && !refused.contains("unter"), "{refused}");

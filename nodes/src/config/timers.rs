@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_that_follow_from_a_round_trip_fit_it_and_those_of_a_lan_do_not() {
+    fn timers_derived_from_a_round_trip_fit_it_and_lan_timers_do_not() {
         for round_trip in 0..=ROUND_TRIP_MS_MAX {
             assert_eq!(RaftTimers::for_round_trip(round_trip).misfit(round_trip), None, "{round_trip} ms");
         }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_leader_150_ms_away_has_a_successor_within_two_seconds() {
+    fn a_dead_leader_150_ms_away_is_replaced_within_two_seconds() {
         let timers = RaftTimers::for_round_trip(150);
         // Pre-votes, votes, and the first entry of the term.
         let elections = Duration::from_millis(3 * 150);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn members_stand_in_turn_after_all_gave_up_the_leader_and_before_their_random_timers_end() {
+    fn members_campaign_in_turn_after_the_leader_times_out_and_before_their_random_timers_fire() {
         for round_trip_ms in [0, 5, 30, 80, 150, 300] {
             let timers = RaftTimers::for_round_trip(round_trip_ms);
             let RaftTimers { election_ms_min, election_ms_max, .. } = timers;
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_field_that_does_not_fit_is_named() {
+    fn an_invalid_timer_field_is_named() {
         let fits = RaftTimers::for_round_trip(150);
         let impatient = RaftTimers { election_ms_min: 600, election_ms_max: 800, ..fits.clone() };
         assert_eq!(impatient.misfit(150).unwrap().0, "raft.election_ms_min");

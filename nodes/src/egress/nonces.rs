@@ -41,7 +41,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn rule_11_no_nonce_is_given_twice() {
+    fn rule_11_no_nonce_is_issued_twice() {
         let mut nonces = Nonces::new(Arc::new(OsEntropy));
         let given: BTreeSet<_> = (0..10_000).map(|_| nonces.draw()).collect();
         assert_eq!(given.len(), 10_000);

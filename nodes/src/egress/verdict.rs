@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_revoked_terminal_asks_at_least_once_a_minute() {
+    fn a_revoked_terminal_polls_at_least_once_a_minute() {
         let interval = |legitimacy, granted| {
             let outcome = HeartbeatOutcome { legitimacy, ..HeartbeatOutcome::usual(granted) };
             verdict(9, Timestamp::from_millis(5), &outcome).unwrap().interval_millis
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_and_a_row_to_propose_again_get_no_verdict() {
+    fn a_replay_and_a_row_that_must_be_proposed_again_get_no_verdict() {
         let at = Timestamp::from_millis(5);
         for status in [Judged::Replayed, Judged::Again] {
             let outcome = HeartbeatOutcome { status, ..HeartbeatOutcome::usual(1_000) };

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_the_log_index_but_for_thirty_days_after_a_restore() {
+    fn an_event_id_is_the_log_index_except_for_thirty_days_after_a_restore() {
         let at = Timestamp::from_millis(1_800_000_000_000);
         let after = |millis| LastRestore::new(Some(at), at.plus_millis(millis));
         let (never, recent, old) = (LastRestore::default(), after(1), after(RECENT_MILLIS));

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_login_whose_server_gave_up_is_not_answered() {
+    async fn a_login_that_the_server_timed_out_is_not_answered() {
         let (clock, waiting) = waiting();
         waiting.push(1);
         clock.0.store(WAITS_MILLIS_MAX, Ordering::Relaxed);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_task_ends_once_it_is_closed_and_all_are_taken() {
+    async fn every_task_ends_once_the_queue_is_closed_and_drained() {
         let (_, waiting) = waiting();
         waiting.push(1);
         let take_all = async || {

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_admits_its_own_source_with_that_sources_rights() {
+    fn a_password_admits_its_own_nats_user_with_that_users_permissions() {
         let device = DeviceId::from_bytes([7; 16]);
         for (speaks_for, inbox) in
             [("fleet".to_owned(), "*.fleet.>".to_owned()), (device.to_string(), format!("_INBOX_{device}.>"))]
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_admits_no_other_source() {
+    fn a_password_admits_no_other_nats_user() {
         let password = made("fleet");
         assert!(passwords(1).check("shop-8", &password).is_none(), "another source");
         assert!(passwords(2).check("shop-7", &password).is_none(), "another cluster");

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_batch_that_is_large_or_comes_later_is_proposed_beside_the_one_in_flight() {
+    async fn a_large_or_later_batch_is_proposed_concurrently_with_the_one_in_flight() {
         let mut bench = a_bench();
         bench.put(1);
         let (_, _first) = bench.proposals.recv().await.unwrap();
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn between_distant_regions_a_heartbeat_that_comes_alone_does_not_wait_for_the_one_in_flight() {
+    async fn between_distant_regions_a_lone_heartbeat_does_not_wait_for_the_batch_in_flight() {
         let mut bench = a_bench();
         let round_trip = Duration::from_millis(160);
         bench.put(1);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_small_batch_that_follows_at_once_waits_a_moment_and_a_lone_one_does_not() {
+    async fn a_small_batch_right_after_another_waits_briefly_and_a_lone_one_does_not() {
         let mut bench = a_bench();
         let mut began = Instant::now();
         for pause in [Duration::ZERO, APART, APART / 2] {
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn routine_heartbeats_wait_within_their_budget_and_anything_else_takes_them_along() {
+    async fn routine_heartbeats_wait_within_their_budget_and_any_other_message_flushes_them() {
         const BUDGET: Duration = Duration::from_millis(500);
         let mut bench = a_bench();
         let put_rows = |bench: &Bench, slots: std::ops::Range<u32>, budget| {
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_more_is_in_flight_than_there_are_lanes() {
+    async fn batches_in_flight_never_exceed_the_number_of_lanes() {
         let mut bench = a_bench();
         let mut held = Vec::new();
         for name in 0..LANES as u32 {
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_barrier_is_the_batch_that_was_begun_last_whichever_ends_last() {
+    async fn the_barrier_is_the_last_batch_started_regardless_of_completion_order() {
         let bench = a_bench();
         bench.batcher.0.note_barrier(Barrier { begun_millis: 20, index: 9 });
         bench.batcher.0.note_barrier(Barrier { begun_millis: 10, index: 12 });
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn closing_settles_what_waits_and_then_ends() {
+    async fn closing_completes_pending_work_and_then_exits() {
         let mut bench = a_bench();
         bench.put(1);
         bench.batcher.close();

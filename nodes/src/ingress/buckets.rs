@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn many_tokens_are_taken_whole_or_not_at_all() {
+    fn multiple_tokens_are_taken_all_or_nothing() {
         let mut bucket = Bucket::default();
         assert!(bucket.take_many(2, RATE, 10_000));
         assert!(!bucket.take_many(2, RATE, 10_000), "one is left");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_fresh_tokens_by_having_his_bucket_evicted() {
+    fn bucket_eviction_does_not_grant_fresh_tokens() {
         let mut buckets = Buckets::new(RATE, 8);
         while buckets.take(0, 0) {}
         for other in 1..1_000 {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_spends_its_own_tokens_and_many_pairs_take_no_more_memory() {
+    fn a_nats_user_spends_its_own_tokens_and_many_pairs_use_no_extra_memory() {
         let mut pairs = PairBuckets::new(RATE, &OsEntropy);
         assert_eq!((0..100).filter(|_| pairs.take(7, "thief", 0)).count(), 3);
         // Two pairs collide with probability 1/131072, so the test checks several.
@@ -229,7 +229,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_pattern_of_arrivals_beats_burst_and_rate(
+        fn no_arrival_pattern_exceeds_burst_and_rate(
             gaps in proptest::collection::vec(0u64..3_000, 1..200),
         ) {
             let mut bucket = Bucket::default();
@@ -242,7 +242,7 @@ mod tests {
         }
 
         #[test]
-        fn no_numbers_panic_a_bucket(burst: u32, every_millis: u64, times: Vec<u64>) {
+        fn arbitrary_numbers_do_not_panic_a_bucket(burst: u32, every_millis: u64, times: Vec<u64>) {
             let mut bucket = Bucket::default();
             for now in times {
                 bucket.take(Rate { burst, every_millis }, now);

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_requests_wait_with_the_first_within_bounds() {
+    fn a_bounded_number_of_identical_requests_wait_on_the_first() {
         let under_way = RequestsInProgress::new();
         let begun = first(under_way.join(7, 0));
         let joined = (1..10).filter(|n| matches!(under_way.join(7, *n), JoinResult::Companion)).count();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_is_dropped_leaves_nothing_behind() {
+    fn dropped_work_leaves_no_state_behind() {
         let under_way = RequestsInProgress::new();
         let begun = first(under_way.join(7, 0));
         assert!(matches!(under_way.join(7, 1), JoinResult::Companion));

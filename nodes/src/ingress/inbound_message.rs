@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_the_gate_each_terminal_is_charged_alone_and_its_session_names_the_gate() {
+    fn with_auth_callout_each_terminal_is_charged_separately_and_its_session_names_the_callout_user() {
         let device = DeviceId::from_bytes([7; 16]);
         let read = |subject: &str, gate| {
             let message = Message::new(subject.to_owned(), format!("_INBOX_{device}.1"), vec![]);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_answered_only_below_its_senders_inbox() {
+    fn a_message_is_answered_only_under_its_senders_inbox() {
         let device = DeviceId::from_bytes([7; 16]);
         let subject = format!("muster.v1.eu.up.shop-7.{device}.heartbeat");
         let received = read(&subject, &format!("_INBOX_{device}.1"), vec![]).unwrap();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_subject_is_charged_to_the_source_that_it_names() {
+    fn a_malformed_subject_is_charged_to_the_nats_user_that_it_names() {
         let refused = read("muster.v1.eu.up.shop-7.nobody.heartbeat", "_INBOX_nobody.1", vec![]).unwrap_err();
         assert_eq!(refused.source.unwrap().as_str(), "eu.shop-7");
         assert!(refused.inbox.is_none());

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_9_parking_is_bounded_per_source() {
+    fn rule_9_parking_is_bounded_per_nats_user() {
         let mut lot = ParkingLot::new(2);
         let park = |lot: &mut ParkingLot, source| {
             lot.park(a_message(source, 0), WaitCondition::Applied(10)).is_none()

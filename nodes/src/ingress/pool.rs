@@ -220,7 +220,7 @@ mod tests {
     use std::sync::mpsc;
 
     #[test]
-    fn a_job_without_a_place_is_refused_at_once() {
+    fn a_job_without_a_free_slot_is_refused_immediately() {
         let pool = Pool::new(1, 2);
         let (release, gate) = mpsc::channel::<()>();
         let (begun, has_begun) = mpsc::channel();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_is_not_used_is_given_back() {
+    fn an_unused_slot_is_released() {
         let pool = Pool::new(1, 1);
         drop(pool.reserve(Work::Open).unwrap());
         let place = pool.reserve(Work::Open).unwrap();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_granted_is_answered_before_anything_new_is_opened() {
+    fn answer_jobs_run_before_new_open_jobs() {
         let pool = Pool::new(1, 2);
         let (release, gate) = mpsc::channel::<()>();
         let (done, finished) = mpsc::channel();
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_costs_one_job_and_not_the_thread() {
+    fn a_panic_fails_one_job_and_the_thread_survives() {
         let pool = Pool::new(1, 2);
         let (done, finished) = mpsc::channel();
         pool.reserve(Work::Open).unwrap().submit(|| panic!("a planted panic"));
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_does_what_waits_and_takes_no_more() {
+    fn closing_finishes_queued_jobs_and_accepts_no_more() {
         let pool = Pool::new(1, 8);
         let (done, finished) = mpsc::channel();
         for number in 0..8 {

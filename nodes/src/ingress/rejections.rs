@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_counted_by_source_reason_and_device_and_then_forgotten() {
+    fn refusals_are_counted_by_nats_user_reason_and_device_and_then_forgotten() {
         let mut counts = RejectionCounts::new(at(0));
         for _ in 0..3 {
             counts.count(source("a"), RejectionReason::NotAuthentic, None);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn one_source_cannot_take_the_places_of_the_others() {
+    fn one_nats_user_cannot_take_the_slots_of_the_others() {
         let mut counts = RejectionCounts::new(at(0));
         for number in 0..100_000 {
             counts.count(source("attacker"), RejectionReason::CodeRefused, Some(device(number)));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn many_sources_fill_one_bounded_summary_and_its_overflow() {
+    fn many_nats_users_fill_one_bounded_summary_and_its_overflow() {
         let mut counts = RejectionCounts::new(at(0));
         for number in 0..10_000 {
             counts.count(source(&format!("s-{number}")), RejectionReason::Oversized, None);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_that_was_not_proposed_joins_the_next() {
+    fn an_unproposed_summary_is_merged_into_the_next() {
         let mut counts = RejectionCounts::new(at(0));
         counts.count(source("a"), RejectionReason::Malformed, None);
         let lost = counts.close(1, at(2_000)).unwrap();
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_from_a_thousand_sources_does_not_hide_a_source_that_guesses_codes() {
+    fn garbage_from_a_thousand_nats_users_does_not_hide_one_that_guesses_codes() {
         let mut counts = RejectionCounts::new(at(0));
         for number in 0..1_000 {
             (0..9)

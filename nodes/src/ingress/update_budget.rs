@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_names_unknown_devices_gets_few_answers_however_many_it_names() {
+    fn a_nats_user_that_names_many_unknown_devices_gets_few_answers() {
         let (mut budget, flooder) = (UpdateBudget::new(), source("flooder"));
         let strangers = || std::iter::repeat_n(None, 100_000);
         assert_eq!(answered(&mut budget, &flooder, strangers(), 0), 256);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_repeats_one_device_gets_that_devices_budget_and_the_narrow_bucket() {
+    fn a_nats_user_that_repeats_one_device_gets_that_devices_budget_and_the_narrow_bucket() {
         let (mut budget, flooder) = (UpdateBudget::new(), source("flooder"));
         let one = || std::iter::repeat_n(Some(7), 100_000);
         assert_eq!(answered(&mut budget, &flooder, one(), 0), 16 + 256);
@@ -124,7 +124,7 @@ mod tests {
 
     /// The worst that one source can do: it names a million devices that all are in the registry.
     #[test]
-    fn a_source_that_names_every_device_gets_a_bounded_number_of_answers() {
+    fn a_nats_user_that_names_every_device_gets_a_bounded_number_of_answers() {
         let (mut budget, flooder) = (UpdateBudget::new(), source("flooder"));
         let fleet = || (0..1_000_000).map(Some);
         assert_eq!(answered(&mut budget, &flooder, fleet(), 0), 32_768 + 256);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_in_the_name_of_a_gateways_terminals_through_another_source_costs_the_gateway_nothing() {
+    fn a_flood_that_spoofs_a_gateways_terminals_from_another_nats_user_costs_the_gateway_nothing() {
         let (mut budget, gateway, flooder) = (UpdateBudget::new(), source("gateway"), source("flooder"));
         for _ in 0..20 {
             answered(&mut budget, &flooder, (0..TERMINALS).map(Some), 0);

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_another_level_stops_nothing_and_one_of_the_same_level_still_does() {
+    fn only_a_digest_mismatch_at_the_same_feature_level_stops_automation() {
         let switch = AutomationSwitch::default();
         let mut upgraded = digests(0, 8);
         upgraded.iter_mut().for_each(|at| at.level = 2);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn one_difference_at_one_index_stops_automation_for_good() {
+    fn one_digest_mismatch_stops_automation_permanently() {
         let switch = AutomationSwitch::default();
         switch.compare(2, &digests(0, 9), &digests(0, 8));
         let stopped = Automation::Stopped {

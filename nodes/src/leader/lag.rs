@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_a_moment_behind_each_report_stays_fresh() {
+    fn a_node_slightly_behind_each_report_stays_fresh() {
         let steps: Vec<_> = (0..100)
             .flat_map(|n| [(n * 100, n * 50, n * 50 + 40), (n * 100 + 50, n * 50 + 45, n * 50 + 40)])
             .collect();

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reported_level_survives_a_restart_and_the_latest_report_counts() {
+    fn a_reported_feature_level_survives_a_restart_and_the_latest_report_wins() {
         let dir = tempfile::tempdir().unwrap();
         open(&[2, 3], &dir).hear(&said(2, 6));
         let levels = open(&[2, 3], &dir);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_never_heard_knows_the_first_release_and_nothing_else() {
+    fn a_member_that_never_reported_is_assumed_to_support_only_the_first_release() {
         let dir = tempfile::tempdir().unwrap();
         let levels = open(&[2], &dir);
         let known = || [9, 10, 11].map(|level| levels.all_know(&Projector::new(), level));

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_working_member_is_removed_only_once_its_successor_has_the_log() {
+    fn a_working_member_is_removed_only_once_its_replacement_has_the_log() {
         let decided = MemberDecisions::from([(2, None), (4, place(true))]);
         let now = MembershipState { learners: [4].into(), ..three(&[1, 2, 3]) };
         assert_eq!(next(&decided, &now), NextStep::Nothing);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn no_member_is_removed_if_the_others_are_no_majority_without_it() {
+    fn a_member_is_not_removed_if_the_rest_would_lack_a_majority() {
         let removed = MemberDecisions::from([(2, None)]);
         assert_eq!(next(&removed, &three(&[1, 2])), NextStep::NotWithout(2));
         let behind = MembershipState { caught_up: [1, 2].into(), ..three(&[1, 2, 3]) };
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_never_votes_and_a_change_half_done_is_completed_first() {
+    fn a_learner_never_votes_and_a_partial_membership_change_is_completed_first() {
         let decided = MemberDecisions::from([(4, place(false))]);
         let now =
             MembershipState { learners: [4].into(), caught_up: [1, 2, 3, 4].into(), ..three(&[1, 2, 3, 4]) };

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_warns_two_weeks_before_and_alerts_two_days_before_unless_its_archive_makes_room() {
+    async fn a_node_warns_two_weeks_and_alerts_two_days_before_a_full_disk_unless_archiving_frees_space() {
         let (measures, began) = (Measures::default(), tokio::time::Instant::now());
         let usable = async || Some(451 * GB - began.elapsed().as_secs() / 60 * A_MINUTE);
         let after = async |hours| {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn one_big_file_is_no_trend_and_neither_are_files_that_come_and_go() {
+    fn one_big_file_or_temporary_files_are_not_a_trend() {
         for at in 0..60 {
             assert_eq!(after(60, |minute| if minute > at { 50 * GB } else { 0 }), None);
         }

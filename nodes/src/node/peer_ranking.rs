@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_that_gave_a_false_history_are_asked_last_and_a_lying_one_is_found_among_several() {
+    fn peers_that_sent_false_history_are_asked_last_and_the_faulty_one_is_identified() {
         let mut ranking = PeerRanking::default();
         assert_eq!(order(&ranking), [1, 2, 3]);
         ranking.gave(1);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn after_one_lie_another_peer_is_asked_at_once_and_after_each_further_one_later() {
+    fn the_first_false_response_switches_peers_immediately_and_later_ones_back_off() {
         let mut ranking = PeerRanking::default();
         let mut rests = vec![ranking.rest().as_secs()];
         for _ in 0..12 {

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn archived_segments_make_room_before_the_disk_is_full_whatever_the_limits_allow() {
+    fn archived_segments_are_removed_before_the_disk_fills_regardless_of_the_limits() {
         let going = |bytes_max, free| {
             let held = [holdings(9)];
             too_much(&held, &within_disk(&config(None, bytes_max), &held, free, 100), at(0))

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_and_its_answers_keep_their_number() {
+    fn a_call_and_its_responses_keep_their_id() {
         let call = number_call(encode_call(&"who?").unwrap(), 7);
         let (number, request) = split_call(call).unwrap();
         assert_eq!(
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_short_or_of_an_unknown_kind_is_no_message() {
+    fn a_short_message_or_an_unknown_kind_does_not_decode() {
         assert_eq!(split_call(Bytes::from_static(&[0; 7])), None);
         assert_eq!(split_answer(Bytes::from_static(&[0; 8])), None);
         assert_eq!(split_answer(Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 0, 9])), None);

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_address_replaces_only_its_own_connections() {
+    async fn one_address_evicts_only_its_own_connections() {
         let handshakes = PendingHandshakes::default();
         crowd(&handshakes, "10.0.0.2", 1).await;
         assert_eq!(crowd(&handshakes, "10.0.0.1", 500).await, 500 - WAITING_MAX.share);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn when_many_addresses_fill_the_places_the_one_with_most_loses_one() {
+    async fn when_all_slots_are_full_the_address_with_the_most_loses_one() {
         let handshakes = PendingHandshakes::default();
         for address in 0..8 {
             crowd(&handshakes, &format!("10.0.1.{address}"), WAITING_MAX.share).await;
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_network_of_version_6_is_one_address_and_a_mapped_one_is_version_4() {
+    async fn an_ipv6_network_counts_as_one_address_and_a_mapped_address_as_ipv4() {
         let handshakes = PendingHandshakes::default();
         crowd(&handshakes, "2001:db8::1", 20).await;
         crowd(&handshakes, "2001:db8::2", 20).await;
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_finished_handshake_frees_its_place() {
+    async fn a_finished_handshake_frees_its_slot() {
         let handshakes = PendingHandshakes::default();
         let mut done = None;
         handshakes.enter("10.0.0.1".parse().unwrap(), |place| {

@@ -262,7 +262,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn an_append_survives_the_wire() {
+    fn an_append_round_trips_through_the_wire_format() {
         let entry = Entry {
             log_id: log_id(3, 7),
             payload: EntryPayload::Normal(Payload(Bytes::from_static(b"stamp and batch"))),
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_left_over_are_refused() {
+    fn trailing_bytes_are_refused() {
         let mut bytes = encode(&PeerRequest::Status).unwrap().to_vec();
         bytes.push(0);
         assert!(decode::<PeerRequest>(&bytes).is_err());
@@ -289,7 +289,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic_the_reader(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic_the_reader(bytes: Vec<u8>) {
             let _ = decode::<PeerRequest>(&bytes);
             let _ = decode::<PeerReply>(&bytes);
         }

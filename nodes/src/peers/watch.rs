@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_answers_after_a_start_or_under_load_are_no_distance_and_a_longer_way_is() {
+    fn the_distance_estimate_ignores_startup_and_load_spikes_but_follows_a_lasting_change() {
         let mut measured = RoundTrips::default();
         let mut after = |rounds: usize, round_trip_micros| {
             let mut report = PeerReport { round_trip_micros, ..PeerReport::default() };

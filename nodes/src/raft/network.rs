@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_is_cut_above_its_target_but_never_to_nothing() {
+    fn an_append_above_the_target_size_is_truncated_but_never_to_empty() {
         let small: Vec<_> = (1..=100).map(|n| entry(n, 100)).collect();
         assert_eq!(entries_that_fit(&small), 100);
         let large: Vec<_> = (1..=3).map(|n| entry(n, APPEND_BYTES_TARGET - 1)).collect();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_member_has_the_whole_time_limit_for_each_piece_and_longer_to_install() {
+    async fn a_slow_member_gets_the_full_timeout_per_chunk_and_longer_to_install() {
         let mut client = PeerClient {
             own: 1,
             to: PeerAddress { node: 2, address: String::new() },

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_after_a_refusal_grows_to_five_minutes() {
+    fn the_backoff_after_a_refusal_grows_to_five_minutes() {
         let rests: Vec<_> = (0..12).map(|skipped| rest_after(skipped).as_secs()).collect();
         assert_eq!(rests, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
         assert_eq!(rest_after(u32::MAX), REST_MAX);

@@ -383,7 +383,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_torn_end_is_logged_with_the_entries_that_may_be_missing() {
+    fn a_torn_tail_is_logged_with_the_entries_that_may_be_missing() {
         let said = may_be_missing(Some(41));
         assert!(
             said.contains("entry 41 is the last")

@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_segments_are_read_as_such() {
+    fn only_segment_file_names_parse_as_segments() {
         let name = segment_path(Path::new("/data"), 42);
         assert_eq!(segment_number(name.file_name().unwrap().to_str().unwrap()), Some(42));
         for other in

@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_work_is_done_once_whoever_does_it() {
+    fn each_work_item_runs_exactly_once() {
         for count in [0, 1, 2, 1000] {
             let mut done = vec![0; count];
             on_all_cores(

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_end_at_sectors_and_cover_everything() {
+    fn pieces_end_at_sector_boundaries_and_cover_everything() {
         let of = |offset, length| pieces(offset, length, SECTOR).collect::<Vec<_>>();
         assert_eq!(of(0, 1100), [0..512, 512..1024, 1024..1100]);
         assert_eq!(of(500, 600), [0..12, 12..524, 524..600]);

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_of_the_last_minute_or_of_the_time_that_there_was() {
+    fn the_rate_covers_the_last_minute_or_the_elapsed_time_if_shorter() {
         let (mut rate, mut second, mut count) = (HeartbeatRate::default(), 1_800_000_840, 0);
         let mut after = |pause: u64, seconds: u64, each: u64| {
             second += pause;

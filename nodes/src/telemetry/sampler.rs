@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn of_traces_that_senders_marked_as_sampled_the_ratio_is_exported() {
+    fn the_sampling_ratio_applies_to_traces_that_senders_marked_as_sampled() {
         assert_eq!(told(0.0, Some((TraceFlags::SAMPLED, true))), 0);
         assert_eq!(told(1.0, Some((TraceFlags::SAMPLED, true))), 1_000);
         let some = told(0.25, Some((TraceFlags::SAMPLED, true)));

@@ -84,7 +84,7 @@ async fn export(endpoint: &str, ca_file: &Path, span: &'static str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_is_reached_encrypted_if_the_configured_authority_signed_its_certificate() {
+async fn a_collector_is_reached_over_tls_if_the_configured_ca_signed_its_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let (ca, stranger) = (dir.path().join("ca.pem"), dir.path().join("stranger.pem"));
     let (identity, _) = (authority(&ca), authority(&stranger));

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_exporter_there_is_nothing_to_send_on() {
+    fn without_an_exporter_no_trace_context_is_propagated() {
         let span = tracing::info_span!("admit");
         continue_from(&span, Some(SENT));
         assert_eq!(traceparent_of(&span), None);

@@ -39,7 +39,7 @@ mod tests {
     use crate::troubles::{GATE_FAILS, NO_ROOM};
 
     #[tokio::test(start_paused = true)]
-    async fn a_trouble_stays_until_it_is_cleared_or_its_time_is_over() {
+    async fn a_health_issue_stays_until_it_is_cleared_or_expires() {
         let board = TroubleBoard::default();
         board.set(&NO_ROOM, Some("9 bytes".to_owned()));
         board.set(&NO_ROOM, Some("7 bytes".to_owned()));

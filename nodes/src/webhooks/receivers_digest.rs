@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_different_secret_is_no_difference() {
+    fn a_different_secret_does_not_change_the_digest() {
         let one = hook("pager", "https://a", &[]);
         let secret = SigningSecret::parse(&SigningSecret::text(&[8; 32])).unwrap();
         assert_eq!(receivers_digest(&[WebhookConfig { secret, ..one.clone() }]), receivers_digest(&[one]));

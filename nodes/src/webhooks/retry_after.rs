@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seconds_and_dates_are_understood_by_the_receivers_own_clock() {
+    fn retry_after_seconds_and_dates_are_interpreted_by_the_receivers_clock() {
         let noon = httpdate::parse_http_date("Tue, 15 Nov 1994 12:00:00 GMT").unwrap();
         for (said, at, seconds) in [
             ("120", None, Some(120)),

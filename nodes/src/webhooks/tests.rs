@@ -79,7 +79,7 @@ fn delivery_worker(
 }
 
 #[tokio::test]
-async fn undelivered_events_that_not_even_the_log_has_are_reported_once_as_a_gap_and_delivery_continues() {
+async fn undelivered_events_missing_from_the_log_are_reported_once_as_a_gap_and_delivery_continues() {
     let dir = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
@@ -125,7 +125,7 @@ async fn without_changes_the_cursor_advances_with_the_log() {
 }
 
 #[test]
-fn a_damaged_file_of_cursors_does_not_stop_the_node_and_kept_events_are_delivered_again() {
+fn a_damaged_cursor_file_does_not_stop_the_node_and_retained_events_are_redelivered() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join(CURSORS_FILE);
     let kept = std::collections::BTreeMap::from([("pager", 40), ("siem", 9)]);

@@ -62,8 +62,7 @@ async fn the_same_activation_again_gets_the_same_epoch() {
 }
 
 #[tokio::test]
-async fn an_activation_that_was_answered_costs_no_p384_no_entry_and_no_token_of_its_device_when_it_comes_again()
- {
+async fn a_repeated_answered_activation_costs_no_p384_no_log_entry_and_no_rate_limit_token() {
     let mut world = World::new().await;
     world.add_twin().await;
     let terminal = world.burn();
@@ -101,8 +100,7 @@ async fn an_activation_that_was_answered_costs_no_p384_no_entry_and_no_token_of_
 }
 
 #[tokio::test]
-async fn the_same_activation_while_it_is_under_way_is_opened_once_and_answered_to_all_whatever_their_ticket()
-{
+async fn duplicate_activations_in_flight_are_decrypted_once_and_all_answered_regardless_of_ticket() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let prepared = terminal.prepare_activation(&mut world).await;
@@ -152,7 +150,7 @@ async fn signed_reports_of_other_hardware_are_bounded_and_count_against_the_sign
 }
 
 #[tokio::test]
-async fn rule_16_every_refused_code_is_refused_in_the_same_words_and_counted() {
+async fn rule_16_every_refused_code_gets_the_same_response_and_is_counted() {
     let mut world = World::new().await;
     let (owner, guesser) = (world.burn(), world.burn());
     let code = world.sell_code();
@@ -202,7 +200,7 @@ async fn a_guess_that_had_to_wait_still_counts_and_a_valid_code_works_after_the_
 
 /// Rule 17: a replay by an eavesdropper, or a retry after a lost reply, counts as the same guess.
 #[tokio::test]
-async fn a_refused_activation_that_comes_again_is_one_guess() {
+async fn a_repeated_refused_activation_counts_as_one_guess() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let ticket = terminal.hello(&world).await;
@@ -222,7 +220,7 @@ async fn a_refused_activation_that_comes_again_is_one_guess() {
 }
 
 #[tokio::test]
-async fn guessing_codes_raises_the_flag_and_meets_the_bucket_of_the_device() {
+async fn guessing_codes_raises_the_flag_and_hits_the_device_rate_limit() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut limited = 0;
@@ -240,7 +238,7 @@ async fn guessing_codes_raises_the_flag_and_meets_the_bucket_of_the_device() {
 }
 
 #[tokio::test]
-async fn rule_15_a_ticket_that_does_not_count_costs_no_p384() {
+async fn rule_15_an_invalid_ticket_costs_no_p384() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let honest = terminal.hello(&world).await;
@@ -261,7 +259,7 @@ async fn rule_15_a_ticket_that_does_not_count_costs_no_p384() {
 }
 
 #[tokio::test]
-async fn rule_15_and_16_a_bad_mac_and_an_unknown_device_cost_no_p384_and_hear_the_same() {
+async fn rule_15_and_16_a_bad_mac_and_an_unknown_device_cost_no_p384_and_get_the_same_response() {
     let mut world = World::new().await;
     let (known, unknown) = (world.burn(), world.burn_unknown());
     let mut answers = Vec::new();
@@ -335,7 +333,7 @@ async fn rule_25_other_hardware_is_refused_and_reported_by_component() {
 }
 
 #[tokio::test]
-async fn a_terminal_that_offers_no_allowed_suite_gets_a_sealed_refusal() {
+async fn a_terminal_that_offers_no_allowed_suite_gets_an_encrypted_refusal() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let code = world.sell_code();

@@ -131,7 +131,7 @@ fn as_read(subject: &str, inbox: &str, payload: &[u8]) -> Message {
 }
 
 #[tokio::test]
-async fn a_heartbeat_costs_no_allocation_of_its_own() {
+async fn a_heartbeat_needs_no_allocation_of_its_own() {
     let mut world = World::new().await;
     let mut fleet: Vec<_> = (0..DEVICES)
         .map(|_| {

@@ -161,7 +161,7 @@ async fn agents_of_the_first_release_never_get_a_bit_or_a_directive_that_they_do
 }
 
 #[tokio::test]
-async fn a_replayed_answer_is_no_proof_and_gives_no_session() {
+async fn a_replayed_challenge_response_is_no_proof_and_gives_no_session() {
     let mut pair = Pair::found(able()).await;
     pair.obey();
     pair.beat().await;
@@ -183,7 +183,7 @@ async fn a_replayed_answer_is_no_proof_and_gives_no_session() {
 }
 
 #[tokio::test]
-async fn an_answer_that_was_signed_before_the_question_proves_no_signature_under_a_new_ticket() {
+async fn a_response_signed_before_the_challenge_proves_no_signature_under_a_new_ticket() {
     let mut pair = Pair::found(able()).await;
     let early = pair.terminal.hello(&pair.world).await;
     let kept = pair.seal(HONEST, &early, None);

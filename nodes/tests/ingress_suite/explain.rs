@@ -16,7 +16,7 @@ async fn told(world: &World, kind: UpKind, terminal: &Terminal, name: &str, mess
 }
 
 #[tokio::test]
-async fn with_the_switch_for_developers_a_refusal_names_the_failed_check() {
+async fn in_developer_mode_a_refusal_names_the_failed_check() {
     let mut world = World::with_limits(IngressLimits { explains_refusals: true, ..limits() }).await;
     let (terminal, unknown) = (world.burn(), world.burn_unknown());
     let live = terminal.activate(&mut world).await;
@@ -46,7 +46,7 @@ async fn with_the_switch_for_developers_a_refusal_names_the_failed_check() {
 }
 
 #[tokio::test]
-async fn without_the_switch_a_refusal_has_only_its_reason() {
+async fn outside_developer_mode_a_refusal_has_only_its_reason() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut why = world.nodes[0].bus.listen(&format!("_INBOX_{}.*.why", terminal.name()));

@@ -44,7 +44,7 @@ async fn random_bytes_on_every_subject_do_no_harm() {
 }
 
 #[tokio::test]
-async fn no_flipped_bit_of_an_honest_message_gets_through() {
+async fn a_legitimate_message_with_any_bit_flipped_is_refused() {
     let mut world = World::with_limits(IngressLimits { activations_waiting: 4_096, ..limits() }).await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;

@@ -50,7 +50,7 @@ async fn bound(world: &mut World, chip: &SoftwareKey) -> (Terminal, Live) {
 }
 
 #[tokio::test]
-async fn a_stranger_cannot_put_a_key_of_their_own_around_a_captured_request() {
+async fn an_attacker_cannot_wrap_a_captured_request_with_their_own_key() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let live = terminal.activate(&mut world).await;

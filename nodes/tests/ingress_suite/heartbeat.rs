@@ -20,7 +20,7 @@ fn observed(world: &World) -> usize {
 }
 
 #[tokio::test]
-async fn an_activated_terminal_beats_and_every_verdict_verifies() {
+async fn an_activated_terminal_sends_heartbeats_and_every_verdict_verifies() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -54,7 +54,7 @@ async fn rule_2_a_retry_is_answered_again_and_logged_once() {
 }
 
 #[tokio::test]
-async fn rule_2_the_same_bytes_while_they_are_under_way_are_answered_together_and_logged_once() {
+async fn rule_2_duplicates_in_flight_are_answered_together_and_logged_once() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -75,7 +75,7 @@ async fn rule_2_the_same_bytes_while_they_are_under_way_are_answered_together_an
 
 /// A heartbeat that is routine on admission may be irregular when applied. It then becomes one event, even if repeated.
 #[tokio::test]
-async fn a_heartbeat_that_hundreds_repeat_while_it_is_under_way_becomes_one_event_and_not_hundreds() {
+async fn hundreds_of_duplicates_of_a_heartbeat_in_flight_become_one_event() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -119,7 +119,7 @@ async fn a_heartbeat_that_hundreds_repeat_while_it_is_under_way_becomes_one_even
 }
 
 #[tokio::test]
-async fn rule_3_a_replay_is_charged_to_the_source_and_never_to_the_device() {
+async fn rule_3_a_replay_is_charged_to_the_nats_user_and_never_to_the_device() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -144,7 +144,7 @@ async fn rule_3_a_replay_is_charged_to_the_source_and_never_to_the_device() {
 }
 
 #[tokio::test]
-async fn rule_2_a_replay_is_found_however_long_ago_it_was_captured() {
+async fn rule_2_a_replay_is_detected_regardless_of_its_age() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -168,7 +168,7 @@ async fn rule_2_a_replay_is_found_however_long_ago_it_was_captured() {
 }
 
 #[tokio::test]
-async fn late_copies_through_the_devices_own_source_are_not_charged() {
+async fn late_duplicates_from_the_devices_own_nats_user_are_not_charged() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -195,7 +195,7 @@ async fn late_copies_through_the_devices_own_source_are_not_charged() {
 }
 
 #[tokio::test]
-async fn a_source_that_is_not_authentic_without_end_is_not_listened_to_and_its_proven_sessions_are() {
+async fn a_nats_user_that_keeps_sending_forgeries_is_ignored_except_for_its_proven_sessions() {
     let mut world = World::new().await;
     let (terminal, other) = (world.burn(), world.burn());
     let mut live = terminal.activate(&mut world).await;
@@ -227,7 +227,7 @@ async fn a_source_that_is_not_authentic_without_end_is_not_listened_to_and_its_p
 }
 
 #[tokio::test]
-async fn how_long_a_verdict_took_is_measured_once_for_each_that_waited_for_the_log() {
+async fn verdict_latency_is_measured_once_for_each_verdict_that_waited_for_the_log() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -292,7 +292,7 @@ async fn a_stream_of_contradictory_heartbeats_adds_only_four_events_to_an_open_c
 }
 
 #[tokio::test]
-async fn replayed_bytes_use_up_the_replaying_sources_answers_and_not_the_terminals() {
+async fn replayed_bytes_use_up_the_response_budget_of_the_replaying_nats_user_and_not_the_terminal() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -362,7 +362,7 @@ async fn a_request_for_a_future_epoch_does_not_block_that_epoch() {
 }
 
 #[tokio::test]
-async fn a_heartbeat_with_new_facts_is_an_event() {
+async fn a_heartbeat_with_new_facts_is_logged_as_an_event() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;

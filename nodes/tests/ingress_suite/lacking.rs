@@ -31,7 +31,7 @@ async fn assert_nobody_was_charged(world: &World, terminal: &Terminal) {
 }
 
 #[tokio::test]
-async fn a_session_under_a_retired_key_must_re_key_and_its_source_is_not_charged() {
+async fn a_session_under_a_retired_key_must_rekey_and_its_nats_user_is_not_charged() {
     let (world, terminal, mut live) = world_lacking(KeyList::Session).await;
     let message = terminal.seal_heartbeat(&mut live);
     let answer = terminal.send_heartbeat(&world, 1, &message).await;
@@ -52,7 +52,7 @@ async fn a_session_under_a_retired_key_must_re_key_and_its_source_is_not_charged
 }
 
 #[tokio::test]
-async fn what_is_tried_with_a_key_that_the_node_has_is_charged_as_ever() {
+async fn a_forgery_under_a_key_that_the_node_has_is_still_charged() {
     let (world, terminal, live) = world_lacking(KeyList::Device).await;
     let mut forged = terminal.seal_heartbeat(&mut live.clone());
     *forged.last_mut().unwrap() ^= 1;

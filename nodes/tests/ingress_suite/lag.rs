@@ -125,7 +125,7 @@ async fn rule_9_a_message_that_claims_an_impossible_log_index_is_finally_refused
 }
 
 #[tokio::test]
-async fn rule_7_a_terminal_that_knows_a_lost_part_of_the_log_is_served_when_the_node_is_up_to_date() {
+async fn rule_7_a_terminal_that_saw_a_lost_part_of_the_log_is_served_once_the_node_is_up_to_date() {
     let mut world = World::new().await;
     let (restored, other) = (world.burn(), world.burn());
     let mut live = restored.activate(&mut world).await;
@@ -155,7 +155,7 @@ async fn rule_7_after_a_restore_a_lone_terminal_and_its_retries_are_answered() {
 }
 
 #[tokio::test]
-async fn rule_7_an_epoch_that_a_restore_forgot_is_called_so_and_not_silent() {
+async fn rule_7_an_epoch_lost_in_a_restore_gets_an_explicit_response() {
     let mut world = World::new().await;
     let (terminal, other) = (world.burn(), world.burn());
     let mut live = terminal.activate(&mut world).await;
@@ -172,7 +172,7 @@ async fn rule_7_an_epoch_that_a_restore_forgot_is_called_so_and_not_silent() {
 }
 
 #[tokio::test]
-async fn rule_9_parking_is_bounded_per_source() {
+async fn rule_9_parking_is_bounded_per_nats_user() {
     let mut world = World::new().await;
     world.add_follower().await;
     let terminal = world.burn();

@@ -35,7 +35,7 @@ async fn a_node_that_lost_its_quorum_leaves_the_queue_group_and_comes_back() {
 }
 
 #[tokio::test]
-async fn a_server_that_must_not_be_used_is_left() {
+async fn a_node_disconnects_from_a_server_that_must_not_be_used() {
     let world = World::new().await;
     until_members(&world, UpKind::ALL.len()).await;
     world.nodes[0].bus.set_health(BusHealth::Refused("version 2.9.0".into()));

@@ -132,7 +132,7 @@ async fn hello(client: &async_nats::Client, terminal: &Terminal) -> Ticket {
 }
 
 #[tokio::test]
-async fn a_server_with_known_bypasses_is_refused_by_name() {
+async fn a_server_with_known_auth_bypasses_is_refused_with_a_specific_error() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let old_server = tokio::spawn(async move {
@@ -157,7 +157,7 @@ async fn a_server_with_known_bypasses_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_yet_is_waited_for() {
+async fn a_node_waits_for_a_server_that_is_not_up_yet() {
     let Some(mut server) = Server::start().await else { return };
     server.child.kill().unwrap();
     server.child.wait().unwrap();
@@ -327,7 +327,7 @@ fn what_a_hostile_terminal_writes(device: &str) -> Vec<Vec<u8>> {
 /// The client library drops a connection, with its pending messages, when it receives invalid text. The server forwards
 /// such bytes regardless of the sender's permissions.
 #[tokio::test]
-async fn nothing_that_a_terminal_writes_costs_a_node_its_connection_and_all_is_charged_to_its_source() {
+async fn no_terminal_input_breaks_a_nodes_connection_and_all_of_it_is_charged_to_its_nats_user() {
     let Some(server) = Server::start_with(CONFINED).await else { return };
     let mut world = World::new().await;
     let terminal = world.burn();

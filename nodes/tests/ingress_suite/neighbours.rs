@@ -11,7 +11,7 @@ use nodes::ingress::{IngressLimits, LANES};
 const FLOOD: usize = 2_000;
 
 #[tokio::test]
-async fn a_source_of_forged_activations_is_not_listened_to_any_more_and_its_namesake_elsewhere_is() {
+async fn a_nats_user_that_forges_activations_is_ignored_but_the_same_name_elsewhere_is_not() {
     let mut world = World::new().await;
     let (victim, other) = (world.burn(), world.burn());
     let ticket = victim.hello(&world).await;
@@ -43,7 +43,7 @@ async fn a_source_of_forged_activations_is_not_listened_to_any_more_and_its_name
 }
 
 #[tokio::test]
-async fn a_source_that_repeats_a_resume_without_end_is_not_listened_to_any_more() {
+async fn a_nats_user_that_keeps_repeating_a_resume_is_ignored() {
     let mut world = World::new().await;
     let (victim, other) = (world.burn(), world.burn());
     let mut live = victim.activate(&mut world).await;
@@ -66,7 +66,7 @@ async fn a_source_that_repeats_a_resume_without_end_is_not_listened_to_any_more(
 }
 
 #[tokio::test]
-async fn when_places_are_few_they_are_for_devices_whose_license_counts() {
+async fn scarce_queue_slots_go_to_devices_with_a_valid_license() {
     let mut world = World::with_limits(IngressLimits { queue_messages: 4, ..limits() }).await;
     let mut all = Vec::new();
     for _ in 0..5 + LANES {

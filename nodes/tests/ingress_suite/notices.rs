@@ -64,7 +64,7 @@ async fn noticed(world: &World, terminal: &Terminal, live: &mut Live) -> (Verdic
 }
 
 #[tokio::test]
-async fn verdicts_name_the_case_of_a_suspended_license_and_go_on_after_a_revocation() {
+async fn verdicts_name_the_case_of_a_suspended_license_and_continue_after_a_revocation() {
     let mut world = World::new().await;
     let (terminal, mut live) = suspended(&mut world).await;
     let (verdict, suspended) = noticed(&world, &terminal, &mut live).await;
@@ -84,7 +84,7 @@ async fn verdicts_name_the_case_of_a_suspended_license_and_go_on_after_a_revocat
 }
 
 #[tokio::test]
-async fn a_verdict_has_the_words_of_a_rule_only_for_an_agent_that_says_it_reads_them() {
+async fn a_verdict_includes_rule_text_only_for_an_agent_that_supports_it() {
     for (abilities, words) in
         [(ANSWERS_CHALLENGES, None), (ANSWERS_CHALLENGES | SHOWS_WORDS, Some("Call us."))]
     {
@@ -99,7 +99,7 @@ async fn a_verdict_has_the_words_of_a_rule_only_for_an_agent_that_says_it_reads_
 }
 
 #[tokio::test]
-async fn the_offer_of_an_update_does_not_keep_the_case_from_the_screen() {
+async fn an_update_offer_does_not_hide_the_case_notice() {
     let mut world = World::new().await;
     let (terminal, mut live) = suspended(&mut world).await;
     let _ = noticed(&world, &terminal, &mut live).await;
@@ -114,7 +114,7 @@ async fn the_offer_of_an_update_does_not_keep_the_case_from_the_screen() {
 }
 
 #[tokio::test]
-async fn only_agents_that_read_service_notices_get_one() {
+async fn only_agents_that_support_service_notices_get_one() {
     for extensions in [0, READS_SERVICE_NOTICES] {
         let mut world = World::new().await;
         let mut terminal = world.burn();
@@ -138,7 +138,7 @@ async fn only_agents_that_read_service_notices_get_one() {
 }
 
 #[tokio::test]
-async fn a_status_request_writes_nothing_and_tells_a_stranger_nothing() {
+async fn a_status_request_writes_nothing_and_reveals_nothing_to_an_unauthenticated_sender() {
     let mut world = World::new().await;
     let (licensed, new) = (world.burn(), world.burn());
     let _live = licensed.activate(&mut world).await;

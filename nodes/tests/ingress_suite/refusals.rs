@@ -102,7 +102,7 @@ async fn rule_16_an_unknown_device_and_a_bad_tag_get_the_same_bytes() {
 }
 
 #[tokio::test]
-async fn rule_13_the_subjects_device_must_be_the_headers() {
+async fn rule_13_the_device_in_the_subject_must_match_the_header() {
     let mut world = World::new().await;
     let (one, two) = (world.burn(), world.burn());
     let mut live = one.activate(&mut world).await;
@@ -112,7 +112,7 @@ async fn rule_13_the_subjects_device_must_be_the_headers() {
 }
 
 #[tokio::test]
-async fn rule_13_a_node_publishes_nowhere_but_below_the_devices_inbox() {
+async fn rule_13_a_node_publishes_only_under_the_devices_inbox() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let other = DeviceId::from_bytes([9; 16]);
@@ -180,7 +180,7 @@ async fn after_a_failed_proposal_terminals_get_unavailable_and_refusals_stay_cou
 }
 
 #[tokio::test]
-async fn unknown_is_not_failed_it_is_answered_with_silence() {
+async fn a_proposal_with_an_unknown_outcome_gets_no_response() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -196,7 +196,7 @@ async fn unknown_is_not_failed_it_is_answered_with_silence() {
 }
 
 #[test]
-fn a_refusal_has_a_reason_and_nothing_from_the_message() {
+fn a_refusal_has_a_reason_and_echoes_nothing_from_the_message() {
     for &reason in RejectionReason::ALL {
         assert_eq!(nodes::egress::refusal::refusal(reason).len(), Refusal::BYTES);
     }

@@ -14,7 +14,7 @@ fn resumes(world: &World) -> usize {
 }
 
 #[tokio::test]
-async fn every_boot_resumes_into_the_next_epoch_without_p384_gates() {
+async fn every_boot_resumes_into_the_next_epoch_without_p384() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -28,7 +28,7 @@ async fn every_boot_resumes_into_the_next_epoch_without_p384_gates() {
 }
 
 #[tokio::test]
-async fn only_an_agent_that_reads_it_is_told_the_spread_of_its_region() {
+async fn only_an_agent_that_supports_it_gets_the_login_spread_of_its_region() {
     let mut world = World::new().await;
     let (released, mut new) = (world.burn(), world.burn());
     new.offered = new.offered.with_abilities(SPREADS_LOGINS);
@@ -89,7 +89,7 @@ async fn rule_5_two_nodes_that_take_one_resume_answer_with_one_epoch() {
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_given_again_and_not_logged_again() {
+async fn a_lost_response_is_resent_and_not_logged_again() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -112,7 +112,7 @@ async fn a_lost_answer_is_given_again_and_not_logged_again() {
 }
 
 #[tokio::test]
-async fn a_replayed_resume_is_charged_to_its_source_and_does_not_block_the_terminal() {
+async fn a_replayed_resume_is_charged_to_its_nats_user_and_does_not_block_the_terminal() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -134,7 +134,7 @@ async fn a_replayed_resume_is_charged_to_its_source_and_does_not_block_the_termi
 }
 
 #[tokio::test]
-async fn rule_16_unknown_device_unknown_epoch_and_bad_tag_hear_the_same() {
+async fn rule_16_unknown_device_unknown_epoch_and_bad_tag_get_the_same_response() {
     let mut world = World::new().await;
     let (known, unknown) = (world.burn(), world.burn_unknown());
     let live = known.activate(&mut world).await;
@@ -175,7 +175,7 @@ async fn rule_15_resumes_of_one_device_are_limited() {
 }
 
 #[tokio::test]
-async fn rule_4_a_late_resume_with_an_old_ticket_gets_a_sealed_refusal_and_raises_no_flag() {
+async fn rule_4_a_late_resume_with_an_old_ticket_gets_an_encrypted_refusal_and_raises_no_flag() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut first = terminal.activate(&mut world).await;
@@ -200,7 +200,7 @@ fn half_a_lease_passes(world: &mut World) {
 }
 
 #[tokio::test]
-async fn the_same_resume_while_it_is_under_way_is_proposed_once_and_answered_to_all() {
+async fn duplicate_resumes_in_flight_are_proposed_once_and_all_answered() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;
@@ -221,7 +221,7 @@ async fn the_same_resume_while_it_is_under_way_is_proposed_once_and_answered_to_
 }
 
 #[tokio::test]
-async fn a_storm_of_resumes_costs_no_p384_and_a_token_that_is_due_comes_until_it_arrived() {
+async fn a_resume_storm_costs_no_p384_and_a_due_token_is_resent_until_it_arrives() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;

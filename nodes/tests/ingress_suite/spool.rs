@@ -44,7 +44,7 @@ async fn bring(world: &World, terminal: &Terminal, live: &mut Live, at: u32) -> 
 }
 
 #[tokio::test]
-async fn a_heartbeat_that_brings_a_spool_is_one_event_and_its_verdict_answers_for_all() {
+async fn a_heartbeat_with_a_spool_is_one_event_and_its_verdict_covers_the_whole_spool() {
     let mut world = World::new().await;
     let terminal = world.burn();
     let mut live = terminal.activate(&mut world).await;

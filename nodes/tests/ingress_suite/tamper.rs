@@ -24,7 +24,7 @@ fn reports(world: &World) -> usize {
 }
 
 #[tokio::test]
-async fn rule_25_a_record_that_does_not_open_is_reported_and_acknowledged() {
+async fn rule_25_a_record_that_cannot_be_decrypted_is_reported_and_acknowledged() {
     let world = World::new().await;
     let message = report(1, 1).seal(&world.tamper_key);
     let answer = world.ask(UpKind::Tamper, "garage", &LOT.to_string(), message).await;
@@ -45,7 +45,7 @@ async fn one_record_cannot_fill_the_log_with_its_reports() {
 }
 
 #[tokio::test]
-async fn one_source_cannot_fill_the_log_with_many_records() {
+async fn one_nats_user_cannot_fill_the_log_with_many_records() {
     let world = World::new().await;
     let mut limited = 0;
     for record in 0..40 {
@@ -58,7 +58,7 @@ async fn one_source_cannot_fill_the_log_with_many_records() {
 }
 
 #[tokio::test]
-async fn rule_16_an_unknown_lot_and_a_bad_mac_hear_the_same() {
+async fn rule_16_an_unknown_lot_and_a_bad_mac_get_the_same_response() {
     let world = World::new().await;
     let unknown = LotId::from_bytes([7; 4]);
     let bad_mac = report(1, 1).seal(&TamperKey::from_bytes([0; 32]));

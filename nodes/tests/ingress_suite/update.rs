@@ -48,8 +48,7 @@ async fn asked(world: &World, sender: &str, request: UpdateRequest) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_device_and_a_terminal_without_a_key_get_the_signed_offer_of_their_lot_and_the_log_stays_as_it_was()
-{
+async fn a_device_and_a_keyless_terminal_get_the_signed_offer_of_their_lot_and_nothing_is_logged() {
     let mut world = World::new().await;
     let (device, record) = (DeviceId::from_bytes([7; 16]), RecordDigest::from_bytes([8; 16]));
     assert!(asked(&world, &LOT.to_string(), UpdateRequest::of_record(record, LOT, 1)).await.is_empty());
@@ -115,7 +114,7 @@ async fn the_terminals_of_one_gateway_all_get_the_offer_at_once_and_the_gateway_
 }
 
 #[tokio::test]
-async fn one_source_that_asks_too_often_is_refused_and_others_are_not() {
+async fn one_nats_user_that_asks_too_often_is_refused_and_others_are_not() {
     let world = World::new().await;
     let request = UpdateRequest::of_record(RecordDigest::from_bytes([8; 16]), LOT, 1);
     let mut served = 0;

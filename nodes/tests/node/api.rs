@@ -44,7 +44,7 @@ async fn the_status_has_the_leader_and_the_progress_of_all_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_22_an_imported_manifest_brings_lot_station_and_devices_and_may_be_imported_again() {
+async fn rule_22_a_manifest_import_adds_lot_station_and_devices_and_can_be_repeated() {
     let served = served().await;
     let factory = Factory::new();
     let manifest = factory.manifest(&served.members.keyring().public(), 1..=5);
@@ -110,7 +110,7 @@ async fn codes_are_issued_once_and_voided_and_never_returned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_restricts_a_device_and_the_answer_names_the_order() {
+async fn an_operator_restricts_a_device_and_the_response_names_the_command() {
     let served = served().await;
     let manifest = Factory::new().manifest(&served.members.keyring().public(), 1..=1);
     let _: ImportReport = served.done("/v1/manifests", &manifest).await;
@@ -127,7 +127,7 @@ async fn a_person_restricts_a_device_and_the_answer_names_the_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_shows_the_breaker_and_a_person_resets_it_once_per_key() {
+async fn the_status_shows_the_circuit_breaker_and_a_reset_applies_once_per_idempotency_key() {
     let served = served().await;
     let status: Status = served.get("/v1/status").await;
     let BreakerView { open, restricted, limit, .. } = status.breaker;
@@ -146,7 +146,7 @@ async fn the_status_shows_the_breaker_and_a_person_resets_it_once_per_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_malformed_request_is_refused_with_code_field_and_place() {
+async fn a_malformed_request_is_refused_with_code_field_and_location() {
     let served = served().await;
     let unknown_field = json!({ "code": "x", "reason": "y", "colour": "blue" });
     let (status, refusal) = served.refused("/v1/codes/void", &unknown_field).await;

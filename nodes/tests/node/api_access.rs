@@ -9,7 +9,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_role_may_do_its_own_work_and_a_refusal_names_the_role_that_may() {
+async fn each_role_may_do_its_own_work_and_a_refusal_names_the_required_role() {
     let served = served().await;
     let url = |path: &str| format!("{}{path}", served.url);
     for (role, reads, operates, provisions, administers) in [
@@ -40,7 +40,7 @@ async fn each_role_may_do_its_own_work_and_a_refusal_names_the_role_that_may() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_scheme_of_a_token_may_have_any_case_and_a_refusal_names_the_scheme() {
+async fn the_auth_scheme_is_case_insensitive_and_a_refusal_names_the_scheme() {
     let served = served().await;
     for (head, known) in [
         (format!("bearer {TOKEN}"), true),
@@ -57,7 +57,7 @@ async fn the_scheme_of_a_token_may_have_any_case_and_a_refusal_names_the_scheme(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_contains_its_role_or_is_in_the_configuration() {
+async fn the_role_of_a_certificate_comes_from_the_certificate_or_the_configuration() {
     let served = served().await;
     for (name, devices, orders) in [
         (format!("operator.kim.{CLUSTER}.muster"), StatusCode::OK, RefusalCode::Malformed),

@@ -67,7 +67,7 @@ async fn unknown_devices_are_not_logged_and_repeated_reports_use_up_the_budget()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_command_line_gets_placeholders_and_its_adoptions_keep_the_service_rules() {
+async fn a_released_cli_gets_placeholders_and_its_adoptions_keep_the_service_rules() {
     let mut served = at_level_12().await;
     let signed = |text: &str| json!({ "text": text, "by": "kim", "reason": "a test" });
     let _: Done = served.done("/v1/scenarios", &signed(&shipped().text())).await;

@@ -59,7 +59,7 @@ async fn say(served: &Served, token: &str, path: &str) -> StatusCode {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restriction_has_a_number_that_support_looks_up_and_a_decision_gives_the_rights_back() {
+async fn a_restriction_has_a_case_number_that_support_looks_up_and_a_decision_restores_the_rights() {
     let served = served().await;
     let device = convicted(&served, "{ restrict = \"24h\" }").await;
     let CaseDetail { case, legitimacy, ladders } = case_of(&served, device).await;
@@ -92,7 +92,7 @@ async fn a_restriction_has_a_number_that_support_looks_up_and_a_decision_gives_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_step_for_two_people_needs_two_callers_whatever_names_they_write() {
+async fn a_two_person_step_needs_two_callers_regardless_of_the_names_they_submit() {
     let served = served().await;
     let device = convicted(&served, "{ revoke = \"ask\", approvals = 2 }").await;
     let case = case_of(&served, device).await.case.case;
@@ -113,7 +113,7 @@ async fn a_step_for_two_people_needs_two_callers_whatever_names_they_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policies_are_checked_before_they_are_adopted_and_refused_by_line() {
+async fn policies_are_validated_before_adoption_and_errors_name_the_line() {
     let served = served().await;
     let before: Policies = served.get("/v1/policies").await;
     assert!(before.adopted.is_none());
@@ -133,7 +133,7 @@ async fn policies_are_checked_before_they_are_adopted_and_refused_by_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_step_that_the_breaker_holds_is_listed_and_released_or_dropped_by_its_finding() {
+async fn a_step_held_by_the_circuit_breaker_is_listed_and_released_or_dropped_by_its_flag() {
     let served = served().await;
     let why = json!({ "by": "kim", "reason": "what is this?" });
     let _: Done = served.done("/v1/breaker/trip", &why).await;
@@ -177,7 +177,7 @@ async fn a_step_that_the_breaker_holds_is_listed_and_released_or_dropped_by_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_step_is_not_taken_and_its_finding_counts_as_wrong_until_somebody_confirms_it() {
+async fn a_dropped_step_does_not_run_and_its_flag_counts_as_a_false_positive_until_confirmed() {
     let served = served().await;
     let why = json!({ "by": "kim", "reason": "a demonstration" });
     let _: Done = served.done("/v1/breaker/trip", &why).await;

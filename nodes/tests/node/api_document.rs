@@ -52,7 +52,7 @@ async fn check(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_is_one_that_the_document_describes() {
+async fn every_response_matches_the_openapi_document() {
     let served = served().await;
     let document = document(&served).await;
     assert!(document["openapi"].as_str().unwrap().starts_with("3.1"), "{}", document["openapi"]);
@@ -135,7 +135,7 @@ async fn every_answer_is_one_that_the_document_describes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_path_of_the_document_is_served_with_its_method_and_no_other() {
+async fn every_openapi_path_is_served_only_with_its_documented_method() {
     let served = served().await;
     let document = document(&served).await;
     let paths = document["paths"].as_object().unwrap();
@@ -190,7 +190,7 @@ async fn every_path_of_the_document_is_served_with_its_method_and_no_other() {
 
 /// Types that only a query uses are not collected automatically.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_schema_that_the_document_refers_to_is_in_it() {
+async fn every_schema_reference_in_the_openapi_document_resolves() {
     let document = document(&served().await).await;
     let text = document.to_string();
     let named = text.split("\"#/components/schemas/").skip(1).filter_map(|rest| rest.split('"').next());

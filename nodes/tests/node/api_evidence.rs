@@ -16,7 +16,7 @@ async fn check(served: &Served, query: &str, older: Option<&Checkpoint>) -> Prov
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_is_signed_on_demand_and_proofs_against_it_hold_with_the_public_key_alone() {
+async fn a_checkpoint_is_signed_on_demand_and_its_proofs_verify_with_the_public_key_alone() {
     let served = served().await;
     let key = served.members.keyring().checkpoint_key.public();
     let proposer = served.members.core(1).proposer();
@@ -48,7 +48,7 @@ async fn a_checkpoint_is_signed_on_demand_and_proofs_against_it_hold_with_the_pu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_proven_is_refused_with_a_code() {
+async fn an_impossible_proof_request_is_refused_with_a_code() {
     let served = served().await;
     let asked = async |query: &str| {
         let (status, text) = served.asked(TOKEN, &format!("/v1/proofs{query}")).await;

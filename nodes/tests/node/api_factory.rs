@@ -25,7 +25,7 @@ fn is_declined((status, refusal): &(StatusCode, Refusal)) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lot_is_registered_once_and_not_with_what_the_factory_did_not_sign() {
+async fn a_lot_is_registered_once_and_only_with_data_that_the_factory_signed() {
     let served = served().await;
     let (factory, other) = (Factory::new(), Factory::of("set"));
     let done: Done = served.done("/v1/lots", &factory.lot()).await;
@@ -58,7 +58,7 @@ async fn a_lot_is_registered_once_and_not_with_what_the_factory_did_not_sign() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_station_is_registered_for_a_lot_that_is_known_and_what_it_signs_after_its_end_is_refused() {
+async fn a_station_is_registered_for_a_known_lot_and_its_signatures_after_its_end_are_refused() {
     let served = served().await;
     let (factory, other) = (Factory::new(), Factory::new());
     let unknown_lot = served.refused("/v1/stations", &factory.station()).await;
@@ -94,7 +94,7 @@ async fn a_station_is_registered_for_a_lot_that_is_known_and_what_it_signs_after
 
 /// These requests need no idempotency key, because duplicates are detected by content.
 #[tokio::test(flavor = "multi_thread")]
-async fn codes_and_manifests_that_come_again_change_nothing() {
+async fn resubmitted_codes_and_manifests_change_nothing() {
     let served = served().await;
     let manifest = Factory::new().manifest(&served.members.keyring().public(), 1..=2);
     let first: ImportReport = served.done("/v1/manifests", &manifest).await;

@@ -28,7 +28,7 @@ async fn until_current(served: &Served) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_marks_its_answers_ends_its_streams_and_shortens_no_ban() {
+async fn a_partitioned_node_marks_responses_stale_ends_its_streams_and_shortens_no_ban() {
     let served = served_among(3, |_| {}).await;
     until_current(&served).await;
     let mut stream = get(&served, "/v1/events", "any").await;
@@ -58,7 +58,7 @@ async fn a_node_that_is_cut_off_marks_its_answers_ends_its_streams_and_shortens_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lacks_one_confirmed_change_is_not_current_although_it_reaches_its_peers() {
+async fn a_node_missing_one_confirmed_change_is_stale_although_it_reaches_its_peers() {
     let served = served_among(3, |_| {}).await;
     if served.members.leader().await == 1 {
         served.members.core(1).raft().trigger().transfer_leader(2).await.unwrap();

@@ -169,7 +169,7 @@ fn families(text: &str) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_are_open_metrics_text_with_every_name_documented_and_no_device_named() {
+async fn metrics_are_openmetrics_text_with_every_name_documented_and_no_device_ids() {
     let served = served().await;
     served.members.core(1).proposer().propose_events(&[lot_created(1)]).await.unwrap();
     let response =
@@ -198,7 +198,7 @@ async fn metrics_are_open_metrics_text_with_every_name_documented_and_no_device_
 
 /// Guards against a deadlock: a nested borrow of Raft's metrics waits for Raft, which waits for the outer borrow.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_node_that_is_scraped_without_a_rest_goes_on_committing() {
+async fn a_node_keeps_committing_under_continuous_scraping() {
     let served = served().await;
     let proposer = served.members.core(1).proposer();
     let scrape = async || {
@@ -217,7 +217,7 @@ async fn a_node_that_is_scraped_without_a_rest_goes_on_committing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_keyring_lacks_a_key_names_it_and_how_many_terminals_speak_under_it() {
+async fn a_node_with_a_missing_key_reports_it_and_how_many_terminals_use_it() {
     let served = served().await;
     let mut events = Device::new().life_of_a_clone();
     events.truncate(6);
@@ -238,7 +238,7 @@ async fn a_node_whose_keyring_lacks_a_key_names_it_and_how_many_terminals_speak_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_one_resume_a_terminal_needs_its_former_session_key_no_more() {
+async fn after_one_resume_a_terminal_no_longer_needs_its_previous_session_key() {
     let (served, device) = (served().await, Device::new());
     let mut events = device.life_of_a_clone();
     events.truncate(6);

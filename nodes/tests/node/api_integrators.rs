@@ -80,7 +80,7 @@ impl Kept {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_on_a_kept_connection_does_not_wait_for_an_acknowledgement() {
+async fn a_response_on_a_keep_alive_connection_does_not_wait_for_an_ack() {
     let served = served().await;
     let mut kept = Kept::open(&served).await;
     let mut fastest = Duration::MAX;
@@ -94,7 +94,7 @@ async fn an_answer_on_a_kept_connection_does_not_wait_for_an_acknowledgement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_leaves_the_connection_to_the_next_request_or_says_that_it_ends() {
+async fn a_refusal_keeps_the_connection_usable_or_announces_that_it_closes() {
     let served = served().await;
     let viewer = token_of(AccessRole::Viewer);
     let large = vec![b' '; 300_000];
@@ -126,7 +126,7 @@ fn issue(code: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_sellers_with_one_token_issue_their_codes_side_by_side() {
+async fn many_sellers_with_one_token_issue_codes_concurrently() {
     let served = served().await;
     let sell = async || {
         for _ in 0..6 {
@@ -148,7 +148,7 @@ async fn keyed(served: &Served, path: &str, key: &str, body: &str) -> (StatusCod
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn codes_that_the_node_makes_are_the_same_for_a_request_that_comes_again() {
+async fn a_repeated_request_returns_the_same_generated_codes() {
     let served = served().await;
     let plan = r#""plan":{"name":"basic","entitlements":[],"term_seconds":0,"lease_seconds":60}"#;
     let first = format!(r#"{{"count":3,"reseller":"corner shop",{plan}}}"#);
@@ -181,7 +181,7 @@ async fn codes_that_the_node_makes_are_the_same_for_a_request_that_comes_again()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_issue_beyond_a_bound_is_refused_with_the_field_and_one_at_the_bound_is_not() {
+async fn issuing_codes_beyond_a_limit_is_refused_with_the_field_and_at_the_limit_succeeds() {
     let served = served().await;
     let issue = |name: &str, reseller: &str, entitlements: usize, lease: u32| {
         let entitlements: Vec<String> = (0..entitlements).map(|n| n.to_string()).collect();
@@ -204,7 +204,7 @@ async fn an_issue_beyond_a_bound_is_refused_with_the_field_and_one_at_the_bound_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_asked_to_lead_stays() {
+async fn a_leadership_transfer_to_the_current_leader_changes_nothing() {
     let served = served().await;
     let moved: LeaderTransfer = served.done("/v1/leader/transfer", &json!({ "to": 1 })).await;
     assert_eq!(moved, LeaderTransfer { from: 1, to: 1, warning: None });
@@ -224,7 +224,7 @@ impl PeerService for NeverHolds {
 
 /// A client that is refused asks again, and then the new leader would hand over, too.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_to_a_leader_that_was_not_told_for_how_long_is_answered_with_a_warning() {
+async fn a_leadership_transfer_warns_if_the_new_leader_did_not_get_the_hold_time() {
     let served = served_among(3, |_| {}).await;
     let leader = served.members.leader().await;
     let to = [2, 3].into_iter().find(|node| *node != leader).unwrap();
@@ -236,7 +236,7 @@ async fn a_transfer_to_a_leader_that_was_not_told_for_how_long_is_answered_with_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_closed_is_found_apart_from_what_is_open() {
+async fn lists_filter_open_and_closed_items_separately() {
     let served = served().await;
     let device = Device::new();
     served.members.core(1).proposer().propose_events(&device.life_of_a_clone()).await.unwrap();
@@ -258,7 +258,7 @@ async fn what_is_closed_is_found_apart_from_what_is_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_license_is_found_by_device_issue_end_and_reference_and_its_times_are_readable() {
+async fn a_license_is_found_by_device_issue_expiry_and_reference_and_its_times_are_readable() {
     let served = served().await;
     let device = Device::for_a_year();
     served.members.core(1).proposer().propose_events(&device.life_of_a_clone()[..6]).await.unwrap();
@@ -277,7 +277,7 @@ async fn a_license_is_found_by_device_issue_end_and_reference_and_its_times_are_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_waits_for_the_write_that_it_names_and_is_refused_rather_than_old() {
+async fn a_read_waits_for_the_write_that_it_names_and_fails_rather_than_return_stale_data() {
     let served = served().await;
     let index = served.members.core(1).proposer().propose_events(&[lot_created(7)]).await.unwrap().index;
     let lots: LotPage = served.get(&format!("/v1/lots?limit=5&min_index={index}")).await;

@@ -50,7 +50,7 @@ fn revoked(served: &Served, devices: &[DeviceId]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_writes_nothing_however_it_is_spelled_and_a_program_goes_on_without_a_question() {
+async fn a_dry_run_in_any_spelling_writes_nothing_and_a_program_needs_no_confirmation() {
     let served = served().await;
     let devices = fleet(&served, 300).await;
     let (order, mut in_body) = (revoke(&devices[..297], "stolen"), revoke(&devices[..297], "stolen"));
@@ -96,7 +96,7 @@ async fn a_dry_run_writes_nothing_however_it_is_spelled_and_a_program_goes_on_wi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_gets_no_further_than_the_limit_with_many_small_requests_at_once() {
+async fn a_person_cannot_exceed_the_bulk_limit_with_many_small_concurrent_requests() {
     let served = served().await;
     let (devices, person) = (fleet(&served, 60).await, token_of_job(Job::Operator));
     let parts: Vec<_> = devices.chunks(5).map(|part| revoke(part, "stolen")).collect();
@@ -117,7 +117,7 @@ async fn a_person_gets_no_further_than_the_limit_with_many_small_requests_at_onc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_the_setting_a_token_needs_another_one() {
+async fn with_the_setting_enabled_a_token_needs_a_second_approver() {
     let served = served_with(|api| api.limits.second_person_for_tokens = true).await;
     let devices = fleet(&served, 51).await;
     let (status, held) = post(&served, TOKEN, ORDERS, None, &revoke(&devices, "stolen")).await;
@@ -130,7 +130,7 @@ async fn with_the_setting_a_token_needs_another_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_small_last_part_is_undone_with_the_rest_also_without_a_list_id() {
+async fn a_small_last_batch_is_undone_with_the_rest_even_without_a_list_id() {
     let served = served().await;
     let devices = fleet(&served, 253).await;
     for part in devices.chunks(250) {

@@ -73,7 +73,7 @@ async fn every_change_of_a_license_works_and_the_history_has_its_author_and_reas
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_name_is_so_long_that_it_pushes_the_callers_own_out_and_none_has_several_lines() {
+async fn a_submitted_name_cannot_displace_the_callers_name_or_span_several_lines() {
     let sold = sold().await;
     let forged = format!("{:<200}", "admin root");
     let suspended = sold.done("suspend", &json!({ "reason": "chargeback", "by": forged })).await;
@@ -88,7 +88,7 @@ async fn no_name_is_so_long_that_it_pushes_the_callers_own_out_and_none_has_seve
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_with_its_key_is_done_once_even_if_the_state_moved_on() {
+async fn a_request_with_an_idempotency_key_is_applied_once_even_if_the_state_changed() {
     let sold = sold().await;
     let there = json!({ "from": sold.owner, "to": sold.spare, "reason": "broken board" });
     let back = json!({ "from": sold.spare, "to": sold.owner, "reason": "wrong box" });
@@ -105,7 +105,7 @@ async fn a_request_with_its_key_is_done_once_even_if_the_state_moved_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewal_that_names_what_it_read_is_declined_after_the_renewal_of_somebody_else() {
+async fn a_conditional_renewal_is_declined_after_another_callers_renewal() {
     let sold = sold().await;
     let served = &sold.served;
     let projector = served.members.core(1).projector();
@@ -126,7 +126,7 @@ async fn a_renewal_that_names_what_it_read_is_declined_after_the_renewal_of_some
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_that_contradicts_the_state_is_refused_with_what_to_do() {
+async fn an_invalid_state_transition_is_refused_with_advice() {
     let sold = sold().await;
     let path = |verb: &str| format!("/v1/licenses/{}/{verb}", sold.license);
     let present: LicenseView = sold.served.get(&format!("/v1/licenses/{}", sold.license)).await;
@@ -150,7 +150,7 @@ async fn a_move_that_contradicts_the_state_is_refused_with_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_license_is_renewed_to_a_later_end_and_to_no_earlier_one() {
+async fn a_renewal_can_only_extend_a_license() {
     let sold = sold().await;
     let present: LicenseView = sold.served.get(&format!("/v1/licenses/{}", sold.license)).await;
     let later = present.expires.plus_millis(86_400_000);
@@ -169,7 +169,7 @@ async fn a_license_is_renewed_to_a_later_end_and_to_no_earlier_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_node_makes_the_code_of_a_reissue_if_the_caller_has_none_and_tells_it_again_by_its_key() {
+async fn a_reissue_without_a_code_generates_one_and_returns_it_again_for_the_same_idempotency_key() {
     let sold = sold().await;
     let reissue = async || {
         let (status, answer) = sold.keyed("reissue", "call 12", &json!({ "reason": "lost its state" })).await;
@@ -184,7 +184,7 @@ async fn the_node_makes_the_code_of_a_reissue_if_the_caller_has_none_and_tells_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reissued_license_has_another_code_and_neither_a_code_that_is_taken_nor_one_with_a_typo() {
+async fn a_reissued_license_gets_a_new_code_and_used_or_mistyped_codes_are_refused() {
     let sold = sold().await;
     let fresh = || ActivationCode::generate(&mut EntropyRng(&OsEntropy)).to_string();
     let body = json!({ "code": fresh(), "reason": "lost its state" });

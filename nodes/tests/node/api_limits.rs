@@ -50,7 +50,7 @@ async fn promise_once(url: &str, authority: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_never_ends_its_body_is_timed_out_and_commits_go_on_meanwhile() {
+async fn a_client_that_never_ends_its_body_times_out_while_commits_continue() {
     let served = served_with(|api| {
         api.limits.requests = 1;
         api.limits.request_ms_max = 1_000;
@@ -170,7 +170,7 @@ async fn one_is_closed(connections: &mut Vec<TcpStream>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_does_not_wait_for_watchers() {
+async fn shutdown_does_not_wait_for_watchers() {
     let served = served_with(|_| {}).await;
     let mut live =
         served.http.get(format!("{}/v1/events", served.url)).bearer_auth(TOKEN).send().await.unwrap();

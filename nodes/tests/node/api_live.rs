@@ -58,7 +58,7 @@ fn last_id(text: &str) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_with_an_id_from_before_a_restore_is_told_reset_also_when_the_log_has_grown_past_it() {
+async fn a_watcher_with_an_id_from_before_a_restore_gets_a_reset_even_after_the_log_passes_it() {
     let served = served().await;
     restrict_one(&served).await;
     let page: DevicePage = served.get("/v1/devices").await;
@@ -87,7 +87,7 @@ async fn a_watcher_with_an_id_from_before_a_restore_is_told_reset_also_when_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_that_was_begun_before_a_restore_is_not_continued() {
+async fn a_listing_started_before_a_restore_cannot_be_continued() {
     let served = served().await;
     let manifest = Factory::new().manifest(&served.members.keyring().public(), 1..=2);
     let _: ImportReport = served.done("/v1/manifests", &manifest).await;
@@ -102,7 +102,7 @@ async fn a_list_that_was_begun_before_a_restore_is_not_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn there_are_only_so_many_watchers_and_a_malformed_index_is_refused() {
+async fn the_number_of_watchers_is_limited_and_a_malformed_index_is_refused() {
     let served = served_with(|api| api.limits.watchers = 1).await;
     let refused = watch(&served, Some("soon")).await;
     assert_eq!(refused.json::<Refusal>().await.unwrap().code, RefusalCode::Malformed);

@@ -15,7 +15,7 @@ fn restrict(devices: &[DeviceId]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_order_for_many_devices_says_of_each_what_became_of_it_and_is_given_once() {
+async fn a_bulk_command_reports_a_result_per_device_and_is_issued_once() {
     let served = served().await;
     let (devices, events) = burned(3);
     let proposer = served.members.core(1).proposer();
@@ -63,7 +63,7 @@ async fn an_order_for_many_devices_says_of_each_what_became_of_it_and_is_given_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_order_names_one_device_at_least_and_no_more_than_fit_into_one_request() {
+async fn a_command_needs_at_least_one_device_and_no_more_than_fit_in_one_request() {
     let served = served().await;
     let many: Vec<_> = (0..=DEVICES_MAX).map(|n| DeviceId::from_bytes((n as u128).to_le_bytes())).collect();
     for devices in [&[][..], &many] {

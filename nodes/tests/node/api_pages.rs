@@ -15,7 +15,7 @@ async fn with_devices(count: u32) -> Served {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_together_hold_every_device_once() {
+async fn pagination_returns_every_device_once() {
     let served = with_devices(7).await;
     let (mut slots, mut after) = (Vec::new(), String::new());
     loop {
@@ -31,7 +31,7 @@ async fn pages_together_hold_every_device_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_of_lots_hold_each_once_also_if_one_is_added_in_between() {
+async fn pagination_returns_every_lot_once_even_if_one_is_added_between_pages() {
     let served = served().await;
     propose_lots(&served.members, 1, 1..8).await;
     let first: LotPage = served.get("/v1/lots?limit=3").await;
@@ -43,7 +43,7 @@ async fn pages_of_lots_hold_each_once_also_if_one_is_added_in_between() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ban_of_a_source_is_found_however_many_there_are() {
+async fn the_ban_of_a_nats_user_is_found_among_any_number_of_bans() {
     let served = served().await;
     for source in ["eu.shop-1", "eu.shop-2", "us.shop-2"] {
         let ban = json!({ "by": "kim", "reason": "guesses codes" });
@@ -62,7 +62,7 @@ async fn the_ban_of_a_source_is_found_however_many_there_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn devices_are_narrowed_by_all_conditions_at_once() {
+async fn device_filters_combine_with_and() {
     let served = with_devices(3).await;
     let lots: LotPage = served.get("/v1/lots").await;
     let lot = lots.lots[0].lot;
@@ -98,7 +98,7 @@ async fn a_cursor_of_another_query_and_a_forged_one_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_ordered_meanwhile_shifts_no_page_of_the_latest() {
+async fn new_commands_do_not_shift_the_pages_of_a_newest_first_list() {
     let served = with_devices(3).await;
     let page: DevicePage = served.get("/v1/devices").await;
     let order = async |at: usize| {

@@ -73,7 +73,7 @@ async fn only_the_console_may_name_a_person_and_a_person_cannot_claim_another_na
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn support_changes_a_few_devices_and_neither_revokes_nor_works_through_a_long_list() {
+async fn support_changes_a_few_devices_but_cannot_revoke_or_process_a_long_list() {
     let (served, device) = with_device().await;
     let (support, path) = (token_of_job(Job::Support), format!("/v1/devices/{device}/operations"));
     for kind in ["revoke", "restrict", "throttle", "suspend-license", "ban-source"] {
@@ -104,7 +104,7 @@ async fn support_changes_a_few_devices_and_neither_revokes_nor_works_through_a_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_did_what_has_each_change_once_and_is_filtered_by_name_time_and_device() {
+async fn the_audit_log_has_each_change_once_and_filters_by_name_time_and_device() {
     let (served, device) = with_device().await;
     let license = served.get::<LicensePage>("/v1/licenses").await.licenses[0].license;
     let (billing, signed) = (token_of_job(Job::Billing), json!({ "by": "kim", "reason": "unpaid" }));

@@ -156,7 +156,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_operation_of_the_document_is_refused_to_every_role_without_its_right_and_to_strangers() {
+async fn every_api_operation_is_refused_to_roles_without_the_permission_and_to_anonymous_callers() {
     let served = served().await;
     let document: Value = served.get("/v1/openapi.json").await;
     let status = async |method: &str, path: &str, token: Option<&str>| {
@@ -218,7 +218,7 @@ async fn only_the_console_records_accounts() {
 
 /// A header that is documented but ignored would mislead clients.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_as_it_is() {
+async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
     const REPEATED_AS_IT_IS: [&str; 9] = [
         "/v1/accounts",
         "/v1/scenarios/check",

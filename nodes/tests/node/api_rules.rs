@@ -36,7 +36,7 @@ async fn proof_of_clones(served: &Served) -> ScenarioStanding {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_for_a_scenario_that_is_not_in_force_is_refused_with_line_and_the_name_that_was_meant() {
+async fn a_policy_for_an_inactive_scenario_is_refused_with_the_line_and_a_suggested_name() {
     let served = served().await;
     let _: Done = served.done("/v1/scenarios", &signed(&scenario("card-farm", "stable"))).await;
     let own = |name: &str| {
@@ -57,7 +57,7 @@ async fn a_policy_for_a_scenario_that_is_not_in_force_is_refused_with_line_and_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_command_line_reads_the_scenarios_and_keeps_new_fields_when_it_adds_one() {
+async fn a_released_cli_reads_the_scenarios_and_keeps_new_fields_when_it_adds_one() {
     let mut served = served().await;
     let projector = served.members.core(1).projector().clone();
     let _: Done = served.done("/v1/scenarios", &signed(&scenario("old", "stable"))).await;
@@ -81,7 +81,7 @@ async fn a_released_command_line_reads_the_scenarios_and_keeps_new_fields_when_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_of_scenarios_names_who_answers_them_and_which_policy_would_answer_nothing() {
+async fn a_scenario_check_lists_the_matching_policies_and_those_that_would_match_nothing() {
     let served = served().await;
     let both = scenario("a", "experimental") + &scenario("b", "stable");
     let _: Done = served.done("/v1/scenarios", &signed(&both)).await;
@@ -101,7 +101,7 @@ async fn a_check_of_scenarios_names_who_answers_them_and_which_policy_would_answ
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_the_cluster_does_not_know_is_told_before_a_rule_or_an_exception_selects_nobody() {
+async fn an_unknown_name_is_reported_before_a_rule_or_an_exception_silently_matches_nothing() {
     let served = served().await;
     cloned(&served).await;
     let lots: Value = served.get("/v1/lots").await;
@@ -128,7 +128,7 @@ async fn a_name_that_the_cluster_does_not_know_is_told_before_a_rule_or_an_excep
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clones_that_people_reversed_lower_the_precision_of_what_the_protocol_proves() {
+async fn clone_flags_that_operators_reversed_lower_the_precision_of_protocol_proofs() {
     let served = served().await;
     assert_eq!(proof_of_clones(&served).await.answered_by, ["built in"], "no policies are adopted");
     let policy = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ notify = true }]\n";
@@ -145,7 +145,7 @@ async fn clones_that_people_reversed_lower_the_precision_of_what_the_protocol_pr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flags_since_a_log_index_are_those_that_changed_then_and_say_who_was_right() {
+async fn flags_since_a_log_index_are_those_changed_since_then_and_show_which_were_correct() {
     let served = served().await;
     cloned(&served).await;
     let page =
@@ -165,7 +165,7 @@ async fn flags_since_a_log_index_are_those_that_changed_then_and_say_who_was_rig
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_does_not_test_scenarios_for_so_many_devices_names_every_other_way() {
+async fn a_back_test_refused_for_too_many_devices_lists_the_alternatives() {
     let served = served_with(|api| api.limits.whole_story_devices = 0).await;
     cloned(&served).await;
     let text = json!({ "text": scenario("a", "stable") });

@@ -48,7 +48,7 @@ async fn refused(served: &Served, path: &str, body: Value) -> (u16, String, Vec<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shop_cancels_and_refunds_and_hears_of_it_under_its_reference() {
+async fn a_shop_cancels_and_refunds_and_is_notified_with_its_reference() {
     let listener = Listener::start(Mood::Takes).await;
     let members = Members::telling(1, vec![listener.webhook("shop", &["license.*"])]).await;
     let served = at_level_11(served_by(members, |_| {}).await).await;
@@ -113,7 +113,7 @@ async fn a_shop_cancels_and_refunds_and_hears_of_it_under_its_reference() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_card_gets_one_new_code_however_often_the_request_comes() {
+async fn a_lost_card_gets_one_new_code_however_often_the_request_is_repeated() {
     let served = at_level_11(served().await).await;
     let lost = sell(&served, 1, "order 2").await[0].take();
     let body = json!({ "license": served.get::<Value>("/v1/sales?reference=order 2").await["codes"][0]["license"], "reason": "lost" });
@@ -219,7 +219,7 @@ async fn let_time_pass(served: &Served) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_are_narrowed_and_ordered_and_a_nightly_job_reads_only_what_changed() {
+async fn lists_are_filtered_and_sorted_and_a_nightly_job_reads_only_what_changed() {
     let served = at_level_11(served().await).await;
     let (_, license) = customer(&served).await;
     let (others, events) = burned(7);

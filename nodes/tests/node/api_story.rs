@@ -34,7 +34,7 @@ fn orders(story: &Story) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_remembers_a_part_of_a_long_story_and_reads_its_log_for_the_whole() {
+async fn a_node_keeps_part_of_a_long_device_history_in_memory_and_reads_the_log_for_all_of_it() {
     let served = served().await;
     let device = looked_at_often(&served, 10).await;
     let kept: Story = served.get(&format!("/v1/devices/{device}/story")).await;
@@ -48,7 +48,7 @@ async fn a_node_remembers_a_part_of_a_long_story_and_reads_its_log_for_the_whole
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lines_of_one_entry_beyond_the_limit_are_counted_where_they_are_missing() {
+async fn history_lines_of_one_entry_beyond_the_limit_are_replaced_by_a_count() {
     let served = served().await;
     let device = looked_at_often(&served, ORDERS).await;
     let whole: Story = served.get(&format!("/v1/devices/{device}/story/whole")).await;
@@ -60,7 +60,7 @@ async fn lines_of_one_entry_beyond_the_limit_are_counted_where_they_are_missing(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_more_devices_than_it_may_fold_twice_names_the_way_by_files() {
+async fn a_node_with_too_many_devices_refuses_a_full_history_and_suggests_the_offline_command() {
     let served = served_with(|api| api.limits.whole_story_devices = 0).await;
     let device = looked_at_often(&served, ORDERS).await;
     let (status, text) = served.asked(TOKEN, &format!("/v1/devices/{device}/story/whole")).await;

@@ -61,7 +61,7 @@ async fn paid_time_is_never_lost_silently() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shop_has_no_power_over_devices_and_only_an_operator_lifts_a_stolen_mark() {
+async fn a_shop_cannot_control_devices_and_only_an_operator_lifts_a_stolen_mark() {
     let served = served().await;
     wait_for_level_12(&served).await;
     let (device, license) = customer(&served).await;
@@ -99,7 +99,7 @@ async fn a_shop_has_no_power_over_devices_and_only_an_operator_lifts_a_stolen_ma
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_operations_reach_receivers_as_the_kinds_that_they_know() {
+async fn new_operations_reach_webhook_receivers_as_kinds_that_they_know() {
     let (all, codes) = (Listener::start(Mood::Takes).await, Listener::start(Mood::Takes).await);
     let members =
         Members::telling(1, vec![all.webhook("all", &[]), codes.webhook("codes", &["code.*"])]).await;
@@ -158,7 +158,7 @@ async fn a_top_up_does_not_redefine_a_plan_and_its_refund_names_the_code_that_ha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refund_counts_the_top_ups_that_it_takes_off() {
+async fn a_refund_counts_the_top_ups_that_it_removes() {
     let served = served().await;
     wait_for_level_12(&served).await;
     let (_, license) = customer(&served).await;

@@ -78,7 +78,7 @@ async fn a_rollout_is_started_paused_resumed_and_aborted_and_each_is_done_once()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_unsigned_under_another_key_for_no_lot_or_out_of_range_starts_nothing() {
+async fn no_rollout_starts_if_unsigned_wrongly_signed_for_no_lot_or_out_of_range() {
     let (served, lot) = with_a_lot().await;
     let mut other_key = create(lot, 2);
     let stranger = SigningKey::from_bytes(&[4; 48]).unwrap().public().as_bytes().to_vec();
@@ -127,7 +127,7 @@ async fn without_a_list_of_update_keys_the_answer_warns_that_the_key_was_not_che
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_version_than_the_one_under_way_is_declined_with_what_to_do() {
+async fn a_version_older_than_the_active_rollout_is_declined_with_advice() {
     let (served, lot) = with_a_lot().await;
     let _started: UpdateDone = served.done("/v1/updates", &create(lot, 3)).await;
     let (_, refusal) = served.refused("/v1/updates", &create(lot, 2)).await;
@@ -135,7 +135,7 @@ async fn an_older_version_than_the_one_under_way_is_declined_with_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thousands_of_devices_join_a_group_together_or_not_at_all_and_a_rollout_begins_with_them() {
+async fn thousands_of_devices_join_a_group_atomically_and_a_rollout_begins_with_them() {
     let (served, lot) = with_a_lot().await;
     let (devices, events) = burned(3_000);
     served.members.core(1).proposer().propose_events(&events).await.unwrap();
@@ -163,7 +163,7 @@ async fn thousands_of_devices_join_a_group_together_or_not_at_all_and_a_rollout_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_come_by_name_in_pages_that_list_a_bounded_number_of_devices() {
+async fn groups_are_paginated_by_name_and_list_a_bounded_number_of_devices() {
     let (served, _) = with_a_lot().await;
     let (devices, events) = burned(3_000);
     served.members.core(1).proposer().propose_events(&events).await.unwrap();
@@ -194,7 +194,7 @@ async fn groups_come_by_name_in_pages_that_list_a_bounded_number_of_devices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn first_devices_that_the_offer_is_not_for_are_named() {
+async fn first_wave_devices_that_the_offer_does_not_cover_are_named_in_the_refusal() {
     let (served, _) = with_a_lot().await;
     let other = crate::support::members::lot_created(2);
     served.members.core(1).proposer().propose_events(&[other]).await.unwrap();

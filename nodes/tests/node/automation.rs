@@ -24,7 +24,7 @@ async fn propose(members: &Members, device: &Device) -> LogIndex {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proven_clone_is_restricted_by_an_order_of_the_leader() {
+async fn a_proven_clone_is_restricted_by_a_command_from_the_leader() {
     let members = Members::start(3).await;
     let device = Device::new();
     propose(&members, &device).await;
@@ -62,7 +62,7 @@ impl PeerService for Strayed {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn once_the_members_states_differ_automation_orders_nothing_and_says_why() {
+async fn once_member_states_diverge_automation_issues_no_commands_and_says_why() {
     let members = Members::start(3).await;
     let leader = members.leader().await;
     let strayed = members.a_follower().await;

@@ -106,7 +106,7 @@ async fn automation_after(members: &Members, event: CheckpointSigned) -> Vec<Aut
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_with_another_root_stops_automation_at_every_member_whose_log_is_another() {
+async fn a_checkpoint_with_a_different_root_stops_automation_on_every_member_whose_log_differs() {
     let members = Members::start(3).await;
     let mut altered = Checkpoint {
         cluster: members.keyring().cluster,
@@ -146,7 +146,7 @@ async fn snapshot(core: &Core) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_begins_with_a_snapshot_goes_on_with_its_tree() {
+async fn a_member_that_starts_from_a_snapshot_continues_its_merkle_tree() {
     let mut members = Members::start(3).await;
     let (leader, follower) = (members.leader().await, members.a_follower().await);
     propose_lots(&members, leader, 0..30).await;
@@ -160,7 +160,7 @@ async fn a_member_that_begins_with_a_snapshot_goes_on_with_its_tree() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_a_snapshot_was_sent_to_goes_on_with_its_tree() {
+async fn a_member_that_received_a_snapshot_continues_its_merkle_tree() {
     let members = Members::start_with(3, timers()).await;
     let (leader, lagging) = (members.leader().await, members.a_follower().await);
     propose_lots(&members, leader, 0..3).await;
@@ -179,7 +179,7 @@ async fn a_member_that_a_snapshot_was_sent_to_goes_on_with_its_tree() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_without_a_frontier_is_made_up_for_from_the_files() {
+async fn the_frontier_missing_from_a_snapshot_is_rebuilt_from_the_files() {
     let mut members = Members::start(3).await;
     let (leader, follower) = (members.leader().await, members.a_follower().await);
     propose_lots(&members, leader, 0..30).await;
@@ -206,7 +206,7 @@ async fn a_snapshot_without_a_frontier_is_made_up_for_from_the_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_signs_at_an_interval() {
+async fn a_leader_signs_checkpoints_periodically() {
     let mut members = Members::start(1).await;
     members.kill(1).await;
     let mut deps = members.core_deps(1);

@@ -10,8 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_10_a_leader_whose_clock_jumps_transfers_the_leadership_and_stamps_no_entry_with_the_wrong_time()
-{
+async fn rule_10_a_leader_whose_clock_jumps_transfers_leadership_and_logs_no_wrong_timestamp() {
     let members = Members::start(3).await;
     let leader: NodeId = members.leader().await;
     members.core(leader).proposer().propose_events(&[lot_created(1)]).await.unwrap();

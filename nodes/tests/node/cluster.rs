@@ -7,7 +7,7 @@ use nodes::proposer::ProposeError;
 use projector::Outcome;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_follower_proposes_is_committed_and_applied_alike_on_every_node() {
+async fn a_followers_proposal_is_committed_and_applied_identically_on_every_node() {
     let members = Members::start(3).await;
     let follower = members.a_follower().await;
     let mut last = 0;
@@ -114,7 +114,7 @@ async fn the_leadership_moves_to_the_member_that_is_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_nothing_is_promised() {
+async fn without_a_majority_nothing_is_acknowledged() {
     let mut timers = crate::support::members::timers();
     timers.proposal_ms_max = 600;
     let mut members = Members::start_with(3, timers).await;

@@ -73,7 +73,7 @@ impl Folder {
 }
 
 #[test]
-fn a_good_file_is_read_with_paths_relative_to_its_folder() {
+fn a_valid_file_is_read_with_paths_relative_to_its_folder() {
     let folder = Folder::new();
     let config = folder.read(GOOD).unwrap();
     assert_eq!(config.data_directory, folder.0.path().join("data"));
@@ -93,7 +93,7 @@ fn an_unknown_field_is_refused_by_file_line_field_and_what_was_expected() {
 }
 
 #[test]
-fn a_value_of_another_kind_is_refused_with_its_line_and_table() {
+fn a_value_of_the_wrong_type_is_refused_with_its_line_and_table() {
     let text = format!("{GOOD}\n[raft]\nheartbeat_ms = \"soon\"\n");
     let (line, field, why) = Folder::new().refusal(&text);
     assert_eq!((line, field.as_str()), (text.lines().count(), "raft.heartbeat_ms"));
@@ -130,7 +130,7 @@ fn a_node_that_is_no_member_is_refused() {
 }
 
 #[test]
-fn a_time_is_a_number_or_a_span_that_is_not_ambiguous() {
+fn a_duration_is_a_number_or_an_unambiguous_string() {
     let limits = |time: &str| format!("{GOOD}\n[limits]\nheartbeat_ms = {time}\n");
     for time in ["120000", "\"2min\""] {
         assert_eq!(Folder::new().read(&limits(time)).unwrap().limits.heartbeat_ms, 120_000);
@@ -143,7 +143,7 @@ fn a_time_is_a_number_or_a_span_that_is_not_ambiguous() {
 }
 
 #[test]
-fn a_token_may_have_blanks_but_a_digest_among_words_is_no_token() {
+fn a_token_may_contain_spaces_but_a_digest_among_words_is_not_a_token() {
     let folder = Folder::new();
     let write = |text: &str| std::fs::write(folder.0.path().join("token"), format!("{text}\n")).unwrap();
     for token in ["our operators use  this long sentence", "hash the words of this long sentence"] {
@@ -284,7 +284,7 @@ fn the_defaults_of_the_reference_are_those_of_the_code() {
 }
 
 #[test]
-fn timers_follow_from_the_round_trip_and_one_that_does_not_fit_it_is_named() {
+fn timers_derive_from_the_round_trip_and_one_that_does_not_fit_is_named() {
     let folder = Folder::new();
     let raft = folder.read(&format!("{GOOD}\n[raft]\nround_trip_ms = 150\n")).unwrap().raft;
     assert_eq!((raft.heartbeat_ms, raft.election_ms_min, raft.election_ms_max), (250, 800, 1_000));
@@ -362,7 +362,7 @@ fn a_webhook_that_cannot_work_is_refused_by_its_field() {
 }
 
 #[test]
-fn the_whole_log_stays_unless_an_archive_is_configured_and_nothing_is_removed_without_a_limit() {
+fn the_whole_log_is_kept_without_an_archive_and_nothing_is_removed_without_a_limit() {
     let folder = Folder::new();
     assert_eq!(folder.read(GOOD).unwrap().retention, None);
     let only_archive = format!("{GOOD}\n[retention]\narchive_directory = \"archive\"\n");
@@ -375,7 +375,7 @@ fn the_whole_log_stays_unless_an_archive_is_configured_and_nothing_is_removed_wi
 }
 
 #[test]
-fn retention_without_an_archive_with_one_among_the_data_or_with_a_limit_out_of_range_is_refused() {
+fn retention_is_refused_with_no_archive_an_archive_in_the_data_directory_or_an_invalid_limit() {
     let folder = Folder::new();
     let refused = |lines: &str| {
         let (_, field, why) = folder.refusal(&format!("{GOOD}\n[retention]\n{lines}\n"));
@@ -391,7 +391,7 @@ fn retention_without_an_archive_with_one_among_the_data_or_with_a_limit_out_of_r
 }
 
 #[test]
-fn what_is_no_nats_server_is_refused_with_its_line_and_without_its_password() {
+fn an_invalid_nats_url_is_refused_with_its_line_and_without_its_password() {
     let folder = Folder::new();
     for (urls, says) in [
         (r#"["http://x"]"#, "http"),
@@ -415,7 +415,7 @@ fn what_is_no_nats_server_is_refused_with_its_line_and_without_its_password() {
 
 /// The batch size bounds the queue, so a larger value would be silently ignored.
 #[test]
-fn a_queue_that_no_batch_could_take_is_refused() {
+fn a_queue_too_large_for_one_batch_is_refused() {
     let text = format!("{GOOD}\n[limits]\nqueue_messages = 16385\n");
     let (line, field, why) = Folder::new().refusal(&text);
     assert_eq!((line, field.as_str()), (text.lines().count(), "limits.queue_messages"));

@@ -105,7 +105,7 @@ impl Fetched {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn history_that_one_peer_altered_is_set_aside_at_the_next_checkpoint_and_fetched_from_another() {
+async fn history_altered_by_one_peer_is_quarantined_at_the_next_checkpoint_and_fetched_from_another() {
     let mut fetched = Fetched::with_liars(1).await;
     let honest =
         fetched.members.all().map(|(node, _)| node).filter(|node| *node != fetched.node).last().unwrap();
@@ -123,7 +123,7 @@ async fn history_that_one_peer_altered_is_set_aside_at_the_next_checkpoint_and_f
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn true_history_is_proven_by_the_first_checkpoint_that_covers_it() {
+async fn correct_history_is_verified_by_the_first_checkpoint_that_covers_it() {
     let fetched = Fetched::with_liars(0).await;
     assert!(*fetched.core().gaps().unproven().borrow() > 0);
     fetched.checkpoint().await;
@@ -132,8 +132,7 @@ async fn true_history_is_proven_by_the_first_checkpoint_that_covers_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fetched_history_that_is_gone_together_with_the_book_of_gaps_is_missed_by_the_next_check_and_fetched_again()
- {
+async fn fetched_history_lost_along_with_the_gap_list_is_detected_by_the_next_check_and_refetched() {
     let mut fetched = Fetched::with_liars(0).await;
     fetched.checkpoint().await;
     fetched.proven().await;
@@ -148,7 +147,7 @@ async fn fetched_history_that_is_gone_together_with_the_book_of_gaps_is_missed_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_to_which_all_others_lie_goes_on_and_believes_none_of_them() {
+async fn a_node_keeps_running_and_trusts_no_peer_if_all_send_false_history() {
     let fetched = Fetched::with_liars(2).await;
     fetched.checkpoint().await;
     in_time("both to be found out", async {

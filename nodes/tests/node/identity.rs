@@ -94,7 +94,7 @@ fn count(counter: &AtomicU64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_ends_use_renewed_certificates_and_authorities_without_a_restart() {
+async fn both_ends_use_renewed_certificates_and_cas_without_a_restart() {
     let (node_1, next) = (node_1().await, Authority::new());
     let caller = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 2));
     next.member_files(&node_1.dir().join("1"), (CLUSTER, 1), &next);
@@ -104,7 +104,7 @@ async fn both_ends_use_renewed_certificates_and_authorities_without_a_restart() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_answered_and_known_by_its_certificate() {
+async fn a_member_is_served_and_identified_by_its_certificate() {
     let node_1 = node_1().await;
     let caller = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 2));
     let reply = in_time("a reply", caller.call(&node_1.at, PeerRequest::Status, WITHIN)).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_member_is_answered_and_known_by_its_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_of_another_authority_is_refused_in_the_handshake() {
+async fn a_certificate_from_another_ca_is_refused_in_the_handshake() {
     let node_1 = node_1().await;
     let caller = node_1.caller(&Authority::new(), (CLUSTER, 2), (CLUSTER, 2));
     node_1.is_refused(&caller, &node_1.at).await;
@@ -138,7 +138,7 @@ async fn a_certificate_named_for_another_cluster_is_refused_before_a_request_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_removed_is_refused_on_the_line_that_it_has_and_on_every_new_one() {
+async fn a_removed_node_is_refused_on_its_open_connection_and_on_every_new_one() {
     let node_1 = node_1().await;
     let caller = node_1.caller(&node_1.authority, (CLUSTER, 4), (CLUSTER, 4));
     let ask = async |caller: &TonicTransport| {
@@ -160,7 +160,7 @@ async fn a_node_that_was_removed_is_refused_on_the_line_that_it_has_and_on_every
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_claims_to_be_another_one_or_of_another_cluster_is_refused_by_the_head() {
+async fn a_member_whose_header_claims_another_node_or_cluster_is_refused() {
     let node_1 = node_1().await;
     let as_another = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 3));
     let error = node_1.is_refused(&as_another, &node_1.at).await;
@@ -169,7 +169,7 @@ async fn a_member_that_claims_to_be_another_one_or_of_another_cluster_is_refused
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_does_not_speak_to_a_node_with_another_name() {
+async fn a_caller_refuses_a_node_with_the_wrong_name() {
     let node_1 = node_1().await;
     let caller = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 2));
     let as_node_3 = PeerAddress { node: 3, ..node_1.at.clone() };

@@ -70,7 +70,7 @@ fn go_back_to_level_5(members: &Members, node: NodeId, whole: NodeId) -> LogInde
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_of_an_older_level_and_the_log_after_it_give_what_the_whole_log_gives() {
+async fn a_snapshot_of_an_older_feature_level_plus_the_later_log_equals_a_full_replay() {
     let mut members = Members::start(1).await;
     members.leader().await;
     propose_lots(&members, 1, 0..3).await;
@@ -103,7 +103,7 @@ async fn a_snapshot_of_an_older_level_and_the_log_after_it_give_what_the_whole_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_own_history_is_not_whole_folds_again_what_its_peers_hold() {
+async fn a_member_with_incomplete_history_replays_it_from_its_peers() {
     let mut members = Members::start_with(3, timers()).await;
     let leader = members.leader().await;
     let lagging = members.a_follower().await;

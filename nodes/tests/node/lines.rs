@@ -89,7 +89,7 @@ async fn listener() -> (TcpListener, PeerAddress) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hundreds_of_calls_at_once_are_all_answered() {
+async fn hundreds_of_concurrent_calls_are_all_answered() {
     let (pair, (listener, at)) = (Pair::new(), listener().await);
     let _server = pair.serve(listener, Patient::new());
     let calls = (0..300).map(|_| pair.caller.call(&at, PeerRequest::Status, WITHIN));
@@ -98,7 +98,7 @@ async fn hundreds_of_calls_at_once_are_all_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_answer_holds_up_no_other_on_its_line() {
+async fn a_slow_response_blocks_no_other_on_its_connection() {
     let (pair, (listener, at)) = (Pair::new(), listener().await);
     let service = Patient::new();
     let _server = pair.serve(listener, service.clone());
@@ -142,7 +142,7 @@ async fn clients_of_a_node_that_stops_are_notified_and_reconnect_when_it_is_back
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_goes_on_being_opened_when_the_call_that_wanted_it_has_no_time_left() {
+async fn a_connection_attempt_continues_after_the_call_that_started_it_times_out() {
     let (pair, (listener, real)) = (Pair::new(), listener().await);
     let _server = pair.serve(listener, Patient::new());
     // A proxy holds connections until the test releases them.

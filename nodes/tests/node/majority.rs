@@ -191,7 +191,7 @@ fn cases() -> u64 {
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_power_cut_of_all_and_damage_of_one() {
+fn acknowledged_entries_survive_a_power_cut_of_all_nodes_and_damage_to_one() {
     for case in 0..cases() {
         // Abandoned members keep running their tasks, so one runtime for all cases would get busier with each.
         let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -226,7 +226,7 @@ async fn survive_power_cuts_and_damage(case: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_left_out_fsync_on_every_disk_is_caught_by_the_same_check() {
+async fn a_skipped_fsync_on_every_disk_is_caught_by_the_same_check() {
     let mut world = World::begin(SyncPromise::Broken).await;
     world.live(30).await;
     assert_eq!(world.acknowledged.len(), 30);
@@ -240,7 +240,7 @@ async fn a_left_out_fsync_on_every_disk_is_caught_by_the_same_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_two_of_three_acknowledged_survives_their_power_cut_while_the_third_was_away() {
+async fn entries_acknowledged_by_two_of_three_survive_their_power_cut_while_the_third_is_down() {
     let mut world = World::begin(SyncPromise::Kept).await;
     world.live(20).await;
     world.members.kill(3).await;

@@ -145,7 +145,7 @@ async fn a_node_that_was_down_follows_a_leader_that_joined_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_does_not_vote_has_the_log_and_is_not_waited_for() {
+async fn a_non_voting_member_replicates_the_log_and_does_not_delay_commits() {
     let mut members = Members::start(1).await;
     members.lay_out(2).await;
     assert_eq!(tell(members.core(1), added(2, false)).await, Outcome::Accepted);
@@ -191,7 +191,7 @@ async fn operators_add_and_remove_members_and_impossible_changes_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_was_restored_takes_a_new_generation() {
+async fn a_restored_cluster_gets_a_new_generation() {
     let served = served_among(1, |_| {}).await;
     let fold = served.members.core(1).projector();
     let before = fold.read(|fold| (fold.generation(), fold.heartbeat_millis()));

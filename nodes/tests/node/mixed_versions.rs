@@ -70,7 +70,7 @@ async fn go_on_to(members: &Members, index: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_member_holds_back_only_the_writes_that_it_cannot_read_and_never_the_emergency_stop() {
+async fn an_older_member_blocks_only_the_writes_that_it_cannot_read_and_never_the_emergency_stop() {
     // Each looks older to the others from the start, so that no leader raises the level.
     let served = served_by(Members::start_behind(3, |service| Arc::new(Older(service))).await, |_| {}).await;
     let (members, core) = (&served.members, served.members.core(1));
@@ -100,7 +100,7 @@ async fn an_older_member_holds_back_only_the_writes_that_it_cannot_read_and_neve
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn digests_of_two_levels_are_not_compared_and_those_of_one_level_are_in_the_same_cluster() {
+async fn digests_in_one_cluster_are_compared_only_within_the_same_feature_level() {
     let (members, leader, older) = mixed().await;
     go_on_to(&members, DIGEST_INDEX_INTERVAL).await;
     let core = members.core(leader);

@@ -84,7 +84,7 @@ fn term(members: &Members, node: NodeId) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_an_older_disk_catches_up_also_by_a_snapshot_and_then_makes_a_majority() {
+async fn a_member_with_a_stale_disk_catches_up_even_by_snapshot_and_then_counts_toward_a_majority() {
     let mut members = Members::start(3).await;
     let [leader, older, third] = roles(&members).await;
     take_copy(&mut members, older).await;
@@ -105,7 +105,7 @@ async fn a_member_with_an_older_disk_catches_up_also_by_a_snapshot_and_then_make
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_an_older_disk_elects_nobody_while_the_only_other_holder_of_an_entry_is_away() {
+async fn a_member_with_a_stale_disk_elects_nobody_while_the_only_other_holder_of_an_entry_is_down() {
     let mut members = Members::start(3).await;
     let [holder, older, behind] = roles(&members).await;
     take_copy(&mut members, older).await;
@@ -137,7 +137,7 @@ async fn a_member_with_an_older_disk_elects_nobody_while_the_only_other_holder_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_leader_goes_on_once_both_followers_are_back_with_older_disks() {
+async fn a_lone_leader_continues_once_both_followers_return_with_stale_disks() {
     let mut members = Members::start(3).await;
     let [leader, one, other] = roles(&members).await;
     for node in [one, other] {
@@ -174,8 +174,7 @@ impl PeerService for WithoutAppends {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_an_older_disk_takes_part_again_when_the_others_elect_a_leader_in_the_term_that_it_chose()
- {
+async fn a_member_with_a_stale_disk_rejoins_when_the_others_elect_a_leader_in_the_term_it_chose() {
     let mut members = Members::start_behind(3, |service| match HOLDS_APPENDS.load(Ordering::SeqCst) {
         true => Arc::new(WithoutAppends(service)),
         false => service,
@@ -212,7 +211,7 @@ impl PeerService for Released {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_sightings_the_leaders_heartbeat_shows_a_member_that_its_disk_is_older() {
+async fn without_sightings_a_member_detects_its_stale_disk_from_the_leaders_heartbeat() {
     let mut members = Members::start_behind(3, |service| Arc::new(Released(service))).await;
     let [leader, older, third] = roles(&members).await;
     take_copy(&mut members, older).await;
@@ -227,7 +226,7 @@ async fn without_sightings_the_leaders_heartbeat_shows_a_member_that_its_disk_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_stop_of_all_a_majority_goes_on_and_says_without_whom_and_that_member_keeps_what_they_lack() {
+async fn after_a_full_stop_a_majority_continues_and_names_the_absent_member_which_keeps_its_entries() {
     let mut members = Members::start(3).await;
     let [holder, older, behind] = roles(&members).await;
     take_copy(&mut members, older).await;

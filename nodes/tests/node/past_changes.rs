@@ -10,7 +10,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_starts_anew_from_a_snapshot_knows_what_changed_before() {
+async fn a_node_restarted_from_a_snapshot_knows_earlier_changes() {
     let house = House::new(1);
     let node = house.start_all().await.pop().unwrap();
     let events = Device::new().life_of_a_clone();
@@ -30,7 +30,7 @@ async fn a_node_that_starts_anew_from_a_snapshot_knows_what_changed_before() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn past_changes_come_in_pages_from_the_log_where_they_are_not_at_hand() {
+async fn past_changes_that_are_not_in_memory_are_paged_from_the_log() {
     let (served, device) = (served().await, Device::new());
     for event in device.life_of_a_clone() {
         served.members.core(1).proposer().propose_events(&[event]).await.unwrap();
@@ -71,7 +71,7 @@ async fn past_changes_come_in_pages_from_the_log_where_they_are_not_at_hand() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn history_that_a_node_folds_again_at_its_start_is_not_counted_as_traffic() {
+async fn history_replayed_at_startup_is_not_counted_as_traffic() {
     let mut members = Members::start(1).await;
     let lots: Vec<_> = (0..500).map(lot_created).collect();
     let index = members.core(1).proposer().propose_events(&lots).await.unwrap().index;
@@ -83,7 +83,7 @@ async fn history_that_a_node_folds_again_at_its_start_is_not_counted_as_traffic(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lacks_the_beginning_of_its_log_tests_no_rule() {
+async fn a_node_that_lacks_the_beginning_of_its_log_refuses_back_tests() {
     let mut members = Members::start(1).await;
     members.leader().await;
     // A start ends the first segment.

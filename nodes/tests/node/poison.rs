@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_fsync_ends_the_node_and_what_it_did_not_acknowledge_is_not_claimed() {
+async fn a_failed_fsync_stops_the_node_and_unacknowledged_entries_are_not_claimed() {
     let disk = FaultyDisk::default();
     let mut members = Members::on_disk(1, disk.clone()).await;
     members.core(1).proposer().propose_events(&[lot_created(1)]).await.unwrap();
@@ -35,7 +35,7 @@ async fn a_failed_fsync_ends_the_node_and_what_it_did_not_acknowledge_is_not_cla
 
 /// Else the leader's duties would begin again and again until the process ends, each time with a line in its log.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_disk_failed_does_not_lead_any_more() {
+async fn a_leader_whose_disk_failed_stops_leading() {
     let disk = FaultyDisk::default();
     let members = Members::on_disk(1, disk.clone()).await;
     let core = members.core(1);
@@ -62,7 +62,7 @@ async fn a_leader_whose_disk_is_nearly_full_hands_over_to_the_member_that_has_ro
 
 /// A supervisor must be able to distinguish this from a disk failure, because a restart repairs it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_check_finds_damage_that_raft_reads_ends_as_one_that_its_next_start_repairs() {
+async fn a_node_whose_scrub_finds_damage_in_the_raft_log_stops_for_repair_at_the_next_start() {
     let mut members = Members::start(1).await;
     members.core(1).proposer().propose_events(&[lot_created(1)]).await.unwrap();
     members.kill(1).await;

@@ -20,7 +20,7 @@ async fn with_a_refusal(why: ErrorKind) -> (Members, FaultyDisk) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_for_which_there_is_no_room_is_skipped_and_made_later_and_nothing_is_purged_meanwhile() {
+async fn a_snapshot_without_disk_space_is_deferred_and_nothing_is_purged_meanwhile() {
     for why in [ErrorKind::StorageFull, ErrorKind::QuotaExceeded] {
         let (members, disk) = with_a_refusal(why).await;
         let skipped = &members.measures(1).snapshots_skipped;
@@ -56,7 +56,7 @@ async fn a_snapshot_for_which_there_is_no_room_is_skipped_and_made_later_and_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_fails_at_a_snapshot_ends_the_node_as_one_that_fails_at_the_log() {
+async fn a_disk_failure_during_a_snapshot_stops_the_node_like_a_log_write_failure() {
     for why in [ErrorKind::Other, ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem] {
         let (members, _disk) = with_a_refusal(why).await;
         let failed = in_time("the failure", members.core(1).failed()).await;

@@ -51,7 +51,7 @@ fn is_kept_as_damaged(path: &Path) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_a_damaged_log_gives_no_vote_and_no_acknowledgement_until_it_is_repaired() {
+async fn a_member_with_a_damaged_log_neither_votes_nor_acknowledges_until_repaired() {
     let mut members = Members::start(3).await;
     let leading = members.leader().await;
     let (patient, third) = {
@@ -121,8 +121,7 @@ impl PeerService for OneLie {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_gives_another_entry_than_is_intact_here_is_asked_last_and_the_repair_goes_on_with_others()
- {
+async fn a_peer_that_contradicts_an_intact_local_entry_is_asked_last_and_repair_uses_other_peers() {
     let mut members = Members::start(3).await;
     let leading = members.leader().await;
     let patient = members.a_follower().await;
@@ -147,7 +146,7 @@ async fn a_peer_that_gives_another_entry_than_is_intact_here_is_asked_last_and_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_noted_repair_was_interrupted_takes_it_up_again() {
+async fn a_member_resumes_an_interrupted_repair() {
     let mut members = Members::start(3).await;
     let leading = members.leader().await;
     let patient = members.a_follower().await;
@@ -184,7 +183,7 @@ async fn a_member_without_peers_changes_nothing_and_says_what_is_damaged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn incomplete_ends_after_a_power_cut_of_the_whole_cluster_need_no_repair() {
+async fn torn_tails_after_a_power_cut_of_the_whole_cluster_need_no_repair() {
     let mut members = Members::start(3).await;
     let before = propose_lots(&members, members.leader().await, 0..20).await;
     members.all_applied(before).await;
@@ -210,7 +209,7 @@ async fn incomplete_ends_after_a_power_cut_of_the_whole_cluster_need_no_repair()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_convalescent_that_knows_its_vote_lets_another_one_that_needs_every_members_word_come_back() {
+async fn a_recovering_member_that_knows_its_vote_unblocks_one_that_needs_replies_from_all_members() {
     let mut members = Members::start(5).await;
     let leading = members.leader().await;
     let patients: Vec<_> =

@@ -24,8 +24,7 @@ async fn kill_all(members: &mut Members) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_older_copies_of_a_lost_majority_the_node_with_the_longest_log_leads_and_none_of_its_entries_is_lost()
- {
+async fn after_restoring_a_lost_majority_from_older_copies_the_longest_log_leads_and_loses_nothing() {
     let mut members = Members::start(3).await;
     members.core(1).proposer().propose_events(&[lot_created(1)]).await.unwrap();
     kill_all(&mut members).await;

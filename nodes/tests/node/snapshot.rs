@@ -46,7 +46,7 @@ pub(crate) async fn snapshot_and_purge_after(members: &Members, node: u64, befor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_member_makes_a_snapshot_by_itself_again_and_again_and_the_log_behind_it_goes() {
+async fn every_member_takes_snapshots_repeatedly_and_purges_the_log_behind_them() {
     let members = Members::start_with(3, RaftTimers { snapshot_entries: 20, ..timers() }).await;
     let leader = members.leader().await;
     let mut before = 0;
@@ -100,7 +100,7 @@ fn history_of(members: &Members, node: u64) -> BTreeSet<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_snapshot_left_out_of_a_members_history_is_fetched_from_its_peers_and_given_to_others() {
+async fn history_skipped_by_a_snapshot_is_fetched_from_peers_and_served_to_others() {
     let mut members = Members::start_with(3, timers()).await;
     let leader = members.leader().await;
     let lagging = members.a_follower().await;
@@ -147,7 +147,7 @@ async fn a_node_starts_from_its_snapshot_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_a_snapshot_is_written_entries_are_applied_and_it_holds_none_of_them() {
+async fn entries_applied_while_a_snapshot_is_written_are_not_in_the_snapshot() {
     let disk = FaultyDisk::default();
     let mut members = Members::on_disk(1, disk.clone()).await;
     members.leader().await;
@@ -197,7 +197,7 @@ fn damage(snapshot: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_newest_snapshot_is_damaged_reads_the_state_again_from_its_history() {
+async fn a_node_whose_newest_snapshot_is_damaged_rebuilds_the_state_from_its_history() {
     let (mut members, _, floor) = with_a_damaged_snapshot().await;
     members.open(1).await;
     in_time("its own leadership", members.leader()).await;
@@ -211,7 +211,7 @@ async fn a_node_whose_newest_snapshot_is_damaged_reads_the_state_again_from_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_snapshot_that_no_start_reads_is_set_aside_by_the_check_after_it() {
+async fn a_damaged_snapshot_unused_at_startup_is_quarantined_by_the_following_check() {
     let (mut members, older, floor) = with_two_snapshots().await;
     let file = |end: &str| members.data(1).join(format!("snapshots/snapshot-{older:020}.{end}"));
     let (kept, aside) = (file("snap"), file("snap.damaged"));
@@ -240,7 +240,7 @@ fn snapshots_above(data: &Path, index: u64) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_below_the_purge_floor_is_refused_by_name_at_the_start_if_history_is_damaged_too() {
+async fn startup_refuses_a_snapshot_below_the_purge_floor_if_history_is_damaged_too() {
     let (mut members, older, floor) = with_a_damaged_snapshot().await;
     let segment = members.data(1).join("log/segment-0000000000000001.log");
     let mut bytes = std::fs::read(&segment).unwrap();
@@ -330,7 +330,7 @@ async fn a_node_stores_no_snapshot_from_a_sender_that_is_not_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_snapshot_comes_in_at_a_time_and_waits_sealed_on_the_disk() {
+async fn snapshots_are_received_one_at_a_time_and_staged_encrypted_on_disk() {
     let sent = Sent::start().await;
     let first = sent.send(piece(sent.vote, 1, 0, TOTAL, &PIECE)).await;
     assert_eq!(kept(&first), Some(SNAPSHOT_CHUNK_BYTES as u64));
@@ -363,7 +363,7 @@ async fn one_snapshot_comes_in_at_a_time_and_waits_sealed_on_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_that_was_cut_goes_on_where_it_ended_also_after_a_restart() {
+async fn an_interrupted_snapshot_transfer_resumes_even_after_a_restart() {
     let mut sent = Sent::start().await;
     let chunk = SNAPSHOT_CHUNK_BYTES as u64;
     for offset in [0, chunk] {
@@ -392,7 +392,7 @@ async fn a_transfer_that_was_cut_goes_on_where_it_ended_also_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_of_another_level_is_refused_at_its_first_piece_and_the_node_goes_on() {
+async fn a_snapshot_of_another_feature_level_is_refused_at_its_first_chunk_and_the_node_continues() {
     let sent = Sent::start().await;
     for level in [5, u16::MAX] {
         let mut first = vec![7; SNAPSHOT_CHUNK_BYTES];
@@ -421,7 +421,7 @@ pub(crate) fn heavy_lot(number: u32) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_whose_way_is_cut_is_not_sent_twice() {
+async fn a_snapshot_is_not_sent_twice_when_its_connection_is_cut() {
     let members = Members::start(3).await;
     let leader = members.leader().await;
     let lagging = members.a_follower().await;

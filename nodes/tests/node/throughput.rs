@@ -63,14 +63,14 @@ async fn measure(what: &str, core: &Core) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_members_commit_batches_one_after_the_other_and_side_by_side() {
+async fn three_members_commit_batches_sequentially_and_concurrently() {
     let members = Members::start(3).await;
     let leader = members.leader().await;
     measure("three cores, wire in memory", members.core(leader)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_changes_of_operators_are_in_flight_and_each_is_applied_once() {
+async fn many_concurrent_operator_changes_are_each_applied_once() {
     const CHANGES: u32 = 200;
     let members = Members::start_with(3, steady_timers()).await;
     let leader = members.leader().await;
@@ -105,7 +105,7 @@ async fn many_changes_of_operators_are_in_flight_and_each_is_applied_once() {
 
 /// A follower syncs each message with entries before it gets the next one, so its syncs count the messages too.
 #[tokio::test]
-async fn entries_that_wait_share_their_fsyncs_and_their_messages_to_each_peer() {
+async fn queued_entries_share_fsyncs_and_messages_to_each_peer() {
     const ENTRIES: u64 = 100;
     let disks = [1, 2, 3].map(|node| (node, FaultyDisk::default()));
     let of_members = disks.iter().map(|(node, disk)| (*node, Arc::new(disk.clone()) as _));
@@ -123,7 +123,7 @@ async fn entries_that_wait_share_their_fsyncs_and_their_messages_to_each_peer() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_whole_nodes_commit_what_a_follower_forwards() {
+async fn three_full_nodes_commit_what_a_follower_forwards() {
     let house = House::new(3);
     let nodes = house.start_all().await;
     let leader = nodes[0].core().raft().metrics();

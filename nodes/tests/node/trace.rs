@@ -55,8 +55,7 @@ fn telemetry(endpoint: String) -> Telemetry {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_receives_proposal_commit_and_apply_as_children_of_the_senders_span_and_slows_nothing_when_silent()
- {
+async fn proposal_commit_and_apply_are_child_spans_of_the_sender_and_a_hung_collector_slows_nothing() {
     let (sender, mut spans) = mpsc::unbounded_channel();
     let silent = watch::Sender::new(false);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

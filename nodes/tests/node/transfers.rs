@@ -37,7 +37,7 @@ impl PeerService for Slow {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_after_a_snapshot_is_not_purged_before_the_member_that_it_is_sent_to_has_it() {
+async fn entries_after_a_snapshot_are_not_purged_until_the_receiving_member_has_them() {
     let members = Members::start(3).await;
     let (leader, lagging) = (members.leader().await, members.a_follower().await);
     members.board.cut_off(lagging);

@@ -19,7 +19,7 @@ fn of_a_later_version() -> Payload {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_live_node_halts_at_a_kind_that_it_does_not_know_and_applies_nothing_of_its_entry() {
+async fn a_live_node_halts_at_an_unknown_event_kind_and_applies_nothing_of_its_entry() {
     assert!(!Event::KINDS.contains(&KIND));
     let members = Members::start(1).await;
     members.leader().await;

@@ -56,7 +56,7 @@ fn told(taken: &[Delivery], kind: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clone_is_sent_as_signed_cloud_events_in_the_order_of_the_log() {
+async fn a_clone_is_reported_as_signed_cloudevents_in_log_order() {
     let listener = Listener::start(Mood::Takes).await;
     let members = Members::telling(1, vec![listener.webhook("pager", &[])]).await;
     let device = a_clone(&members).await;
@@ -103,7 +103,7 @@ async fn a_receiver_that_hangs_slows_neither_the_log_nor_another_receiver_and_mi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_leader_goes_on_where_the_last_one_was() {
+async fn the_next_leader_resumes_delivery_where_the_last_one_stopped() {
     let listener = Listener::start(Mood::Takes).await;
     let mut members = Members::telling(3, vec![listener.webhook("pager", &["device.notified"])]).await;
     let device = a_terminal(&members).await;
@@ -147,7 +147,7 @@ async fn what_was_delivered_before_a_restart_is_not_delivered_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_does_not_keep_in_memory_any_more_is_delivered_from_its_log() {
+async fn events_no_longer_in_memory_are_delivered_from_the_log() {
     let listener = Listener::start(Mood::Takes).await;
     let mut members = Members::telling(1, vec![listener.webhook("pager", &["device.notified"])]).await;
     let device = a_terminal(&members).await;
@@ -253,7 +253,7 @@ async fn an_event_that_the_receiver_refuses_is_skipped_and_a_failed_delivery_is_
 const NEW_SECRET: &str = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_does_not_believe_the_signature_misses_nothing_once_somebody_mends_that() {
+async fn a_receiver_that_rejects_the_signature_misses_nothing_once_that_is_fixed() {
     let listener = Listener::start(Mood::Verifies(NEW_SECRET)).await;
     let members = Members::telling(1, vec![listener.webhook("pager", &["device.notified"])]).await;
     let device = a_terminal(&members).await;
@@ -267,7 +267,7 @@ async fn a_receiver_that_does_not_believe_the_signature_misses_nothing_once_some
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_a_secret_is_exchanged_receivers_of_the_old_and_of_the_new_one_believe_a_delivery() {
+async fn during_secret_rotation_receivers_verify_a_delivery_with_the_old_or_the_new_secret() {
     for secret in [SECRET, NEW_SECRET] {
         let listener = Listener::start(Mood::Verifies(secret)).await;
         let mut webhook = listener.webhook("pager", &["device.notified"]);

@@ -150,7 +150,7 @@ fn term(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_whole_nodes_form_a_cluster_hand_over_on_a_planned_stop_and_take_the_stopped_one_back() {
+async fn three_full_nodes_form_a_cluster_hand_over_on_a_planned_stop_and_readmit_the_stopped_node() {
     let house = House::new(3);
     let mut nodes = house.start_all().await;
     let leader = awaits_leader(&nodes[0]).await;
@@ -215,7 +215,7 @@ async fn a_cluster_goes_on_after_every_member_moved_and_the_configurations_were_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_another_clusters_keyring_refuses_by_name() {
+async fn a_node_refuses_another_clusters_keyring_with_a_specific_error() {
     let house = House::new(1);
     let other = ClusterId::from_bytes([9; 16]);
     house.write_keyring(other);
@@ -226,7 +226,7 @@ async fn a_node_with_another_clusters_keyring_refuses_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_another_clusters_or_nodes_data_refuses_by_name() {
+async fn a_node_refuses_another_clusters_or_nodes_data_with_a_specific_error() {
     let house = House::new(2);
     let node = house.start(house.config(1)).await.unwrap();
     node.stop().await.unwrap();
@@ -276,7 +276,7 @@ async fn an_operator_asks_any_node_to_move_the_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_data_directory_was_wiped_does_not_begin_again_under_its_old_id() {
+async fn a_node_with_a_wiped_data_directory_does_not_restart_under_its_old_id() {
     let house = House::new(1);
     let node = house.start(house.config(1)).await.unwrap();
     node.stop().await.unwrap();

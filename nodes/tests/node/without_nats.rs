@@ -56,7 +56,7 @@ async fn asked(house: &House, node: &Node, path: &str) -> (u16, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_password_nats_refuses_starts_votes_commits_and_heals_once_it_is_taken() {
+async fn a_node_whose_nats_password_is_refused_still_votes_and_commits_and_recovers_once_accepted() {
     let door = Doorkeeper::start("another").await;
     let house = House::new(1);
     let mut config = house.config(1);

@@ -54,7 +54,7 @@ fn check(disk: &MemDisk) -> Result<bool, StorageError> {
 }
 
 #[test]
-fn a_gap_is_noted_durably_and_a_growing_gap_stays_one_gap() {
+fn a_gap_is_recorded_durably_and_a_growing_gap_stays_one_gap() {
     let disk = MemDisk::default();
     let missing = book(&disk).missing();
     assert_eq!(*missing.borrow(), 0);
@@ -86,7 +86,7 @@ fn a_log_reports_which_entries_a_purge_would_remove_from_its_history() {
 }
 
 #[test]
-fn two_gaps_are_filled_piece_by_piece_and_the_work_goes_on_after_a_power_cut() {
+fn two_gaps_are_filled_incrementally_and_backfill_resumes_after_a_power_cut() {
     let disk = MemDisk::default();
     let (first, second) = (gap(0, 9), gap(20, 29));
     let filling = backfill(&disk);
@@ -111,7 +111,7 @@ fn two_gaps_are_filled_piece_by_piece_and_the_work_goes_on_after_a_power_cut() {
 }
 
 #[test]
-fn what_does_not_follow_or_is_of_another_term_is_not_taken() {
+fn entries_that_are_not_contiguous_or_have_the_wrong_term_are_refused() {
     let disk = MemDisk::default();
     let filling = backfill(&disk);
     let mut doubled = entries(10..12);
@@ -130,7 +130,7 @@ fn what_does_not_follow_or_is_of_another_term_is_not_taken() {
 }
 
 #[test]
-fn a_gap_is_filled_although_another_leader_came_soon_after_it() {
+fn a_gap_is_filled_even_if_the_leader_changed_soon_after_it() {
     let disk = MemDisk::default();
     backfill(&disk).take(gap(0, 9), [entries(0..12), vec![entry(2, 12)]].concat()).unwrap();
     assert_eq!(held(&disk), entries(0..10));
@@ -145,7 +145,7 @@ fn all_filled() -> Vec<LogEntry> {
 }
 
 #[test]
-fn damage_of_fetched_history_is_found_and_only_what_lies_behind_it_is_fetched_again() {
+fn damage_in_fetched_history_is_detected_and_only_the_entries_after_it_are_refetched() {
     let whole = filled();
     assert_eq!(held(&whole), all_filled());
     assert!(check(&whole).unwrap());
@@ -181,7 +181,7 @@ fn set_aside_or_fetched(place: &BackfillPlace, from: LogIndex, from_peers: &Cell
 }
 
 #[test]
-fn what_no_peer_gives_any_more_is_taken_from_what_was_set_aside() {
+fn entries_that_no_peer_has_any_more_are_recovered_from_quarantined_files() {
     let (whole, from_peers) = (filled(), Cell::new(0));
     let length = whole.bytes(&backfill_segment(3)).len();
     for flipped in (HEADER_BYTES..length).step_by(31) {
@@ -197,7 +197,7 @@ fn what_no_peer_gives_any_more_is_taken_from_what_was_set_aside() {
 }
 
 #[test]
-fn damage_of_the_only_header_leaves_nothing_and_all_is_fetched_again() {
+fn damage_to_the_only_header_causes_a_full_refetch() {
     let disk = MemDisk::default();
     let book = book(&disk);
     book.note(gap(0, 1)).unwrap();
@@ -209,7 +209,7 @@ fn damage_of_the_only_header_leaves_nothing_and_all_is_fetched_again() {
 }
 
 #[test]
-fn whenever_the_power_goes_while_fetched_history_is_mended_it_ends_whole() {
+fn fetched_history_ends_complete_after_a_power_cut_at_any_point_of_its_repair() {
     let whole = filled();
     whole.tamper(&backfill_segment(3), |bytes| bytes[300] ^= 4);
     let mend = |disk: &MemDisk| {
@@ -238,7 +238,7 @@ fn whenever_the_power_goes_while_fetched_history_is_mended_it_ends_whole() {
 }
 
 #[test]
-fn whichever_operation_fails_alone_while_fetched_history_is_filled_or_mended_it_ends_whole() {
+fn fetched_history_ends_complete_after_any_single_io_failure_in_backfill_or_repair() {
     let damaged = filled();
     damaged.tamper(&backfill_segment(3), |bytes| bytes[300] ^= 4);
     let gapped = MemDisk::default();
@@ -263,7 +263,7 @@ fn whichever_operation_fails_alone_while_fetched_history_is_filled_or_mended_it_
 }
 
 #[test]
-fn a_long_list_of_filled_gaps_is_read_whole_and_those_that_touch_are_one() {
+fn a_long_list_of_filled_gaps_is_read_completely_and_adjacent_gaps_are_merged() {
     // High numbers make a long file of few gaps.
     const FIRST: u64 = 1_000_000_000_000_000;
     let disk = MemDisk::default();
@@ -293,7 +293,7 @@ fn a_long_list_of_filled_gaps_is_read_whole_and_those_that_touch_are_one() {
 }
 
 #[test]
-fn an_invalid_list_of_gaps_is_set_aside_and_does_not_prevent_a_start() {
+fn an_invalid_gap_list_is_quarantined_and_does_not_prevent_a_start() {
     let disk = MemDisk::default();
     let noting = book(&disk);
     noting.note(gap(0, 9)).unwrap();
@@ -316,7 +316,7 @@ fn an_invalid_list_of_gaps_is_set_aside_and_does_not_prevent_a_start() {
 }
 
 #[test]
-fn a_gap_that_is_missing_in_the_list_is_found_in_the_log_and_noted_again() {
+fn a_gap_missing_from_the_list_is_found_in_the_log_and_recorded_again() {
     let disk = MemDisk::default();
     let log = open(&disk.as_disk()).unwrap();
     append_range(&log, 1, 0..10);
@@ -353,7 +353,7 @@ fn a_gap_that_is_missing_in_the_list_is_found_in_the_log_and_noted_again() {
 }
 
 #[test]
-fn a_gap_that_is_remembered_after_a_later_one_was_filled_is_filled_too() {
+fn a_gap_recorded_after_a_later_one_was_filled_is_filled_too() {
     let disk = MemDisk::default();
     book(&disk).note(GAPS[1]).unwrap();
     fill(&disk, &|from| entries(from..from + 5)).unwrap();
@@ -365,7 +365,7 @@ fn a_gap_that_is_remembered_after_a_later_one_was_filled_is_filled_too() {
 }
 
 #[test]
-fn of_a_segment_that_was_set_aside_twice_both_are_read() {
+fn both_copies_of_a_segment_that_was_quarantined_twice_are_read() {
     // Other entries of the same segment are damaged each time, and no peer has any of them.
     let disk = filled();
     let damaged = backfill_segment(1);

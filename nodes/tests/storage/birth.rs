@@ -51,7 +51,7 @@ const LEFTS: [Left; 6] =
     [Left::Nothing, Left::Everything, Left::Some(1), Left::Some(2), Left::Some(3), Left::Some(4)];
 
 #[test]
-fn an_empty_log_without_a_birth_file_is_refused_by_name_with_what_to_do() {
+fn an_empty_log_without_a_bootstrap_file_is_refused_with_advice() {
     let disk = MemDisk::default();
     let refused = open(&disk).err().unwrap().to_string();
     for expected in ["/data/birth.json", "node 1", "permanently lost", "muster cluster init"] {
@@ -61,7 +61,7 @@ fn an_empty_log_without_a_birth_file_is_refused_by_name_with_what_to_do() {
 }
 
 #[test]
-fn a_birth_file_begins_one_log_and_a_wiped_one_is_refused() {
+fn a_bootstrap_file_starts_only_one_log_and_a_wiped_log_is_refused() {
     let disk = laid_out(&birth());
     first_start(&disk).unwrap();
     assert!(!disk.files().contains(&birth_path()), "the log carries it now");
@@ -73,7 +73,7 @@ fn a_birth_file_begins_one_log_and_a_wiped_one_is_refused() {
 }
 
 #[test]
-fn whenever_the_power_goes_in_the_first_starts_the_node_begins_in_the_end_and_keeps_what_it_acknowledged() {
+fn bootstrap_survives_a_power_cut_at_any_point_and_keeps_acknowledged_writes() {
     let whole = laid_out(&birth());
     first_start(&whole).unwrap();
     let operations = whole.operations();
@@ -98,7 +98,7 @@ fn whenever_the_power_goes_in_the_first_starts_the_node_begins_in_the_end_and_ke
 }
 
 #[test]
-fn whichever_operation_fails_alone_in_the_first_start_the_next_one_begins_and_keeps_what_was_acknowledged() {
+fn bootstrap_survives_any_single_io_failure_and_keeps_acknowledged_writes() {
     let laid_out = laid_out(&birth());
     let counted = laid_out.copy();
     first_start(&counted).unwrap();
@@ -114,7 +114,7 @@ fn whichever_operation_fails_alone_in_the_first_start_the_next_one_begins_and_ke
 }
 
 #[test]
-fn starts_without_a_record_never_lose_the_birth() {
+fn starts_that_write_no_record_keep_the_bootstrap_segment() {
     let disk = laid_out(&birth());
     for _ in 0..3 {
         open(&disk).unwrap().close().unwrap();
@@ -124,7 +124,7 @@ fn starts_without_a_record_never_lose_the_birth() {
 }
 
 #[test]
-fn a_birth_that_is_laid_down_while_the_power_goes_is_whole_or_not_there() {
+fn a_bootstrap_file_is_written_atomically_across_a_power_cut() {
     let (birth, whole) = (birth(), MemDisk::default());
     birth.write_to(&whole, Path::new(DATA)).unwrap();
     for power_fails_at in 0..=whole.operations() {
@@ -142,7 +142,7 @@ fn a_birth_that_is_laid_down_while_the_power_goes_is_whole_or_not_there() {
 }
 
 #[test]
-fn a_birth_of_another_cluster_node_or_life_is_refused_by_name() {
+fn a_bootstrap_file_of_another_cluster_node_or_incarnation_is_refused_with_a_specific_error() {
     let mine = birth();
     let other = ClusterId::from_bytes([9; 16]);
     let refused = |birth: &BirthFile| open(&laid_out(birth)).err();
@@ -164,7 +164,7 @@ fn a_birth_of_another_cluster_node_or_life_is_refused_by_name() {
 }
 
 #[test]
-fn a_second_birth_is_never_laid_over_the_first() {
+fn a_bootstrap_file_is_never_overwritten() {
     let disk = laid_out(&birth());
     let before = disk.bytes(&birth_path());
     birth().write_to(&disk, Path::new(DATA)).unwrap_err();
@@ -172,7 +172,7 @@ fn a_second_birth_is_never_laid_over_the_first() {
 }
 
 #[test]
-fn a_segment_of_another_life_of_the_same_node_is_corruption() {
+fn a_segment_from_another_incarnation_of_the_same_node_is_corruption() {
     let (one, two) = (laid_out(&birth()), laid_out(&birth()));
     for disk in [&one, &two] {
         first_start(disk).unwrap();
@@ -205,7 +205,7 @@ fn mark_of(disk: &MemDisk) -> u64 {
 }
 
 #[test]
-fn a_flip_in_the_only_header_there_is_ends_no_life_the_note_beside_it_has_the_mark_too() {
+fn a_bit_flip_in_the_only_header_is_repairable_because_the_note_file_also_has_the_mark() {
     let birth = birth();
     let whole = young(&birth);
     let peer = committed(&whole);
@@ -223,7 +223,7 @@ fn a_flip_in_the_only_header_there_is_ends_no_life_the_note_beside_it_has_the_ma
 }
 
 #[test]
-fn a_note_of_an_older_version_has_no_mark_and_is_read_as_before() {
+fn a_note_file_from_an_older_version_has_no_mark_and_is_read_as_before() {
     let birth = birth();
     let disk = young(&birth);
     let text = b"{\n  \"segment\": 1,\n  \"generation\": 1\n}";
@@ -242,7 +242,7 @@ fn a_note_of_an_older_version_has_no_mark_and_is_read_as_before() {
 }
 
 #[test]
-fn the_only_segment_of_another_life_is_not_taken_for_that_of_this_one() {
+fn a_lone_segment_from_another_incarnation_is_not_accepted() {
     let birth = birth();
     let (mine, other) = (young(&birth), young(&self::birth()));
     let peer = committed(&mine);

@@ -49,7 +49,7 @@ fn cut_everywhere(planted: Planted) -> (usize, Vec<String>) {
 }
 
 #[test]
-fn whenever_the_power_goes_what_was_acknowledged_is_there() {
+fn acknowledged_writes_survive_a_power_cut_at_any_point() {
     let (worlds, lost) = cut_everywhere(Planted::Nothing);
     assert!(worlds > 500, "{worlds}");
     assert!(lost.is_empty(), "{}", lost.join("\n"));
@@ -71,7 +71,7 @@ fn fault() -> impl Strategy<Value = fn(usize, usize, usize, usize) -> Faults> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
     #[test]
-    fn whatever_fails_in_any_life_what_was_acknowledged_is_there(
+    fn acknowledged_writes_survive_any_failure_in_any_run(
         choices in prop::collection::vec((any::<u8>(), any::<u64>()), 1..60),
         fault in fault(),
         when in any::<prop::sample::Index>(),
@@ -89,7 +89,7 @@ proptest! {
     }
 
     #[test]
-    fn wherever_the_disk_gets_full_what_was_acknowledged_is_there(
+    fn acknowledged_writes_survive_a_full_disk_at_any_point(
         choices in prop::collection::vec((any::<u8>(), any::<u64>()), 1..60),
         room in 0usize..8000,
     ) {
@@ -102,7 +102,7 @@ proptest! {
 /// Each operation of one life fails in turn, alone, and the process that comes after it finds the same kernel with
 /// the same cache: pages that a failed sync left clean are read, but no sync writes them any more.
 #[test]
-fn whatever_fails_alone_what_it_left_in_the_cache_is_lost_by_no_power_cut_once_it_was_believed() {
+fn cached_data_recovered_after_any_single_io_failure_survives_a_power_cut() {
     let whole = MemDisk::default();
     live(&whole, LIFE, Planted::Nothing);
     for faults in whole.single_faults() {
@@ -120,7 +120,7 @@ fn whatever_fails_alone_what_it_left_in_the_cache_is_lost_by_no_power_cut_once_i
 }
 
 #[test]
-fn what_an_open_believed_survives_a_power_cut_after_it() {
+fn data_recovered_by_an_open_survives_a_later_power_cut() {
     // The process before died with everything in the kernel's cache and nothing on the disk but names.
     let before = MemDisk::with(Faults { sync: SyncPromise::Broken, ..Faults::default() });
     let log = open_with(&before.as_disk(), options(Path::new(LOG_DIR))).unwrap();
@@ -133,7 +133,7 @@ fn what_an_open_believed_survives_a_power_cut_after_it() {
 }
 
 #[test]
-fn an_open_that_the_power_cuts_short_can_be_repeated() {
+fn an_open_interrupted_by_a_power_cut_can_be_repeated() {
     let mut watched = Vec::new();
     live_watched(&MemDisk::default(), LIFE, Planted::Nothing, &mut watched);
     // Use an unclosed log: after a clean close, a torn tail counts as damage.
@@ -152,7 +152,7 @@ fn an_open_that_the_power_cuts_short_can_be_repeated() {
 }
 
 #[test]
-fn a_left_out_fsync_is_caught() {
+fn a_skipped_fsync_is_caught() {
     assert!(!cut_everywhere(Planted::NoFsync).1.is_empty());
 }
 

@@ -187,7 +187,7 @@ fn choices() -> impl Strategy<Value = Vec<(u8, u64)>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
     #[test]
-    fn whatever_happens_to_a_file_is_noticed_or_a_torn_tail_or_does_no_harm(choices in choices(), damage in damage()) {
+    fn any_file_damage_is_detected_or_a_torn_tail_or_harmless(choices in choices(), damage in damage()) {
         let lived = live_on(&choices);
         if !lived.moments.is_empty() {
             let damaged = apply(&damage, &lived);
@@ -200,7 +200,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
     #[test]
-    fn what_is_refused_is_repaired_from_a_peer_and_takes_back_neither_entry_nor_vote(
+    fn a_refused_log_is_repaired_from_a_peer_and_loses_neither_entry_nor_vote(
         choices in choices(),
         damage in damage(),
     ) {
@@ -234,7 +234,7 @@ proptest! {
 }
 
 #[test]
-fn a_cut_of_what_is_no_tail_is_caught() {
+fn wrongly_truncating_mid_log_damage_as_a_torn_tail_is_caught() {
     let choices = [(6, 0); 5];
     let lived = live_on(&choices);
     let caught = (0..200).filter(|at| {

@@ -63,7 +63,7 @@ fn mend(disk: &MemDisk) -> Result<u32, StorageError> {
 }
 
 #[test]
-fn what_is_proven_is_remembered_until_its_gaps_are_opened_again() {
+fn verified_entries_are_remembered_until_their_gaps_are_reopened() {
     let disk = half_false();
     let disk = disk.after_power_cut(Left::Nothing);
     let unproven = book(&disk).to_prove().unwrap();
@@ -77,7 +77,7 @@ fn what_is_proven_is_remembered_until_its_gaps_are_opened_again() {
 }
 
 #[test]
-fn an_invalid_note_of_proven_entries_is_ignored_and_does_not_prevent_a_start() {
+fn an_invalid_note_of_verified_entries_is_ignored_and_does_not_prevent_a_start() {
     let disk = half_false();
     let path = Path::new(BACKFILL_DIR).join("proven.json");
     for flipped in 0..disk.bytes(&path).len() {
@@ -88,7 +88,7 @@ fn an_invalid_note_of_proven_entries_is_ignored_and_does_not_prevent_a_start() {
 }
 
 #[test]
-fn only_the_unproven_part_of_a_false_history_is_fetched_again() {
+fn only_the_unverified_part_of_a_false_history_is_refetched() {
     let disk = half_false();
     assert_ne!(held(&disk), all_true());
     let fetches = mend(&disk).unwrap();
@@ -97,7 +97,7 @@ fn only_the_unproven_part_of_a_false_history_is_fetched_again() {
 }
 
 #[test]
-fn false_history_is_used_no_more_and_is_kept_once_however_often_it_comes() {
+fn false_history_is_no_longer_used_and_only_one_copy_of_it_is_kept() {
     let disk = half_false();
     let mut kept = 0;
     for time in 0..5 {
@@ -121,8 +121,7 @@ fn false_history_is_used_no_more_and_is_kept_once_however_often_it_comes() {
 }
 
 #[test]
-fn whenever_the_power_goes_or_an_operation_fails_while_false_history_is_set_aside_the_truth_is_there_in_the_end()
- {
+fn quarantining_false_history_survives_any_power_cut_or_io_failure() {
     let whole = half_false();
     let counted = whole.copy();
     mend(&counted).unwrap();

@@ -27,7 +27,7 @@ fn assert_poisoned(log: &DurableLog) {
 }
 
 #[test]
-fn a_failed_fsync_poisons_the_log_for_ever() {
+fn a_failed_fsync_poisons_the_log_permanently() {
     let disk = MemDisk::with(Faults { sync_fails_at: Some(4), ..Faults::default() });
     let log = open(&disk.as_disk()).unwrap();
     append_range(&log, 1, 0..2);
@@ -131,11 +131,11 @@ fn no_callback_comes_before_its_fsync() {
 }
 
 #[test]
-fn the_check_above_catches_a_left_out_fsync() {
+fn the_fsync_order_check_catches_a_skipped_fsync() {
     assert_eq!(acknowledged_but_lost(SyncPromise::Broken), 50);
 }
 
 #[test]
-fn the_check_above_catches_a_callback_before_the_fsync() {
+fn the_fsync_order_check_catches_a_callback_before_the_fsync() {
     assert!(acknowledged_but_lost(SyncPromise::Late) > 0);
 }

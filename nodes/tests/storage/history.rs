@@ -18,7 +18,7 @@ fn positions(term: u64, range: std::ops::RangeInclusive<u64>) -> Vec<Result<LogP
 }
 
 #[test]
-fn history_is_what_was_committed_and_counts_the_rest() {
+fn history_contains_committed_entries_and_counts_the_rest() {
     let disk = MemDisk::default();
     let log = open(&disk.as_disk()).unwrap();
     append_range(&log, 1, 0..10);
@@ -37,7 +37,7 @@ fn history_is_what_was_committed_and_counts_the_rest() {
 }
 
 #[test]
-fn what_was_truncated_is_not_history_and_what_replaced_it_is() {
+fn history_omits_truncated_entries_and_contains_their_replacements() {
     let disk = MemDisk::default();
     let log = open(&disk.as_disk()).unwrap();
     append_range(&log, 1, 0..10);
@@ -51,7 +51,7 @@ fn what_was_truncated_is_not_history_and_what_replaced_it_is() {
 }
 
 #[test]
-fn purged_entries_stay_history() {
+fn purged_entries_remain_in_history() {
     let disk = MemDisk::default();
     let small = LogOptions { segment_bytes_target: 800, ..options(Path::new(LOG_DIR)) };
     let log = open_with(&disk.as_disk(), small.clone()).unwrap();
@@ -68,7 +68,7 @@ fn purged_entries_stay_history() {
 }
 
 #[test]
-fn what_came_in_a_snapshot_is_a_gap_and_unsure_entries_before_it_are_no_history() {
+fn a_received_snapshot_leaves_a_gap_and_unconfirmed_entries_before_it_are_not_history() {
     let disk = MemDisk::default();
     let log = open(&disk.as_disk()).unwrap();
     append_range(&log, 1, 0..10);
@@ -93,7 +93,7 @@ fn a_log_that_began_with_a_snapshot_has_a_gap_before_it() {
 }
 
 #[test]
-fn a_running_log_is_read_beside_its_node() {
+fn a_log_can_be_read_while_its_node_is_running() {
     let disk = MemDisk::default();
     let log = open(&disk.as_disk()).unwrap();
     for round in 0..20 {
@@ -122,7 +122,7 @@ fn a_frame_that_is_being_written_is_reported_and_not_refused() {
 }
 
 #[test]
-fn damage_is_refused_by_file_and_offset_after_what_lay_before_it() {
+fn damage_is_reported_with_file_and_offset_after_the_entries_before_it() {
     let disk = MemDisk::default();
     let log = open(&disk.as_disk()).unwrap();
     append_range(&log, 1, 0..3);

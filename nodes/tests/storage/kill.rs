@@ -98,7 +98,7 @@ fn live_and_be_killed(dir: &Path, count: u64) -> Acknowledged {
 }
 
 #[test]
-fn a_process_killed_again_and_again_keeps_every_entry_and_vote_that_it_acknowledged() {
+fn a_repeatedly_killed_process_keeps_every_entry_and_vote_that_it_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("log");
     let mut random = std::process::id() as u64 | 1;

@@ -47,7 +47,7 @@ fn noted(disk: &MemDisk) -> RepairPlan {
 }
 
 #[test]
-fn a_last_segment_that_is_gone_or_has_no_whole_header_is_refused_and_repaired() {
+fn a_last_segment_that_is_missing_or_has_a_partial_header_is_refused_and_repaired() {
     let whole = log_with_a_vote_at_its_end();
     let peer = committed(&whole);
     let last = segments(&whole).pop().unwrap();
@@ -73,7 +73,7 @@ fn a_last_segment_that_is_gone_or_has_no_whole_header_is_refused_and_repaired() 
 }
 
 #[test]
-fn an_older_file_in_the_place_of_the_last_one_is_refused() {
+fn an_older_copy_of_the_last_segment_is_refused() {
     let disk = log_with_a_vote_at_its_end();
     let empty = opened(&disk).unwrap();
     let last = segments(&disk).pop().unwrap();
@@ -90,7 +90,7 @@ fn an_older_file_in_the_place_of_the_last_one_is_refused() {
 }
 
 #[test]
-fn a_folder_of_a_version_that_named_no_newest_segment_opens_as_before() {
+fn a_folder_from_a_version_that_did_not_record_the_newest_segment_opens_as_before() {
     let disk = log_with_a_vote_at_its_end();
     disk.lose(&file("newest.json"));
     let last = segments(&disk).pop().unwrap();
@@ -101,7 +101,7 @@ fn a_folder_of_a_version_that_named_no_newest_segment_opens_as_before() {
 
 /// Opening the log without writing removes the empty segment that the previous open left.
 #[test]
-fn whenever_the_power_goes_while_segments_come_and_go_there_is_no_false_alarm() {
+fn a_power_cut_while_segments_are_created_or_removed_causes_no_false_corruption_report() {
     let live = |disk: &MemDisk| -> Result<(), StorageError> {
         for index in 0..3 {
             drop(opened(disk)?);
@@ -128,7 +128,7 @@ fn whenever_the_power_goes_while_segments_come_and_go_there_is_no_false_alarm() 
 }
 
 #[test]
-fn a_flipped_header_counts_the_frames_behind_it_whatever_its_neighbours_length() {
+fn frames_after_a_corrupt_header_are_counted_regardless_of_the_neighbouring_segments_length() {
     let disk = MemDisk::default();
     let log = opened(&disk).unwrap();
     let large = EntryBody::Batch(Bytes::from(vec![7; 7 << 20]));
@@ -157,7 +157,7 @@ fn a_flipped_header_counts_the_frames_behind_it_whatever_its_neighbours_length()
 }
 
 #[test]
-fn no_flip_in_what_says_which_segment_is_the_newest_changes_what_an_open_finds() {
+fn a_bit_flip_in_the_newest_segment_marker_does_not_change_what_an_open_finds() {
     let whole = log_with_a_vote_at_its_end();
     let expected = held(&opened(&whole.copy()).unwrap());
     for flipped in 0..whole.bytes(&file("newest.json")).len() {
@@ -169,7 +169,7 @@ fn no_flip_in_what_says_which_segment_is_the_newest_changes_what_an_open_finds()
 }
 
 #[test]
-fn a_need_for_repair_of_which_anything_flipped_is_refused_and_stays() {
+fn a_repair_marker_with_any_bit_flipped_is_refused_and_kept() {
     let whole = log_with_a_vote_at_its_end();
     whole.tamper(&segment(2), |bytes| bytes[250] ^= 1);
     noted(&whole);
@@ -188,7 +188,7 @@ fn a_need_for_repair_of_which_anything_flipped_is_refused_and_stays() {
 }
 
 #[test]
-fn a_damaged_note_of_a_suspicion_does_not_prevent_opening_the_log() {
+fn a_damaged_note_of_suspected_corruption_does_not_prevent_opening_the_log() {
     let whole = log_with_a_vote_at_its_end();
     let expected = held(&opened(&whole.copy()).unwrap());
     let damage =
@@ -207,7 +207,7 @@ fn are_all_in(files: &[PathBuf], disk: &MemDisk) -> bool {
 
 /// What retention removed is named in a file: if it named more, needed segments would go.
 #[test]
-fn no_flip_in_what_was_retired_removes_a_segment_or_keeps_the_log_from_opening() {
+fn a_bit_flip_in_the_retired_list_neither_removes_a_segment_nor_prevents_opening() {
     let disk = MemDisk::default();
     let log = opened(&disk).unwrap();
     append_range(&log, 1, 0..60);
@@ -254,7 +254,7 @@ fn no_flip_in_what_was_retired_removes_a_segment_or_keeps_the_log_from_opening()
 }
 
 #[test]
-fn a_reader_beside_a_node_that_starts_again_takes_its_new_segment_without_a_frame_for_no_loss() {
+fn a_reader_does_not_mistake_the_empty_new_segment_of_a_restarted_node_for_data_loss() {
     let disk = log_with_a_vote_at_its_end();
     let reader = || LogReader::open(disk.as_disk(), PathBuf::from(LOG_DIR), keys()).unwrap();
     let read = |reader: LogReader| reader.of_cluster(CLUSTER).checking_end().map(|item| item.map(drop));

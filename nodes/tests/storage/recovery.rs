@@ -39,7 +39,7 @@ fn last_frame(disk: &MemDisk, number: u64) -> usize {
 }
 
 #[test]
-fn what_was_written_is_there_after_a_reopen() {
+fn written_data_survives_a_reopen() {
     let disk = crashed_log();
     let log = open(&disk.as_disk()).unwrap();
     let expected: Vec<_> = (0..5).map(|index| entry(3, index)).collect();
@@ -52,7 +52,7 @@ fn what_was_written_is_there_after_a_reopen() {
 }
 
 #[test]
-fn a_tail_torn_at_any_byte_is_cut_and_the_node_votes_as_before() {
+fn a_tail_torn_at_any_byte_is_truncated_and_the_node_votes_as_before() {
     let whole = crashed_log();
     let start = last_frame(&whole, 1);
     let end = whole.bytes(&segment(1)).len();
@@ -68,7 +68,7 @@ fn a_tail_torn_at_any_byte_is_cut_and_the_node_votes_as_before() {
 }
 
 #[test]
-fn a_tail_of_zeros_or_garbage_is_cut() {
+fn a_tail_of_zeros_or_garbage_is_truncated() {
     for rubbish in [vec![0; 5000], vec![0xf7, b'm', b'f', b'r', 9, 9, 9], b"garbage".repeat(100)] {
         let disk = crashed_log();
         disk.tamper(&segment(1), |bytes| bytes.extend_from_slice(&rubbish));
@@ -111,7 +111,7 @@ fn a_bit_flipped_in_the_last_frame_of_a_log_that_was_closed_is_refused() {
 }
 
 #[test]
-fn damage_in_a_segment_before_the_last_is_never_taken_for_a_torn_tail() {
+fn damage_before_the_last_segment_is_never_treated_as_a_torn_tail() {
     let disk = crashed_log();
     drop(open(&disk.as_disk()).unwrap());
     let log = open(&disk.as_disk()).unwrap();
@@ -139,7 +139,7 @@ fn a_damaged_header_before_frames_is_refused() {
 }
 
 #[test]
-fn a_segment_whose_creation_was_cut_short_is_made_anew() {
+fn a_segment_whose_creation_was_interrupted_is_recreated() {
     for length in 0..=192 {
         let disk = crashed_log();
         let mut begun = MemDisk::default().copy();
@@ -158,7 +158,7 @@ fn a_segment_whose_creation_was_cut_short_is_made_anew() {
 }
 
 #[test]
-fn a_damaged_tail_is_no_torn_tail_once_a_later_segment_was_begun() {
+fn a_damaged_tail_is_not_a_torn_tail_once_a_later_segment_exists() {
     let disk = crashed_log();
     disk.put(&segment(2), b"cut short".to_vec());
     let end = disk.bytes(&segment(1)).len();
@@ -167,7 +167,7 @@ fn a_damaged_tail_is_no_torn_tail_once_a_later_segment_was_begun() {
 }
 
 #[test]
-fn every_open_and_every_truncation_begins_a_new_generation_and_every_segment_has_its_own_salt() {
+fn every_open_and_truncation_starts_a_new_generation_and_every_segment_has_its_own_salt() {
     let disk = MemDisk::default();
     let small = || LogOptions { segment_bytes_target: 600, ..options(Path::new(LOG_DIR)) };
     let log = open_with(&disk.as_disk(), small()).unwrap();
@@ -186,7 +186,7 @@ fn every_open_and_every_truncation_begins_a_new_generation_and_every_segment_has
 }
 
 #[test]
-fn opening_again_and_again_leaves_no_empty_segments_behind() {
+fn repeated_opens_leave_no_empty_segments_behind() {
     let disk = crashed_log();
     for _ in 0..10 {
         drop(open(&disk.as_disk()).unwrap());
@@ -195,7 +195,7 @@ fn opening_again_and_again_leaves_no_empty_segments_behind() {
 }
 
 #[test]
-fn a_segment_of_another_place_is_refused() {
+fn a_segment_under_the_wrong_number_is_refused() {
     let disk = MemDisk::default();
     for _ in 0..3 {
         let log = open(&disk.as_disk()).unwrap();
@@ -239,7 +239,7 @@ fn a_purged_log_opens_from_the_first_segment_that_it_needs() {
 }
 
 #[test]
-fn everything_of_the_standing_survives_a_reopen() {
+fn vote_commit_index_and_log_bounds_survive_a_reopen() {
     let disk = MemDisk::default();
     let log = open(&disk.as_disk()).unwrap();
     wait(|done| log.save_vote(vote(2, 1), done)).unwrap();
@@ -270,7 +270,7 @@ fn a_snapshot_past_the_log_survives_a_reopen_and_the_log_goes_on_after_it() {
 }
 
 #[test]
-fn another_clusters_data_is_refused_by_name_with_what_to_do() {
+fn another_clusters_data_is_refused_with_a_specific_error_and_advice() {
     let disk = crashed_log();
     let other = ClusterId::from_bytes([9; 16]);
     let options = LogOptions { cluster: other, ..options(Path::new(LOG_DIR)) };
@@ -289,7 +289,7 @@ fn another_nodes_data_is_refused() {
 }
 
 #[test]
-fn a_wrong_keyring_is_refused_by_the_id_of_the_key_and_changes_nothing() {
+fn a_wrong_keyring_is_refused_with_the_key_id_and_changes_nothing() {
     let disk = crashed_log();
     let before = disk.bytes(&segment(1));
     for (id, complaint) in [(2, "key-encryption key 1, which is not in this keyring"), (1, "is not the one")]
@@ -304,7 +304,7 @@ fn a_wrong_keyring_is_refused_by_the_id_of_the_key_and_changes_nothing() {
 }
 
 #[test]
-fn a_rotated_key_seals_what_is_new_and_older_segments_still_open() {
+fn a_rotated_key_encrypts_new_data_and_older_segments_stay_readable() {
     let disk = crashed_log();
     let rotated = || {
         let newest = KeyEncryptionKey::new(2, [43; 32]);

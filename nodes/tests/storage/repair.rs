@@ -65,7 +65,7 @@ fn damage_is_noted_with_the_acknowledged_entries_and_the_log_cannot_be_opened_be
 }
 
 #[test]
-fn a_repaired_log_holds_what_the_peer_held_goes_on_and_keeps_the_damaged_files() {
+fn a_repaired_log_matches_the_peer_accepts_writes_and_keeps_the_damaged_files() {
     let (whole, disk) = (whole_log(), damaged(2, 300));
     repair(&disk, &committed(&whole), Some(4));
     let log = open_with(&disk.as_disk(), small()).unwrap();
@@ -80,7 +80,7 @@ fn a_repaired_log_holds_what_the_peer_held_goes_on_and_keeps_the_damaged_files()
 }
 
 #[test]
-fn a_vote_that_may_be_lost_is_named_so() {
+fn a_possibly_lost_vote_is_reported() {
     // The last vote is in the last segment that has frames, and no later record repeats it.
     let disk = MemDisk::default();
     let log = open_with(&disk.as_disk(), small()).unwrap();
@@ -104,7 +104,7 @@ fn a_vote_that_may_be_lost_is_named_so() {
 }
 
 #[test]
-fn whenever_the_power_goes_in_a_repair_the_next_one_ends_it() {
+fn a_repair_interrupted_by_a_power_cut_at_any_point_is_finished_by_the_next() {
     let (peer, whole) = (committed(&whole_log()), damaged(2, 300));
     let counted = whole.copy();
     repair(&counted, &peer, Some(4));
@@ -133,7 +133,7 @@ fn whenever_the_power_goes_in_a_repair_the_next_one_ends_it() {
 }
 
 #[test]
-fn whichever_operation_fails_alone_in_a_repair_the_next_one_ends_it() {
+fn a_repair_interrupted_by_any_single_io_failure_is_finished_by_the_next() {
     let (peer, whole) = (committed(&whole_log()), damaged(2, 300));
     let counted = whole.copy();
     repair(&counted, &peer, Some(4));
@@ -159,7 +159,7 @@ fn rebuilding(disk: &MemDisk) -> Rebuild {
 }
 
 #[test]
-fn a_peer_that_sends_too_little_or_something_else_repairs_nothing() {
+fn incomplete_or_wrong_data_from_a_peer_repairs_nothing() {
     let peer = committed(&whole_log());
     let why = |result: Result<(), StorageError>| match result {
         Err(StorageError::PeersEntry { why, .. }) => why,
@@ -184,7 +184,7 @@ fn a_peer_that_sends_too_little_or_something_else_repairs_nothing() {
 }
 
 #[test]
-fn an_archive_gives_ranges_in_order_beside_the_writer_and_past_damage() {
+fn an_archive_serves_ranges_in_order_during_writes_and_past_damage() {
     let disk = whole_log();
     let archive = |disk: &MemDisk| NodeHistory::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR)], keys());
     let peer = committed(&disk);
@@ -239,7 +239,7 @@ fn jumped(floor: u64) -> MemDisk {
 }
 
 #[test]
-fn a_vote_that_lay_beside_a_jump_to_a_purge_floor_is_never_taken_for_entries() {
+fn a_lost_vote_next_to_a_jump_to_a_purge_floor_is_never_mistaken_for_entries() {
     for floor in [11, 12, 13, 100] {
         let whole = jumped(floor);
         let files = crate::support::life::segments(&whole);
@@ -273,7 +273,7 @@ fn a_vote_that_lay_beside_a_jump_to_a_purge_floor_is_never_taken_for_entries() {
 }
 
 #[test]
-fn a_place_that_cannot_be_read_is_damage_there_and_repaired_and_all_else_is_salvaged() {
+fn an_unreadable_range_is_treated_as_damage_and_repaired_and_the_rest_is_salvaged() {
     let whole = whole_log();
     let peer = committed(&whole);
     for number in 1..=2 {
@@ -301,7 +301,7 @@ fn a_place_that_cannot_be_read_is_damage_there_and_repaired_and_all_else_is_salv
 }
 
 #[test]
-fn a_read_that_fails_once_is_no_damage() {
+fn a_transient_read_failure_is_not_damage() {
     let whole = whole_log();
     let expected = all(&open_planted(&whole.copy(), Planted::Nothing).unwrap());
     for at in 0..40 {

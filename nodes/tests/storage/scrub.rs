@@ -54,7 +54,7 @@ fn scrub(disk: &MemDisk) -> ScrubReport {
 }
 
 #[test]
-fn a_sound_log_is_found_sound_also_while_it_is_written() {
+fn an_intact_log_passes_a_scrub_even_while_it_is_written() {
     let disk = purged_log();
     let log = open_with(&disk.as_disk(), small()).unwrap();
     append_range(&log, 1, 100..105);
@@ -92,7 +92,7 @@ fn every_changed_bit_in_a_closed_segment_is_found_and_noted_and_does_not_prevent
 }
 
 #[test]
-fn a_segment_of_history_that_is_gone_is_kept_in_mind_too_and_one_that_raft_needs_is_refused() {
+fn a_missing_history_segment_is_recorded_and_a_missing_raft_segment_is_refused() {
     let whole = purged_log();
     let disk = whole.copy();
     disk.lose(&segment(2));
@@ -104,7 +104,7 @@ fn a_segment_of_history_that_is_gone_is_kept_in_mind_too_and_one_that_raft_needs
 }
 
 #[test]
-fn a_suspicion_whose_segment_was_restored_is_dropped() {
+fn a_damage_note_is_dropped_once_its_segment_is_restored() {
     let whole = purged_log();
     let disk = whole.copy();
     disk.tamper(&segment(3), |bytes| bytes[250] ^= 2);
@@ -132,7 +132,7 @@ fn mend_segment(disk: &MemDisk, number: u64, peer: &[LogEntry]) -> Result<bool, 
 }
 
 #[test]
-fn damage_that_nothing_can_mend_does_not_hide_other_damage() {
+fn unrepairable_damage_does_not_hide_other_damage() {
     let disk = purged_log();
     disk.tamper(&segment(2), |bytes| bytes[250] ^= 1);
     disk.tamper(&segment(4), |bytes| bytes[20] ^= 1);
@@ -144,7 +144,7 @@ fn damage_that_nothing_can_mend_does_not_hide_other_damage() {
 }
 
 #[test]
-fn a_segment_that_is_gone_or_has_no_header_is_written_anew_between_its_neighbours() {
+fn a_missing_or_headerless_segment_is_rewritten_between_its_neighbours() {
     for whole in [purged_log(), eventful_log()] {
         let peer = committed(&whole);
         let expected = open_with(&whole.copy().as_disk(), small()).unwrap().standing();
@@ -168,7 +168,7 @@ fn a_segment_that_is_gone_or_has_no_header_is_written_anew_between_its_neighbour
 }
 
 #[test]
-fn whatever_record_of_history_is_damaged_follows_from_its_neighbours_also_a_vote_and_a_purge_floor() {
+fn any_damaged_history_record_is_rebuilt_including_a_vote_and_a_purge_floor() {
     let whole = eventful_log();
     let peer = committed(&whole);
     for number in 1..=6 {
@@ -184,7 +184,7 @@ fn whatever_record_of_history_is_damaged_follows_from_its_neighbours_also_a_vote
 }
 
 #[test]
-fn a_mend_that_meets_a_full_disk_leaves_nothing_behind_however_often_it_is_tried() {
+fn repeated_repairs_on_a_full_disk_leave_nothing_behind() {
     let whole = purged_log();
     let peer = committed(&whole);
     whole.tamper(&segment(2), |bytes| bytes[250] ^= 1);
@@ -209,7 +209,7 @@ fn a_mend_that_meets_a_full_disk_leaves_nothing_behind_however_often_it_is_tried
 }
 
 #[test]
-fn damage_of_entries_in_old_history_is_mended_in_its_place_and_nothing_else_is_written_anew() {
+fn damaged_entries_in_old_history_are_repaired_in_place_and_nothing_else_is_rewritten() {
     let whole = purged_log();
     let peer = committed(&whole);
     let length = whole.bytes(&segment(2)).len();
@@ -234,7 +234,7 @@ fn damage_of_entries_in_old_history_is_mended_in_its_place_and_nothing_else_is_w
 }
 
 #[test]
-fn a_bad_sector_in_old_history_is_named_and_mended_like_changed_bytes() {
+fn a_bad_sector_in_old_history_is_reported_and_repaired_like_changed_bytes() {
     let whole = purged_log();
     let peer = committed(&whole);
     let length = whole.bytes(&segment(2)).len();
@@ -250,7 +250,7 @@ fn a_bad_sector_in_old_history_is_named_and_mended_like_changed_bytes() {
 }
 
 #[test]
-fn a_mend_with_other_entries_or_between_headers_that_are_lost_too_changes_nothing() {
+fn a_repair_with_wrong_entries_or_between_lost_headers_changes_nothing() {
     let whole = purged_log();
     let peer = committed(&whole);
     for neighbour in [1, 3] {
@@ -270,7 +270,7 @@ fn a_mend_with_other_entries_or_between_headers_that_are_lost_too_changes_nothin
 }
 
 #[test]
-fn whenever_the_power_goes_or_one_operation_fails_in_a_mend_the_log_opens_and_the_next_one_ends_it() {
+fn after_any_power_cut_or_io_failure_in_a_repair_the_log_opens_and_the_next_repair_finishes() {
     let whole = purged_log();
     let peer = committed(&whole);
     whole.tamper(&segment(2), |bytes| bytes[250] ^= 1);

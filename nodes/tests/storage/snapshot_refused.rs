@@ -74,7 +74,7 @@ fn begun() -> MemDisk {
 }
 
 #[tokio::test]
-async fn wherever_the_disk_is_full_the_snapshot_is_skipped_and_its_room_given_back_and_a_later_one_is_made() {
+async fn on_a_full_disk_the_snapshot_is_skipped_its_space_is_freed_and_a_later_one_is_made() {
     let begun = begun();
     let mut skipped = 0;
     for room in (0..).step_by(7) {
@@ -93,8 +93,7 @@ async fn wherever_the_disk_is_full_the_snapshot_is_skipped_and_its_room_given_ba
 }
 
 #[tokio::test]
-async fn whichever_operation_fails_alone_while_a_snapshot_is_built_raft_never_ends_for_a_reason_that_names_no_disk()
- {
+async fn any_single_io_failure_in_a_snapshot_build_stops_raft_only_with_a_disk_error() {
     let begun = begun();
     let counted = begun.copy();
     assert_eq!(build(&counted).await, Some(End::Made));
@@ -115,7 +114,7 @@ async fn whichever_operation_fails_alone_while_a_snapshot_is_built_raft_never_en
 }
 
 #[tokio::test]
-async fn a_member_that_waits_for_a_snapshot_is_sent_one_that_there_is_no_room_to_keep() {
+async fn a_waiting_member_is_sent_a_snapshot_even_without_disk_space_to_store_it() {
     let (begun, mut shown) = (begun(), 0);
     for room in (0..).step_by(50) {
         let full = begun.copy();

@@ -68,7 +68,7 @@ fn the_newest_is_loaded_and_the_last_two_are_kept() {
 }
 
 #[test]
-fn a_damaged_newest_is_passed_over_by_name_and_the_one_before_is_loaded() {
+fn a_damaged_newest_snapshot_is_reported_and_the_previous_one_is_loaded() {
     let disk = MemDisk::default();
     files(&disk).save(1, b"meta", &state(1, 100)).unwrap();
     files(&disk).save(2, b"meta", &state(2, 100)).unwrap();
@@ -88,7 +88,7 @@ fn a_damaged_newest_is_passed_over_by_name_and_the_one_before_is_loaded() {
 }
 
 #[test]
-fn a_newest_that_cannot_be_read_is_passed_over_as_a_damaged_one_is() {
+fn an_unreadable_newest_snapshot_is_skipped_like_a_damaged_one() {
     let disk = MemDisk::default();
     files(&disk).save(1, b"meta", &state(1, 100)).unwrap();
     files(&disk).save(2, b"meta", &state(2, 3 * PART_BYTES)).unwrap();
@@ -103,7 +103,7 @@ fn a_newest_that_cannot_be_read_is_passed_over_as_a_damaged_one_is() {
 }
 
 #[test]
-fn whenever_the_power_goes_the_old_or_the_new_snapshot_is_there_whole() {
+fn a_power_cut_at_any_point_leaves_the_old_or_the_new_snapshot_intact() {
     let mut seen_old_and_new = [false, false];
     for power_fails_at in 0.. {
         let disk = MemDisk::default();
@@ -125,7 +125,7 @@ fn whenever_the_power_goes_the_old_or_the_new_snapshot_is_there_whole() {
 }
 
 #[test]
-fn what_a_crash_left_half_written_is_removed() {
+fn partial_files_from_a_crash_are_removed() {
     let disk = MemDisk::default();
     let half = PathBuf::from(DIR).join("snapshot-00000000000000000009.tmp");
     disk.put(&half, b"half".to_vec());
@@ -145,7 +145,7 @@ fn a_full_disk_fails_the_save_and_keeps_the_old_snapshot() {
 }
 
 #[test]
-fn another_clusters_or_nodes_snapshot_is_refused_and_never_passed_over() {
+fn another_clusters_or_nodes_snapshot_is_refused_and_never_skipped() {
     let disk = MemDisk::default();
     files(&disk).save(1, b"meta", b"state").unwrap();
     let load = |options| {
@@ -180,7 +180,7 @@ fn keeping_room() -> SnapshotOptions {
 }
 
 #[test]
-fn a_snapshot_neither_comes_in_nor_is_made_where_the_log_would_lose_its_room() {
+fn a_snapshot_is_neither_received_nor_built_if_it_would_use_the_space_reserved_for_the_log() {
     let disk = MemDisk::default();
     files(&disk).save(1, b"meta", &state(1, 4_000)).unwrap();
     let name = TransferName { id: 1, index: 2, total: 5_000 };
@@ -197,7 +197,7 @@ fn a_snapshot_neither_comes_in_nor_is_made_where_the_log_would_lose_its_room() {
 }
 
 #[test]
-fn what_came_in_gives_its_room_back_before_a_log_opens_on_a_full_disk() {
+fn received_snapshot_data_is_deleted_before_a_log_opens_on_a_full_disk() {
     let disk = MemDisk::default();
     let mut spill = files(&disk).spill(TransferName { id: 1, index: 2, total: 50 }).unwrap();
     spill.add(&[7; 50]).unwrap();
@@ -211,7 +211,7 @@ fn what_came_in_gives_its_room_back_before_a_log_opens_on_a_full_disk() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_never_sent_and_removed_when_there_is_a_newer_one() {
+fn a_damaged_snapshot_is_never_sent_and_is_removed_once_a_newer_one_exists() {
     let whole = MemDisk::default();
     files(&whole).save(1, b"meta", &state(1, 100)).unwrap();
     files(&whole).save(2, b"meta", &state(2, 3 * PART_BYTES)).unwrap();
@@ -237,7 +237,7 @@ fn a_damaged_snapshot_is_never_sent_and_removed_when_there_is_a_newer_one() {
 }
 
 #[test]
-fn a_check_of_all_snapshots_sets_the_damaged_ones_aside_and_can_be_stopped() {
+fn a_check_of_all_snapshots_quarantines_damaged_ones_and_can_be_stopped() {
     let disk = MemDisk::default();
     files(&disk).save(1, b"meta", &state(1, 100)).unwrap();
     files(&disk).save(2, b"meta", &state(2, 3 * PART_BYTES)).unwrap();
@@ -250,7 +250,7 @@ fn a_check_of_all_snapshots_sets_the_damaged_ones_aside_and_can_be_stopped() {
 }
 
 #[test]
-fn a_state_that_lies_somewhere_else_is_asked_for_a_part_at_a_time_and_saved_as_if_it_were_at_hand() {
+fn a_state_streamed_in_parts_is_saved_like_one_in_memory() {
     let disk = MemDisk::default();
     let whole = state(3, 3 * PART_BYTES + 7);
     let asked = Cell::new(0);
@@ -288,7 +288,7 @@ async fn send(inbound: &Inbound, before_the_last: impl FnOnce()) -> Result<Progr
 }
 
 #[tokio::test]
-async fn a_snapshot_that_came_in_is_handed_on_as_the_file_it_lies_in_and_what_was_damaged_meanwhile_is_not() {
+async fn a_received_snapshot_is_passed_on_as_its_file_unless_it_was_damaged_meanwhile() {
     let disk = MemDisk::default();
     let inbound = Inbound::new(Arc::new(SnapshotStore(files(&disk))));
     let Progress::Whole(data) = send(&inbound, || {}).await.unwrap() else { panic!("it is whole") };

@@ -143,7 +143,7 @@ async fn a_read_that_would_begin_after_a_purged_entry_fails_instead_of_leaving_a
 }
 
 #[tokio::test]
-async fn a_damaged_entry_that_raft_reads_ends_the_log_as_one_that_the_next_start_repairs() {
+async fn a_damaged_entry_read_by_raft_stops_the_log_for_repair_at_the_next_start() {
     let dir = tempfile::tempdir().unwrap();
     let options = crate::support::options(&dir.path().join("log"));
     let options = LogOptions { cache_bytes_max: 0, ..options };

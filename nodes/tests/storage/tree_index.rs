@@ -155,7 +155,7 @@ impl Log {
 const BOTH: [&str; 2] = ["/data/tree", "/archive/tree"];
 
 #[test]
-fn each_entry_and_each_growth_is_proven_from_its_own_segment_and_the_newest_ones() {
+fn inclusion_and_consistency_proofs_need_only_their_own_segment_and_the_newest_ones() {
     let log = Log::indexed(45);
     for index in 0..log.size() {
         let cold = log.only(index..index + 1);
@@ -166,7 +166,7 @@ fn each_entry_and_each_growth_is_proven_from_its_own_segment_and_the_newest_ones
 }
 
 #[test]
-fn a_missing_or_damaged_file_gives_no_wrong_proof_and_is_made_again() {
+fn a_missing_or_damaged_index_file_gives_no_wrong_proof_and_is_rebuilt() {
     let log = Log::indexed(1500);
     let files = log.files("/data/tree");
     assert!(files.len() > 1, "{files:?}");
@@ -187,7 +187,7 @@ fn a_missing_or_damaged_file_gives_no_wrong_proof_and_is_made_again() {
 }
 
 #[test]
-fn the_index_of_a_history_that_a_restore_ended_is_cut_back_to_what_both_share() {
+fn after_a_restore_the_index_is_truncated_to_the_shared_history() {
     let mut restored = Log::new(30, small());
     let mut ended = restored.copy();
     ended.write(40, 2, small());
@@ -235,7 +235,7 @@ fn another_clusters_index_is_not_used_and_one_under_an_older_key_is() {
 }
 
 #[test]
-fn with_old_segments_in_cold_storage_new_entries_are_proven_and_old_ones_once_their_files_were_back() {
+fn with_segments_in_cold_storage_new_entries_are_provable_and_old_ones_once_files_were_restored() {
     let mut whole = Log::new(40, small());
     let mut log = whole.only(0..0);
     let mut writer = log.update();

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn scenarios_that_found_nothing_say_how_near_they_came() {
+    fn scenarios_without_matches_report_how_close_they_came() {
         let text = human_quiet(&[hits("near", 30, 4), hits("late", 9, 6), hits("deaf", 0, 0)]);
         for says in [
             "near                30       4 of 5, source eu.shop-7\n",

@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_case_that_ended_points_to_what_still_holds_its_device_back() {
+    fn an_ended_case_points_to_what_still_restricts_its_device() {
         let text = text(json!({ "standing": "ended", "ended_at": 1_790_086_400_000_u64 }));
         assert!(text.starts_with("case 100-072  ended 2026-09-22T14:13:20.000Z\n"), "{text}");
         assert!(
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_case_that_asks_people_names_the_command_that_answers() {
+    fn a_case_that_awaits_a_decision_names_the_command_to_decide_it() {
         let asks = json!({ "kind": "revoke", "needed": 2, "given": [], "until": 0, "settled": false });
         let changes = json!({ "standing": "asks", "step": null, "effect": "", "way_back": "", "asks": asks });
         let text = text(changes);
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_choose_cases_by_policy_lot_and_time() {
+    fn cases_are_filtered_by_policy_lot_and_time() {
         let filter = |policy: Option<&str>, since| FilterArguments {
             kind: Some(FlagKind::Clone),
             policy: policy.map(ToOwned::to_owned),
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_cases_only_their_number_and_the_refused_ones_are_printed() {
+    fn a_bulk_decision_prints_only_the_count_and_the_refused_cases() {
         let case = |number: u32, refused: Option<&str>| {
             let done = refused.is_none().then_some(json!({ "index": 900, "duplicate": false }));
             json!({ "case": CaseNumber::of(number), "done": done, "refused": refused })

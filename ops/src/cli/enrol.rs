@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_role_is_named_in_the_help_and_where_a_wrong_one_is_refused() {
+    fn the_help_and_the_invalid_role_error_list_every_role() {
         let help = EnrolArguments::augment_args(clap::Command::new("enrol")).render_help().to_string();
         let refused = parse_role("boss").unwrap_err();
         for role in AccessRole::ALL {

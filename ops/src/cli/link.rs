@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_said_arrives_whole_and_later() {
+    async fn data_arrives_complete_and_delayed() {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let near = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (to, address) = (server.local_addr().unwrap().to_string(), near.local_addr().unwrap());

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mount_that_is_late_or_not_this_users_is_no_disk_that_failed() {
+    fn a_missing_mount_or_denied_permission_is_not_a_disk_failure() {
         for kind in [ErrorKind::NotFound, ErrorKind::PermissionDenied] {
             for doing in ["opening", "creating", "listing", "syncing"] {
                 assert_eq!(code(io(doing, kind)), FAILED, "{doing}: {kind}");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_reach_the_disk_and_what_no_start_makes_good_waits_for_somebody() {
+    fn failed_writes_and_unrepairable_corruption_wait_for_an_operator() {
         let path = PathBuf::from("segment-0000000000000001.log");
         let write =
             StorageError::Write { path: path.clone(), offset: 0, source: Error::from(ErrorKind::Other) };
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn why_a_node_is_not_ready_is_said_by_the_documented_name() {
+    fn the_reason_that_a_node_is_not_ready_uses_the_documented_name() {
         let why = NotReadyReason {
             code: nodes::api::shapes::NotReadyCode::NoRoom,
             message: "the disk is nearly full".to_owned(),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_the_next_start_repairs_is_started_again() {
+    fn a_node_is_restarted_if_the_next_start_repairs_its_log() {
         assert_eq!(code(NodeError::Condemned("a check found damage".to_owned())), LOG_DAMAGED);
     }
 }

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_pasted_is_read_as_it_was_meant() {
+    fn pasted_input_is_parsed_as_intended() {
         for (typed, means) in [
             ("dev_65sdbs2xn6gnmc855210dsh7gg\r", "dev_65sdbs2xn6gnmc855210dsh7gg"),
             ("\u{feff}rol_1\u{a0}", "rol_1"),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn guesses_that_only_look_work() {
+    fn guessed_command_names_work_for_read_only_commands() {
         for (typed, means) in [
             ("muster status", "muster cluster status"),
             ("muster --json status", "muster --json cluster status"),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_command_names_the_right_ones_and_does_nothing() {
+    fn an_unknown_command_suggests_valid_ones_and_does_nothing() {
         assert_eq!(
             guessed("muster revoke x"),
             Err(["access", "station", "device"].map(|noun| format!("`muster {noun} revoke`")).to_vec())

@@ -362,7 +362,7 @@ mod tests {
     use projector::scenario::Status;
 
     #[test]
-    fn the_list_shows_how_often_people_found_a_proven_clone_wrong_also_without_scenarios() {
+    fn the_list_shows_false_positives_of_proven_clones_even_without_scenarios() {
         let clones = ScenarioStanding {
             name: "clone".into(),
             version: 1,

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_chosen_among_several_or_from_an_incomplete_list() {
+    fn a_short_id_is_not_resolved_if_ambiguous_or_if_the_list_is_incomplete() {
         let ids = |ids: &[&str]| ids.iter().map(ToString::to_string).collect();
         let two = Candidates { by_id: ids(&["dev_a", "dev_b"]), ..Candidates::default() };
         assert!(two.the_one(false, 20).unwrap_err().contains("dev_a, dev_b"));

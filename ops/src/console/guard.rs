@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_forwarded_port_the_console_answers_its_own_pages_and_no_other_page_of_the_loopback() {
+    fn behind_a_forwarded_port_the_console_accepts_its_own_origin_and_no_other_loopback_origin() {
         let guard = Guard::new(4711, &OsEntropy);
         for host in ["localhost:8080", "127.0.0.1:8080", "[::1]:8080", "localhost"] {
             let from =
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_opens_once_and_then_the_cookie_of_this_run_counts() {
+    fn a_token_works_once_and_then_the_cookie_of_this_run_is_used() {
         let guard = Guard::new(4711, &OsEntropy);
         let address = guard.address();
         let (_, query) = address.split_once('?').unwrap();

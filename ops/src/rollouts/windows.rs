@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn windows_are_read_as_people_write_them_and_printed_in_words() {
+    fn windows_parse_from_common_formats_and_print_in_words() {
         let nights = "Monday to Friday from 22:00 to 06:00 of the next day";
         for (typed, means) in [
             ("mon-fri 22:00-06:00", nights),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_have_to_be_guessed_is_refused() {
+    fn ambiguous_windows_are_refused() {
         for wrong in [
             "",
             "02:00",
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_printed_is_read_back() {
+    fn every_printed_window_parses_back() {
         for days in 1..=EVERY_DAY {
             let windows = [(1_320, 360, days), (0, 1_440, EVERY_DAY), (90, 0, days)]
                 .map(|(from_minute, until_minute, days)| UpdateWindow { from_minute, until_minute, days });

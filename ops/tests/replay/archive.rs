@@ -40,7 +40,7 @@ pub(crate) fn retire(author: &Author) -> PathBuf {
 }
 
 #[test]
-fn log_and_archive_together_are_replayed_explained_proved_and_verified_as_the_whole_log_was() {
+fn replay_explain_prove_and_verify_treat_log_plus_archive_like_the_full_log() {
     let dir = tempfile::tempdir().unwrap();
     let author = history(dir.path());
     let device = provisioned(1).device.to_string();
@@ -62,7 +62,7 @@ fn log_and_archive_together_are_replayed_explained_proved_and_verified_as_the_wh
 }
 
 #[test]
-fn with_the_index_of_the_tree_a_proof_needs_no_other_old_segment_and_names_its_own() {
+fn with_the_tree_index_a_proof_needs_only_its_own_old_segment_and_names_it() {
     let dir = tempfile::tempdir().unwrap();
     let author = history(dir.path());
     let index = TreeIndex::new(Arc::new(OsDisk), vec![author.data()], &author.keyring).unwrap();
@@ -99,7 +99,7 @@ fn without_its_archive_a_log_reports_the_missing_entries_and_where_they_may_be()
 }
 
 #[test]
-fn a_log_whose_beginning_is_archived_is_not_called_damaged() {
+fn a_log_whose_beginning_is_archived_is_not_reported_as_damaged() {
     let dir = tempfile::tempdir().unwrap();
     let author = history(dir.path());
     let archive = retire(&author);
@@ -122,7 +122,7 @@ fn a_log_whose_beginning_is_archived_is_not_called_damaged() {
 }
 
 #[test]
-fn an_archive_of_another_history_than_its_log_is_named() {
+fn an_archive_from_a_different_history_than_its_log_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let author = history(dir.path());
     let archive = retire(&author);

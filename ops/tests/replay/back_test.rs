@@ -133,7 +133,7 @@ fn stored_signals_give_the_same_result_as_the_log_in_every_case() {
 }
 
 #[test]
-fn rules_that_make_no_sense_are_refused_with_file_and_line_before_the_log_is_read() {
+fn invalid_rules_are_refused_with_file_and_line_before_the_log_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let nowhere = dir.path().join("nowhere");
     let empty = dir.path().join("empty");

@@ -67,7 +67,7 @@ fn an_error_that_cannot_be_printed_keeps_its_exit_code() {
 }
 
 #[test]
-fn a_log_without_its_keys_or_of_another_cluster_is_refused_by_name() {
+fn a_log_without_its_keys_or_of_another_cluster_is_refused_with_a_specific_error() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(&dir.path().join("log"));
     let [data, folder, ..] = &fleet.author.flags();
@@ -90,7 +90,7 @@ fn a_log_without_its_keys_or_of_another_cluster_is_refused_by_name() {
 }
 
 #[test]
-fn damage_is_named_by_file_and_offset_and_what_lies_before_it_can_be_read() {
+fn damage_is_reported_with_file_and_offset_and_earlier_entries_stay_readable() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -118,7 +118,7 @@ fn damage_is_named_by_file_and_offset_and_what_lies_before_it_can_be_read() {
 }
 
 #[test]
-fn of_a_half_copied_log_the_part_before_the_missing_file_can_be_read() {
+fn a_partly_copied_log_is_readable_up_to_the_missing_file() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -184,7 +184,7 @@ fn entries_that_are_missing_in_one_folder_are_read_from_another_with_a_warning()
 }
 
 #[test]
-fn what_came_in_a_snapshot_is_a_gap_that_another_nodes_folder_fills() {
+fn a_gap_left_by_a_received_snapshot_is_filled_from_another_nodes_folder() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = Author::begin(&dir.path().join("1"));
     let mut late = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 2);
@@ -243,7 +243,7 @@ fn a_log_is_read_while_its_node_writes_it() {
 }
 
 #[test]
-fn an_older_copy_does_not_end_the_history_where_a_damaged_folder_went_on() {
+fn an_older_copy_does_not_end_the_history_where_a_damaged_folder_continued() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(&dir.path().join("log"));
     let [data, folder, keyring, file] = &fleet.author.flags();

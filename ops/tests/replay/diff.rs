@@ -15,7 +15,7 @@ fn change<'a>(said: &'a Value, device: &str, what: &str) -> &'a Value {
 }
 
 #[test]
-fn between_two_moments_every_change_names_the_entry_that_caused_it() {
+fn a_diff_between_two_points_in_time_names_the_entry_behind_every_change() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -43,7 +43,7 @@ fn between_two_moments_every_change_names_the_entry_that_caused_it() {
 }
 
 #[test]
-fn a_moment_does_not_differ_from_itself_and_the_later_one_comes_second() {
+fn a_point_in_time_equals_itself_and_the_later_one_comes_second() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -54,7 +54,7 @@ fn a_moment_does_not_differ_from_itself_and_the_later_one_comes_second() {
 }
 
 #[test]
-fn two_nodes_folders_that_hold_the_same_are_equal_and_others_part_at_a_named_entry() {
+fn identical_node_folders_are_equal_and_others_diverge_at_a_named_entry() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = Author::begin(&dir.path().join("1"));
     let mut second = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 2);
@@ -101,7 +101,7 @@ fn two_nodes_folders_that_hold_the_same_are_equal_and_others_part_at_a_named_ent
 }
 
 #[test]
-fn the_later_moment_is_refused_as_the_first_whatever_names_it() {
+fn the_later_point_in_time_is_refused_as_the_first_argument_in_any_notation() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -116,7 +116,7 @@ fn the_later_moment_is_refused_as_the_first_whatever_names_it() {
 }
 
 #[test]
-fn two_folders_that_part_in_what_is_not_in_the_state_are_not_equal() {
+fn two_folders_that_diverge_only_outside_the_state_are_not_equal() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = Author::begin(&dir.path().join("1"));
     let mut second = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 1);
@@ -134,7 +134,7 @@ fn two_folders_that_part_in_what_is_not_in_the_state_are_not_equal() {
 }
 
 #[test]
-fn of_what_moved_either_log_the_later_entry_is_named() {
+fn a_diff_names_the_later_of_the_entries_that_changed_either_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = Author::begin(&dir.path().join("1"));
     let mut second = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 2);
@@ -161,7 +161,7 @@ fn of_what_moved_either_log_the_later_entry_is_named() {
 }
 
 #[test]
-fn a_directive_that_a_terminal_ignored_is_explained_by_its_heartbeats() {
+fn a_command_that_a_terminal_ignored_is_explained_by_its_heartbeats() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);

@@ -70,7 +70,7 @@ fn verify(author: &Author, more: &[&str]) -> (i32, Value) {
 }
 
 #[test]
-fn a_sound_log_has_the_root_of_every_checkpoint_and_snapshot() {
+fn an_intact_log_matches_the_root_of_every_checkpoint_and_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let signed = signed(dir.path());
     let (code, said) = verify(&signed.fleet.author, &[]);
@@ -130,7 +130,7 @@ fn a_changed_byte_anywhere_in_a_nodes_folder_is_found_and_named_by_file_and_offs
 
 /// A node that restarts far behind the others applies old entries, and may sign them before it catches up.
 #[test]
-fn a_head_that_was_signed_long_before_it_was_committed_is_judged_by_its_root_all_the_same() {
+fn a_head_signed_long_before_it_was_committed_is_still_checked_against_its_root() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
@@ -258,7 +258,7 @@ fn an_entry_altered_between_two_checkpoints_is_placed_between_them() {
 }
 
 #[test]
-fn a_checkpoint_that_somebody_kept_finds_a_log_that_was_rolled_back_or_written_anew() {
+fn a_saved_checkpoint_detects_a_log_that_was_rolled_back_or_rewritten() {
     let dir = tempfile::tempdir().unwrap();
     let signed = signed(&dir.path().join("1"));
     let author = &signed.fleet.author;
@@ -337,7 +337,7 @@ fn a_proof_of_one_device_shows_what_concerns_it_and_nothing_of_the_others() {
 }
 
 #[test]
-fn growth_is_proven_from_one_checkpoint_of_the_cluster_to_another_and_a_changed_proof_is_refused() {
+fn consistency_between_two_checkpoints_is_proven_and_an_altered_proof_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let signed = signed(dir.path());
     let author = &signed.fleet.author;
@@ -375,7 +375,7 @@ fn growth_is_proven_from_one_checkpoint_of_the_cluster_to_another_and_a_changed_
 }
 
 #[test]
-fn what_is_no_log_no_proof_and_no_checkpoint_is_refused_by_name() {
+fn an_invalid_log_proof_or_checkpoint_is_refused_with_a_specific_error() {
     let dir = tempfile::tempdir().unwrap();
     let signed = signed(&dir.path().join("log"));
     let author = &signed.fleet.author;

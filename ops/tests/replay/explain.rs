@@ -6,7 +6,7 @@ use crate::{muster, muster_json};
 use events::vocabulary::shared::OperationKind;
 
 #[test]
-fn the_history_goes_from_burning_to_the_last_operation_with_evidence_and_log_indices() {
+fn the_history_runs_from_provisioning_to_the_last_operation_with_evidence_and_log_indices() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -38,7 +38,7 @@ fn the_history_goes_from_burning_to_the_last_operation_with_evidence_and_log_ind
 }
 
 #[test]
-fn no_line_of_a_long_story_is_left_out() {
+fn no_line_of_a_long_device_history_is_omitted() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
@@ -95,7 +95,7 @@ fn a_long_outage_is_one_line_although_it_comes_in_many_heartbeats() {
 }
 
 #[test]
-fn an_unknown_device_has_no_story() {
+fn an_unknown_device_has_no_history() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();

@@ -90,7 +90,7 @@ fn every_format_holds_the_same_rows() {
 }
 
 #[test]
-fn cells_are_whole_and_only_a_spreadsheet_gets_them_cut_and_a_byte_order_mark() {
+fn only_spreadsheet_exports_truncate_cells_and_add_a_byte_order_mark() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
@@ -120,7 +120,7 @@ fn cells_are_whole_and_only_a_spreadsheet_gets_them_cut_and_a_byte_order_mark() 
 }
 
 #[test]
-fn filters_let_through_what_was_asked_for_and_nothing_else() {
+fn filters_export_only_matching_rows() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let (cloned, honest) = (fleet.cloned.device.to_string(), fleet.honest.device.to_string());
@@ -176,7 +176,7 @@ fn long_log(dir: &Path) -> Author {
 }
 
 #[test]
-fn an_interrupted_export_leaves_nothing_and_keeps_what_was_there() {
+fn an_interrupted_export_leaves_no_partial_output_and_keeps_existing_files() {
     let dir = tempfile::tempdir().unwrap();
     let author = long_log(&dir.path().join("log"));
     let [data, folder, keyring, file] = &author.flags();
@@ -229,7 +229,7 @@ fn an_interrupted_export_to_stdout_does_not_say_that_nothing_was_written() {
 }
 
 #[test]
-fn an_export_that_meets_damage_leaves_nothing() {
+fn an_export_that_hits_damage_leaves_no_output() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(&dir.path().join("log"));
     crate::bad_input::flip(&fleet.author.segment(3), 400);

@@ -205,7 +205,7 @@ fn holds_every_kind_of(version: &str, level: u16) {
 }
 
 #[test]
-fn the_writer_of_golden_logs_writes_what_replays_to_the_digest_that_it_saw() {
+fn a_newly_written_golden_log_replays_to_the_digest_that_its_writer_saw() {
     let dir = tempfile::tempdir().unwrap();
     let live = write_log(dir.path());
     let [data, folder, keyring, file] = &flags(dir.path());

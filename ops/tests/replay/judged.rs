@@ -13,13 +13,13 @@ fn rows(text: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_log_without_adopted_policies_is_judged_as_the_released_version_did() {
+fn a_log_without_adopted_policies_is_evaluated_as_in_the_released_version() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/replay/golden/0.1-level-9");
     is_judged_so(&dir.join("data"), &dir.join("keyring.json"), &dir.join("judged"), as_released);
 }
 
 #[test]
-fn the_attacks_on_each_recorded_release_are_judged_as_it_did() {
+fn attacks_on_each_recorded_release_are_evaluated_as_in_that_release() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released");
     let releases = releases.read_dir().unwrap().map(|entry| entry.unwrap().path());
     let releases: Vec<_> = releases.filter(|dir| dir.join("judged").exists()).collect();

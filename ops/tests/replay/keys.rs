@@ -45,7 +45,7 @@ fn segments_written_before_and_after_a_rotation_are_read_as_one_log() {
 }
 
 #[test]
-fn what_would_lose_history_or_lock_nodes_out_is_refused_and_the_file_stays() {
+fn a_key_change_that_would_lose_history_or_lock_out_nodes_is_refused_and_the_file_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let author = Author::begin(dir.path());
     let [_, _, keyring, file] = &author.flags();

@@ -12,7 +12,7 @@ fn indices(text: &str) -> Vec<u64> {
 }
 
 #[test]
-fn cat_prints_every_entry_between_two_moments() {
+fn cat_prints_every_entry_between_two_points_in_time() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -81,7 +81,7 @@ fn stat_counts_what_the_log_holds() {
 }
 
 #[test]
-fn a_gap_is_shown_at_its_place_in_text_and_json() {
+fn a_gap_is_shown_at_its_position_in_text_and_json() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = Author::begin(&dir.path().join("1"));
     let mut late = Author::begin_with(&dir.path().join("2"), first.keyring.clone(), 2);

@@ -27,7 +27,7 @@ fn make_usual(out: &Path, seed: &str) -> Value {
 }
 
 #[test]
-fn a_made_log_is_read_as_a_nodes_and_the_fold_takes_all_of_it() {
+fn a_generated_log_reads_like_a_node_log_and_the_projector_applies_all_of_it() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     let made = make_usual(&out, "1");
@@ -50,7 +50,7 @@ fn a_made_log_is_read_as_a_nodes_and_the_fold_takes_all_of_it() {
 }
 
 #[test]
-fn every_copied_device_of_a_made_log_has_a_flag() {
+fn every_cloned_device_in_a_generated_log_has_a_flag() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     make(&out, &["--devices", "40", "--heartbeats", "400", "--copied", "30"]);
@@ -58,7 +58,7 @@ fn every_copied_device_of_a_made_log_has_a_flag() {
 }
 
 #[test]
-fn every_event_of_a_made_log_is_accepted() {
+fn every_event_of_a_generated_log_is_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     make_usual(&out, "2");
@@ -88,7 +88,7 @@ fn every_event_of_a_made_log_is_accepted() {
 }
 
 #[test]
-fn the_same_seed_means_the_same_under_other_keys_and_another_seed_another_fleet() {
+fn the_seed_determines_the_generated_fleet_regardless_of_the_keys() {
     let dir = tempfile::tempdir().unwrap();
     let [first, again, other] = ["a", "b", "c"].map(|name| dir.path().join(name));
     make_usual(&first, "7");
@@ -102,7 +102,7 @@ fn the_same_seed_means_the_same_under_other_keys_and_another_seed_another_fleet(
 }
 
 #[test]
-fn one_core_and_all_cores_fold_to_the_same_state_also_up_to_a_moment_within() {
+fn single_core_and_parallel_replay_give_the_same_state_also_at_an_intermediate_point() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     let made = make_usual(&out, "3");
@@ -121,7 +121,7 @@ fn one_core_and_all_cores_fold_to_the_same_state_also_up_to_a_moment_within() {
 }
 
 #[test]
-fn what_is_there_is_never_written_over() {
+fn existing_output_is_never_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     std::fs::create_dir(&out).unwrap();
@@ -141,7 +141,7 @@ fn what_is_there_is_never_written_over() {
 }
 
 #[test]
-fn a_plan_that_cannot_be_is_refused_before_anything_is_written() {
+fn an_impossible_plan_is_refused_before_anything_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     let plan = ["--devices", "1", "--heartbeats", "1"];
@@ -161,7 +161,7 @@ fn a_plan_that_cannot_be_is_refused_before_anything_is_written() {
 }
 
 #[test]
-fn interrupted_it_leaves_nothing_half_written() {
+fn an_interrupted_run_leaves_no_partial_files() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     let mut muster =
@@ -177,7 +177,7 @@ fn interrupted_it_leaves_nothing_half_written() {
 }
 
 #[test]
-fn the_largest_log_stops_when_it_is_told_before_a_device_is_written() {
+fn generating_the_largest_log_can_be_interrupted_before_the_first_device() {
     let dir = tempfile::tempdir().unwrap();
     let mut muster = command(&["log", "make", "--devices", "10000000", "--heartbeats", "1", "--progress"]);
     muster.args(["--out", path(&dir.path().join("fleet"))]).stdout(Stdio::null()).stderr(Stdio::piped());

@@ -24,7 +24,7 @@ fn the_digest_at_every_index_is_the_one_that_the_live_node_had_there() {
 }
 
 #[test]
-fn a_time_means_the_last_entry_that_is_not_later() {
+fn a_time_selects_the_last_entry_at_or_before_it() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -46,7 +46,7 @@ fn a_time_means_the_last_entry_that_is_not_later() {
 }
 
 #[test]
-fn the_state_of_a_device_at_a_moment_is_not_its_present_state() {
+fn the_past_state_of_a_device_differs_from_its_current_state() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -78,7 +78,7 @@ fn the_state_of_a_device_at_a_moment_is_not_its_present_state() {
 }
 
 #[test]
-fn since_a_moment_only_later_events_are_shown() {
+fn since_shows_only_later_events() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -100,7 +100,7 @@ fn since_a_moment_only_later_events_are_shown() {
 }
 
 #[test]
-fn an_index_that_the_log_does_not_reach_has_no_state() {
+fn an_index_beyond_the_log_has_no_state() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = fleet(dir.path());
     let [data, folder, keyring, file] = &fleet.author.flags();
@@ -119,7 +119,7 @@ fn an_index_that_the_log_does_not_reach_has_no_state() {
 }
 
 #[test]
-fn what_is_not_known_committed_is_counted_where_the_log_was_read_to_its_end() {
+fn entries_not_known_to_be_committed_are_counted_when_the_log_is_read_to_its_end() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(&dir.path().join("log"));
     found(&mut author);

@@ -35,7 +35,7 @@ fn percents(stderr: &str) -> Vec<u64> {
 }
 
 #[test]
-fn a_long_command_shows_its_progress_on_request_and_not_in_its_answer() {
+fn a_long_command_shows_progress_on_request_and_separately_from_its_output() {
     let dir = tempfile::tempdir().unwrap();
     let signed = signed(dir.path());
     for command in LONG {
@@ -56,7 +56,7 @@ fn a_long_command_shows_its_progress_on_request_and_not_in_its_answer() {
 
 /// The total covers all directories, and each pass over them counts for its share.
 #[test]
-fn what_is_read_to_its_end_ends_near_a_hundred_percent_with_several_folders_too() {
+fn progress_ends_near_a_hundred_percent_even_with_several_folders() {
     let dir = tempfile::tempdir().unwrap();
     let signed = signed(dir.path());
     let data = signed.fleet.author.data();

@@ -61,7 +61,7 @@ fn commands(since: &str, last: u64, dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn every_command_answers_from_a_starting_point_as_from_the_first_entry() {
+fn every_command_gives_the_same_result_from_a_replay_snapshot_as_from_the_first_entry() {
     let dir = tempfile::tempdir().unwrap();
     let Fleet { author, quiet, ordered, .. } = fleet(dir.path());
     let moments = [(quiet - 3).to_string(), "2025-10-10".to_owned(), ordered.to_string()];
@@ -79,7 +79,7 @@ fn every_command_answers_from_a_starting_point_as_from_the_first_entry() {
 }
 
 #[test]
-fn a_back_test_from_the_clusters_state_finds_what_one_from_the_first_entry_finds() {
+fn a_back_test_from_the_cluster_state_matches_one_from_the_first_entry() {
     let dir = tempfile::tempdir().unwrap();
     let Fleet { author, quiet, .. } = fleet(dir.path());
     let policy = dir.path().join("policies.toml");
@@ -92,7 +92,7 @@ fn a_back_test_from_the_clusters_state_finds_what_one_from_the_first_entry_finds
 }
 
 #[test]
-fn a_damaged_misnamed_or_foreign_point_is_passed_over_and_then_removed() {
+fn a_damaged_misnamed_or_foreign_replay_snapshot_is_skipped_and_then_removed() {
     let dir = tempfile::tempdir().unwrap();
     let Fleet { author, ordered, .. } = fleet(&dir.path().join("own"));
     let file = pin(&author, [ordered]).remove(0);
@@ -127,7 +127,7 @@ fn a_damaged_misnamed_or_foreign_point_is_passed_over_and_then_removed() {
 }
 
 #[test]
-fn a_point_whose_name_claims_an_earlier_time_is_not_used_for_that_time() {
+fn a_replay_snapshot_whose_name_claims_an_earlier_time_is_not_used_for_that_time() {
     let dir = tempfile::tempdir().unwrap();
     let Fleet { author, ordered, .. } = fleet(dir.path());
     let commands = commands("2025-10-10", author.index(), dir.path());
@@ -138,7 +138,7 @@ fn a_point_whose_name_claims_an_earlier_time_is_not_used_for_that_time() {
 }
 
 #[test]
-fn no_point_is_made_of_entries_that_a_signed_checkpoint_contradicts() {
+fn no_replay_snapshot_is_built_from_entries_that_a_signed_checkpoint_contradicts() {
     let dir = tempfile::tempdir().unwrap();
     let (author, altered) = (signed(dir.path()).fleet.author, dir.path().join("altered"));
     rewrite(&author, &altered, |entry| {
@@ -154,7 +154,7 @@ fn no_point_is_made_of_entries_that_a_signed_checkpoint_contradicts() {
 }
 
 #[test]
-fn what_needs_no_cold_segment_works_and_what_needs_one_names_it() {
+fn commands_work_without_cold_segments_or_name_the_one_that_they_need() {
     let dir = tempfile::tempdir().unwrap();
     let author = history(dir.path());
     let (late, last) = (author.index() - 3, author.index());
@@ -210,7 +210,7 @@ fn verify_since_a_checkpoint_reads_only_what_is_new_and_refuses_another_history(
 }
 
 #[test]
-fn a_long_log_gets_its_points_once_and_again_when_they_are_lost() {
+fn a_long_log_gets_its_replay_snapshots_once_and_again_if_they_are_lost() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     muster_json(&["log", "make", "--devices", "50", "--heartbeats", "300000", "--out", path(&out)]);

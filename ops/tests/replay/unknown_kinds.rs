@@ -73,7 +73,7 @@ fn log_to_come(dir: &std::path::Path) -> Author {
 }
 
 #[test]
-fn every_answer_about_a_log_with_skipped_events_has_their_number() {
+fn every_result_for_a_log_with_skipped_events_reports_their_count() {
     let dir = tempfile::tempdir().unwrap();
     let author = log_to_come(dir.path());
     let [data, folder, keyring, file] = &author.flags();
@@ -127,7 +127,7 @@ fn with_other_settings_the_same_events_are_skipped_and_the_others_still_count() 
 }
 
 #[test]
-fn a_sound_log_of_a_newer_version_is_sound_and_can_be_looked_at() {
+fn an_intact_log_of_a_newer_version_verifies_and_can_be_inspected() {
     let dir = tempfile::tempdir().unwrap();
     let author = log_to_come(dir.path());
     let [data, folder, keyring, file] = &author.flags();

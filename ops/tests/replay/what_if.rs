@@ -32,7 +32,7 @@ pub(crate) fn replayed(author: &mut Author, count: u32) {
 }
 
 #[test]
-fn the_settings_that_are_printed_are_those_of_live_nodes_and_change_nothing() {
+fn the_printed_settings_match_live_nodes_and_change_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let Fleet { author, .. } = fleet(dir.path());
     let printed = muster(&["replay", "settings"]).stdout;
@@ -68,7 +68,7 @@ fn without_the_rule_a_clone_would_have_a_flag_but_no_restriction() {
 }
 
 #[test]
-fn a_lower_threshold_raises_a_flag_earlier_and_what_people_did_about_later_flags_still_counts() {
+fn a_lower_threshold_raises_a_flag_earlier_and_operator_actions_on_later_flags_still_apply() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
@@ -89,7 +89,7 @@ fn a_lower_threshold_raises_a_flag_earlier_and_what_people_did_about_later_flags
 }
 
 #[test]
-fn a_fleet_that_automation_did_not_want_to_restrict_would_have_been() {
+fn a_restriction_blocked_by_the_circuit_breaker_would_have_applied_under_other_settings() {
     let dir = tempfile::tempdir().unwrap();
     let mut author = Author::begin(dir.path());
     found(&mut author);
@@ -106,7 +106,7 @@ fn a_fleet_that_automation_did_not_want_to_restrict_would_have_been() {
 }
 
 #[test]
-fn settings_that_are_none_are_refused_by_file_and_field() {
+fn invalid_settings_are_refused_with_file_and_field() {
     let dir = tempfile::tempdir().unwrap();
     let Fleet { author, .. } = fleet(dir.path());
     let [data, folder, keyring, file] = &author.flags();

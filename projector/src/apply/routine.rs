@@ -225,7 +225,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_fast_path_gives_the_same_state_as_the_full_judgement(before in state(), rows in rows()) {
+        fn the_fast_path_gives_the_same_state_as_the_full_evaluation(before in state(), rows in rows()) {
             let (mut short, mut long) = (before.clone(), before);
             let mut batch = Batch::new(BatchId { node: 1, boot: 1, counter: 1 });
             rows.iter().for_each(|row| batch.heartbeats.push(*row));

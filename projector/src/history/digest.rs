@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_has_no_field_that_the_digest_leaves_out() {
+    fn the_digest_covers_every_field_of_the_state() {
         let text = format!("{:#?}", State::default());
         let is_field =
             |line: &&str| line.strip_prefix("    ").is_some_and(|it| it.starts_with(char::is_lowercase));

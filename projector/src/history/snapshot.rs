@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_written_into_one_buffer_with_room_behind_it() {
+    fn a_snapshot_is_written_into_one_buffer_with_spare_capacity() {
         let snapshot = Projector::new().to_snapshot();
         assert_eq!(snapshot.capacity() - snapshot.len(), SPARE_BYTES);
     }

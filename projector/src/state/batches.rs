@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_restarts_for_ever_takes_bounded_space() {
+    fn endless_node_restarts_use_bounded_space() {
         for (remembers_long, kept) in [(false, 16), (true, BOOTS_KEPT)] {
             let mut batches = Batches::default();
             (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1), remembers_long)));

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn what_drains_in_time_never_flows_over() {
+    fn a_bucket_that_drains_in_time_never_overflows() {
         let mut buckets = Buckets::default();
         assert!((0..1000).all(|minute| !pour(&mut buckets, 1, minute)));
     }

@@ -141,7 +141,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_what_an_ordered_map_would(
+        fn lookups_match_an_ordered_map(
             units in prop::collection::vec((0u8..3, prop_oneof![0u32..300, any::<u32>()]), 0..2000),
         ) {
             let mut items: Vec<(StationId, u32)> = Vec::new();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn units_that_are_counted_up_spread_over_parts_and_hashes() {
+    fn sequential_unit_numbers_are_evenly_distributed_over_shards_and_hashes() {
         let station = StationId::from_bytes([7; 4]);
         let hashes: Vec<u64> = (0..160_000).map(|unit| hash(&(station, unit))).collect();
         let mut counts = vec![0_u32; PARTS];

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn it_survives_its_bytes_and_its_digest_tells_one_from_another() {
+    fn keyed_writes_round_trip_and_different_contents_have_different_digests() {
         let mut bench = a_bench();
         for n in 0..10 {
             bench.write(n % 3, u64::from(n));

@@ -166,7 +166,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_body_counts_once_whether_it_came_by_itself_as_a_row_or_from_the_spool() {
+    fn a_body_counts_once_whether_it_arrives_directly_as_a_row_or_from_the_spool() {
         let mut numbers = Numbers::default();
         numbers.begin_boot(3);
         assert!(numbers.take_direct(3, 1, 1, 0));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn four_boots_are_kept_and_an_older_one_counts_no_more() {
+    fn four_boots_are_tracked_and_older_ones_are_not_counted() {
         let mut numbers = Numbers::default();
         for boot in [9, 8, 7, 6] {
             assert!(numbers.take(boot, 1));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn flash_that_forgot_its_boots_begins_them_anew() {
+    fn tracking_restarts_when_flash_loses_its_boot_count() {
         let mut numbers = Numbers::default();
         for boot in 1..=4 {
             assert!(numbers.take(boot, 1));
@@ -202,7 +202,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_counts_twice_and_what_fits_counts_once(
+        fn no_body_counts_twice_and_every_body_that_fits_counts_once(
             taken in prop::collection::vec((0u32..6, prop_oneof![0u32..40, any::<u32>()]), 0..300),
         ) {
             let (mut numbers, mut counted) = (Numbers::default(), BTreeSet::new());
@@ -215,7 +215,7 @@ mod tests {
         }
 
         #[test]
-        fn a_spool_that_comes_newest_first_in_parts_counts_whole(parts in prop::collection::vec(1u32..33, 1..32)) {
+        fn a_spool_sent_newest_first_in_parts_is_fully_counted(parts in prop::collection::vec(1u32..33, 1..32)) {
             let mut numbers = Numbers::default();
             let mut number: u32 = parts.iter().sum();
             for part in parts {

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn while_two_places_take_turns_the_one_that_came_later_is_the_newer() {
+    fn when_two_networks_alternate_the_one_first_seen_later_is_the_newer() {
         for turns in 1..6 {
             let visits = [(SHOP, 0), (FARM, 30), (SHOP, 1), (FARM, 1), (SHOP, 1), (FARM, 1)];
             let (places, now) = after(&visits[..=turns]);
@@ -130,13 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn a_third_place_does_not_make_the_first_one_newer() {
+    fn a_third_network_does_not_make_the_first_one_newer() {
         let (places, now) = after(&[(SHOP, 0), (FARM, 30), (ANOTHER, 1), (SHOP, 1)]);
         assert_eq!(places.newer(now), &ANOTHER);
     }
 
     #[test]
-    fn a_device_that_moved_for_good_is_only_where_it_is() {
+    fn a_device_that_moved_permanently_has_only_its_current_network() {
         let (places, now) = after(&[(SHOP, 0), (ANOTHER, 30), (SHOP, 1)]);
         assert_eq!(places.newer(now.plus_millis(8 * 24 * HOUR_MILLIS)), &SHOP);
         let (places, now) = after(&[(SHOP, 0), (ANOTHER, 30), (FARM, 30), (ANOTHER, 1)]);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_of_unknown_place_has_no_place() {
+    fn a_device_with_an_unknown_network_has_no_location() {
         let (places, now) = after(&[]);
         assert_eq!(places.newer(now), &Network::default());
         let hours = hours(now);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_in_a_van_accuses_none_of_its_carriers_networks() {
+    fn a_mobile_terminal_implicates_none_of_its_carrier_networks() {
         let van: Vec<_> = (10..16).map(|network| ([network; 8], 1)).collect();
         let (places, now) = after(&van);
         assert_eq!((places.here(), places.newer(now)), (&[15; 8], &UNKNOWN));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_lived_at_a_place_has_moved_from_it() {
+    fn a_move_counts_only_after_a_long_stay_on_the_previous_network() {
         let has_moved = |visits: &[(Network, u64)], hours_later: u64| {
             let (places, now) = after(visits);
             places.has_just_moved(now.plus_millis(hours_later * HOUR_MILLIS))

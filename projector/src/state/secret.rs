@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_of_any_length_comes_back_and_is_stored_as_it_was() {
+    fn a_secret_of_any_length_round_trips_and_keeps_its_stored_format() {
         for length in [0, 1, 63, 64, 65, 300] {
             let wrapped = Wrapped { key: 300, salt: [7; 16], sealed: (0..length).map(|n| n as u8).collect() };
             let kept = InlineSecret::from(wrapped.clone());

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_story_is_stored_as_its_three_parts_and_comes_back() {
+    fn a_device_history_is_stored_as_three_parts_and_round_trips() {
         let mut story = Story::default();
         for index in 0..=100 {
             let stored = postcard::to_stdvec(&story).unwrap();
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_story_keeps_its_beginning_and_its_end() {
+    fn a_long_device_history_keeps_its_first_and_last_entries() {
         let mut story = Story::default();
         for index in 1..=100 {
             story.add_history(index, Timestamp::ZERO, HistoryEvent::Imported);

@@ -155,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_window_judges_like_one_that_forgets_nothing(
+        fn the_window_agrees_with_an_unbounded_reference_model(
             start in prop_oneof![Just(0u32), Just(u32::MAX - 200)],
             heard in prop::collection::vec((0u32..200, 0u32..3, 0u32..200), 0..300),
         ) {

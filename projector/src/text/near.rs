@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelled_word_finds_the_one_that_was_meant_and_another_word_finds_none() {
+    fn a_misspelled_word_gets_a_suggestion_and_an_unrelated_word_gets_none() {
         let allowed = ["capacity", "leak_every", "group_by", "on", "raises"];
         for (written, meant) in [
             ("capactiy", Some("capacity")),

@@ -197,7 +197,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_device_is_among_those_that_begin_as_its_id_does(id: [u8; 16], other: [u8; 16], letters in 4usize..=26) {
+        fn an_id_prefix_matches_exactly_the_devices_that_start_with_it(id: [u8; 16], other: [u8; 16], letters in 4usize..=26) {
             let (id, other) = (DeviceId::from_bytes(id), DeviceId::from_bytes(other));
             let text = id.to_string();
             let begins = &text[4..4 + letters];
@@ -209,7 +209,7 @@ mod tests {
         }
 
         #[test]
-        fn no_words_panic(words: String) {
+        fn no_search_query_panics(words: String) {
             let _ = SearchWords::new(&words);
         }
     }

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_alone_names_somebody_and_a_word_alone_does_not() {
+    fn a_bare_id_parses_as_a_subject_and_a_bare_word_does_not() {
         for id in ["dev_7ba5v10yxf8bhyv0jfqhks9xx4", "lot_g40r40g", "sta_a400000", "cba_nsd7ktq5hyykw"] {
             let subject: FlagSubject = id.parse().unwrap();
             assert_eq!(subject.name(), id);

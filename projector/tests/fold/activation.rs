@@ -41,7 +41,7 @@ fn a_valid_unused_code_makes_a_license_and_a_legitimate_device() {
 }
 
 #[test]
-fn rule_16_the_owner_of_a_license_presents_its_code_again_and_nothing_is_consumed_or_flagged() {
+fn rule_16_a_license_owner_can_resubmit_its_code_and_nothing_is_consumed_or_flagged() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for _ in 0..10 {
@@ -57,7 +57,7 @@ fn rule_16_the_owner_of_a_license_presents_its_code_again_and_nothing_is_consume
 }
 
 #[test]
-fn the_code_of_its_own_license_is_too_fast_after_a_few_and_costs_nothing() {
+fn repeated_activations_with_the_same_code_are_rate_limited_without_penalty() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     // Lost replies count the same as delivered ones.
@@ -80,7 +80,7 @@ fn the_code_of_its_own_license_is_too_fast_after_a_few_and_costs_nothing() {
 /// The seller of a terminal has its secrets and its code. Without a limit, the seller could evict the legitimate epoch
 /// from the retained ones, and the two terminals could no longer be distinguished.
 #[test]
-fn a_copy_with_the_code_cannot_replace_the_honest_epoch_and_is_flagged_as_a_clone() {
+fn a_copy_with_the_code_cannot_replace_the_legitimate_epoch_and_is_flagged_as_a_clone() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut thief = honest.clone();
@@ -101,7 +101,7 @@ fn a_copy_with_the_code_cannot_replace_the_honest_epoch_and_is_flagged_as_a_clon
 }
 
 #[test]
-fn resumes_under_a_fresh_root_make_nobody_forget_it_nor_the_honest_epoch() {
+fn resumes_under_a_fresh_root_evict_neither_that_root_nor_the_legitimate_epoch() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut thief = Terminal { entropy: 50_000, ..honest.clone() };
@@ -121,7 +121,7 @@ fn resumes_under_a_fresh_root_make_nobody_forget_it_nor_the_honest_epoch() {
 }
 
 #[test]
-fn the_first_device_that_redeems_a_code_does_not_exclude_its_owner() {
+fn a_copy_that_redeems_a_code_first_does_not_lock_out_the_owner() {
     let mut world = World::new();
     let mut thief = Terminal::alive(&mut world, 1);
     let mut owner = Terminal { entropy: 50_000, ..thief.clone() };
@@ -139,7 +139,7 @@ fn the_first_device_that_redeems_a_code_does_not_exclude_its_owner() {
 }
 
 #[test]
-fn rule_16_every_refused_code_gets_the_same_answer_whatever_is_wrong_with_it() {
+fn rule_16_every_refused_code_gets_the_same_reply_regardless_of_the_cause() {
     let mut world = World::new();
     Terminal::alive(&mut world, 1);
     world.accept(CodeVoided { code: code(2), reason: "stolen".into() });
@@ -155,7 +155,7 @@ fn rule_16_every_refused_code_gets_the_same_answer_whatever_is_wrong_with_it() {
 }
 
 #[test]
-fn a_licensed_device_does_not_burn_a_second_code_by_mistake() {
+fn a_licensed_device_does_not_consume_a_second_code_by_mistake() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let event = terminal.activation(&world, Some(code(2)));
@@ -175,7 +175,7 @@ fn two_devices_race_for_one_code_and_the_first_commit_wins() {
 }
 
 #[test]
-fn rule_17_the_same_transcript_again_gets_what_was_kept_even_with_another_signature() {
+fn rule_17_a_repeated_transcript_gets_the_stored_result_even_with_another_signature() {
     let mut world = World::new();
     let mut terminal = Terminal::burned(&mut world, 1);
     let mut event = terminal.activation(&world, Some(code(1)));
@@ -192,7 +192,7 @@ fn rule_17_the_same_transcript_again_gets_what_was_kept_even_with_another_signat
 }
 
 #[test]
-fn an_activation_whose_epoch_died_is_not_granted_anew_when_it_is_replayed() {
+fn a_replayed_activation_whose_epoch_was_discarded_is_not_granted_again() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let lost = terminal.activation(&world, None);
@@ -232,7 +232,7 @@ fn rule_6_a_rekey_counts_above_what_the_device_claims_within_a_bounded_jump() {
 }
 
 #[test]
-fn rule_6_a_second_rekey_within_the_hour_is_too_fast_unless_it_is_the_same_again() {
+fn rule_6_a_second_rekey_within_the_hour_is_rate_limited_unless_it_is_a_retry() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let first = terminal.activation(&world, None);
@@ -255,7 +255,7 @@ fn rule_6_a_second_rekey_within_the_hour_is_too_fast_unless_it_is_the_same_again
 }
 
 #[test]
-fn rule_6_a_rekey_that_a_directive_demands_is_never_too_fast_nor_one_just_after_it_was_obeyed() {
+fn rule_6_a_rekey_is_not_rate_limited_if_a_directive_demands_it_or_was_just_executed() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     terminal.rekey(&mut world);
@@ -306,7 +306,7 @@ fn rule_1_a_ticket_of_another_generation_or_from_the_future_activates_nothing() 
 }
 
 #[test]
-fn rule_20_a_lease_is_renewed_by_verdicts_long_before_it_ends_and_counts_up() {
+fn rule_20_verdicts_renew_a_lease_well_before_expiry_and_its_counter_increases() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let mut leases = Vec::new();
@@ -336,7 +336,7 @@ fn resumed(world: &mut World, terminal: &mut Terminal) -> (Option<u32>, Terminal
 }
 
 #[test]
-fn a_device_that_holds_its_lease_resumes_without_another_until_half_of_it_is_over() {
+fn a_resume_issues_no_new_lease_until_half_of_the_current_one_has_elapsed() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for _ in 0..5 {
@@ -350,7 +350,7 @@ fn a_device_that_holds_its_lease_resumes_without_another_until_half_of_it_is_ove
 }
 
 #[test]
-fn a_lease_whose_answer_was_lost_is_given_again_until_the_device_speaks_under_it() {
+fn a_lease_whose_reply_was_lost_is_resent_until_the_device_uses_it() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.wait(36 * HOUR);
@@ -363,7 +363,7 @@ fn a_lease_whose_answer_was_lost_is_given_again_until_the_device_speaks_under_it
 }
 
 #[test]
-fn a_lease_that_a_verdict_named_comes_with_the_next_resume_and_with_every_one_until_it_arrived() {
+fn a_lease_announced_in_a_verdict_is_sent_with_every_resume_until_it_arrives() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.wait(10 * HOUR);

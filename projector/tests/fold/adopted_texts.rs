@@ -143,7 +143,7 @@ fn every_version_reads_the_same_policies_from_an_adopted_text() {
 
 /// The test uses literals instead of the limits' constants, so that lowering a limit fails it.
 #[test]
-fn every_version_reads_as_many_rules_and_as_long_texts_as_the_first_one() {
+fn every_version_accepts_the_rule_counts_and_text_sizes_that_the_first_version_did() {
     let one = |at: usize, filler: usize| {
         format!(
             "[scenario.s{at:02}]\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 1\nleak_every = \"1h\"\n\

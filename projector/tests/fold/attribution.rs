@@ -25,7 +25,7 @@ fn report(record: u32) -> TamperReported {
 }
 
 #[test]
-fn rule_3_replays_are_charged_to_the_source_and_never_to_the_device_named() {
+fn rule_3_replays_are_attributed_to_the_source_and_never_to_the_named_device() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     world.refuse("garage-9", RejectionReason::Replayed, Some(terminal.id), 50);
@@ -90,7 +90,7 @@ fn a_mistyped_code_raises_no_flag() {
 }
 
 #[test]
-fn refusals_that_prove_nothing_are_counted_and_raise_no_flag() {
+fn inconclusive_refusals_are_counted_and_raise_no_flag() {
     let mut world = World::new();
     let harmless = [
         RejectionReason::EpochStale,
@@ -152,7 +152,7 @@ fn members(world: &World, kind: FlagKind, subject: &FlagSubject) -> Vec<(String,
 }
 
 #[test]
-fn a_clone_names_the_terminals_that_use_its_identity_also_after_it_was_closed() {
+fn a_clone_flag_lists_the_terminals_that_use_the_identity_even_after_it_is_closed() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = Terminal { source: source("garage-9"), entropy: 500_000, ..honest.clone() };

@@ -63,7 +63,7 @@ fn devices(was: u32, would: u32, more: u32, fewer: u32) -> Comparison {
 }
 
 #[test]
-fn by_what_was_in_force_everything_comes_out_as_it_was() {
+fn a_back_test_with_the_rules_in_force_reproduces_the_actual_results() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (1..16).map(|unit| Terminal::alive(&mut world, unit)).collect();
     be_cloned(&mut world, &mut fleet[0]);
@@ -102,7 +102,7 @@ fn by_what_was_in_force_everything_comes_out_as_it_was() {
 }
 
 #[test]
-fn a_back_test_leaves_the_connection_of_a_paying_terminal_alone_as_the_cluster_would() {
+fn a_back_test_does_not_ban_the_connection_of_a_paying_terminal() {
     let mut world = World::new();
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
     world.accept(ScenariosAdopted { text: shipped().text(), by, reason });
@@ -115,7 +115,7 @@ fn a_back_test_leaves_the_connection_of_a_paying_terminal_alone_as_the_cluster_w
 }
 
 #[test]
-fn other_policies_are_judged_as_if_the_log_had_adopted_them() {
+fn other_policies_are_evaluated_as_if_the_log_had_adopted_them() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (1..4).map(|unit| Terminal::alive(&mut world, unit)).collect();
     fleet.iter_mut().for_each(|terminal| be_cloned(&mut world, terminal));
@@ -135,7 +135,7 @@ fn other_policies_are_judged_as_if_the_log_had_adopted_them() {
 }
 
 #[test]
-fn what_people_decided_counts_in_a_back_test_too() {
+fn a_back_test_includes_operator_decisions() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (1..5).map(|unit| Terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, &clones("{ notify = true }"));
@@ -159,7 +159,7 @@ fn what_people_decided_counts_in_a_back_test_too() {
 }
 
 #[test]
-fn rules_that_are_adopted_at_a_moment_leave_what_came_before() {
+fn rules_adopted_at_a_given_time_do_not_affect_earlier_events() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (1..3).map(|unit| Terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, &clones("{ restrict = \"1h\" }"));
@@ -181,7 +181,7 @@ fn rules_that_are_adopted_at_a_moment_leave_what_came_before() {
 }
 
 #[test]
-fn the_breaker_of_a_back_test_knows_how_large_the_fleet_is() {
+fn the_circuit_breaker_in_a_back_test_uses_the_fleet_size() {
     let mut world = World::new();
     world.accept(codes(1000..1300));
     let mut fleet: Vec<_> = (1..1300).map(|unit| Terminal::alive(&mut world, unit)).collect();
@@ -207,7 +207,7 @@ fn a_back_test_restricts_no_terminal_for_software_that_answers_no_challenges() {
 }
 
 #[test]
-fn what_people_answered_banned_and_let_in_comes_out_as_it_was() {
+fn a_back_test_reproduces_operator_approvals_bans_and_exemptions() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (1..4).map(|unit| Terminal::alive(&mut world, unit)).collect();
     let ban = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ ban_source = \"1h\" }]\n";
@@ -247,7 +247,7 @@ fn what_people_answered_banned_and_let_in_comes_out_as_it_was() {
 }
 
 #[test]
-fn a_challenge_gets_the_answer_that_it_got_in_the_log_however_late() {
+fn a_back_test_uses_the_logged_response_to_a_challenge_however_late_it_came() {
     let restrict = "{ restrict = \"24h\" }";
     let (mut world, mut honest) = asking_before(restrict, ANSWERS_CHALLENGES);
     // A copy sends one heartbeat and is silent from then on.
@@ -272,7 +272,7 @@ fn a_challenge_gets_the_answer_that_it_got_in_the_log_however_late() {
 }
 
 #[test]
-fn a_challenge_that_was_left_to_people_is_left_to_them_in_a_back_test_too() {
+fn a_challenge_escalated_to_operators_is_also_escalated_in_a_back_test() {
     let (mut world, mut honest) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     let mut copy = crate::challenges::be_cloned(&mut world, &mut honest);
     let again = copy.resumption(&world);
@@ -291,7 +291,7 @@ fn a_challenge_that_was_left_to_people_is_left_to_them_in_a_back_test_too() {
 }
 
 #[test]
-fn a_scenario_on_flags_of_records_finds_their_lot_in_a_back_test_too() {
+fn a_scenario_on_record_flags_also_flags_their_lot_in_a_back_test() {
     let mut world = World::new();
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
     world.accept(ScenariosAdopted { text: shipped().text(), by, reason });
@@ -306,7 +306,7 @@ fn a_scenario_on_flags_of_records_finds_their_lot_in_a_back_test_too() {
 }
 
 #[test]
-fn a_license_that_came_after_a_device_was_met_counts() {
+fn a_back_test_counts_a_license_acquired_after_the_device_was_first_seen() {
     let mut world = World::new();
     let owner = Terminal::alive(&mut world, 1);
     let poor = Terminal::burned(&mut world, 2);
@@ -324,7 +324,7 @@ fn a_license_that_came_after_a_device_was_met_counts() {
 }
 
 #[test]
-fn a_scenario_that_finds_nothing_tells_how_near_it_came() {
+fn a_scenario_without_matches_reports_how_close_it_came_to_its_threshold() {
     let mut world = World::new();
     world.refuse("garage-8", RejectionReason::Replayed, None, 2);
     world.refuse("garage-9", RejectionReason::Replayed, None, 3);
@@ -338,7 +338,7 @@ fn a_scenario_that_finds_nothing_tells_how_near_it_came() {
 }
 
 #[test]
-fn a_license_that_a_person_suspends_counts_once_live_and_in_a_back_test() {
+fn a_manual_license_suspension_counts_once_both_live_and_in_a_back_test() {
     let mut world = World::new();
     let rule = "[scenario.payments-taken-back]\non = \"license_suspended\"\ngroup_by = \"reseller\"\ncapacity = 2\n\
                 leak_every = \"10d\"\nraises = \"code_reuse\"\n";
@@ -359,7 +359,7 @@ fn a_license_that_a_person_suspends_counts_once_live_and_in_a_back_test() {
 }
 
 #[test]
-fn a_terminal_that_falls_silent_tells_for_how_long_its_license_was_used() {
+fn the_silence_signal_includes_how_long_the_license_was_used() {
     let mut world = World::new();
     let rule = "[scenario.never-used]\non = \"silent\"\nwhere = { minutes = \"<1440\" }\ngroup_by = \"device\"\ncapacity = 0\n\
                 leak_every = \"1d\"\nraises = \"silence\"\n";

@@ -19,7 +19,7 @@ fn ban(source: &str, until: Timestamp) -> SourceBanned {
 }
 
 #[test]
-fn a_ban_ends_when_its_time_comes_or_when_a_person_lifts_it() {
+fn a_ban_ends_when_it_expires_or_an_operator_lifts_it() {
     let mut world = World::new();
     let (shop, gateway): (SourceId, SourceId) = ("eu.shop".parse().unwrap(), "eu.gateway".parse().unwrap());
     let until = world.now().plus_millis(2 * HOUR);
@@ -41,7 +41,7 @@ fn a_ban_ends_when_its_time_comes_or_when_a_person_lifts_it() {
 }
 
 #[test]
-fn a_terminal_at_the_gate_is_banned_in_every_region_and_its_neighbours_are_not() {
+fn an_auth_callout_ban_applies_in_every_region_and_only_to_that_terminal() {
     let mut world = World::new();
     let (device, other) = (DeviceId::from_bytes([7; 16]), DeviceId::from_bytes([8; 16]));
     assert_eq!(world.tell(ban(&format!("eu.gate.{device}"), Timestamp::ZERO)), Outcome::Accepted);
@@ -79,7 +79,7 @@ pub(crate) fn obey(world: &mut World) -> Vec<Outcome> {
 }
 
 #[test]
-fn a_ban_that_the_breaker_held_is_wanted_again_as_soon_as_a_person_resets_it() {
+fn a_ban_held_by_the_circuit_breaker_is_requested_again_after_a_reset() {
     let mut world = with_policy();
     world.accept(BreakerTripped { by: "ada".into(), reason: "a test".into() });
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);
@@ -91,7 +91,7 @@ fn a_ban_that_the_breaker_held_is_wanted_again_as_soon_as_a_person_resets_it() {
 }
 
 #[test]
-fn a_policy_bans_a_source_as_a_person_does_for_a_while_and_longer_the_next_time() {
+fn a_policy_bans_a_source_temporarily_and_for_longer_the_next_time() {
     let mut world = with_policy();
     let thief = source("garage-9");
     for hours in [1u32, 2] {
@@ -109,7 +109,7 @@ fn a_policy_bans_a_source_as_a_person_does_for_a_while_and_longer_the_next_time(
 }
 
 #[test]
-fn a_person_who_lifts_the_ban_of_a_policy_ends_its_reason_too() {
+fn lifting_a_policy_ban_also_closes_its_flag() {
     let mut world = with_policy();
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);
     obey(&mut world);
@@ -119,7 +119,7 @@ fn a_person_who_lifts_the_ban_of_a_policy_ends_its_reason_too() {
 }
 
 #[test]
-fn a_connection_that_many_terminals_share_is_left_to_people() {
+fn banning_a_connection_shared_by_many_terminals_is_left_to_operators() {
     let mut world = with_policy();
     for unit in 1..=4 {
         let _ = Terminal::alive(&mut world, unit);
@@ -130,7 +130,7 @@ fn a_connection_that_many_terminals_share_is_left_to_people() {
 }
 
 #[test]
-fn nobody_bans_in_the_name_of_a_finding_that_asks_for_no_ban() {
+fn a_ban_is_declined_if_its_flag_does_not_call_for_one() {
     let mut world = with_policy();
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);
     let want = world.fold.wanted_bans().remove(0);
@@ -140,7 +140,7 @@ fn nobody_bans_in_the_name_of_a_finding_that_asks_for_no_ban() {
 }
 
 #[test]
-fn a_source_is_banned_once_for_a_finding_however_its_policy_is_renamed() {
+fn a_source_is_banned_once_per_flag_even_if_the_policy_is_renamed() {
     let mut world = with_policy();
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);
     obey(&mut world);
@@ -162,7 +162,7 @@ fn with_shipped_policies() -> World {
 const MINUTE: u64 = 60_000;
 
 #[test]
-fn a_ban_that_a_person_ordered_outlasts_what_a_policy_would_do() {
+fn a_manual_ban_outlasts_a_policy_ban() {
     let mut world = with_shipped_policies();
     world.refuse("eu.gateway", RejectionReason::Replayed, None, 50);
     world.wait(3 * MINUTE);
@@ -179,7 +179,7 @@ fn a_ban_that_a_person_ordered_outlasts_what_a_policy_would_do() {
 }
 
 #[test]
-fn a_step_that_a_persons_ban_took_over_ends_with_that_ban() {
+fn a_step_superseded_by_a_manual_ban_ends_with_that_ban() {
     let mut world = with_policy();
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);
     obey(&mut world);
@@ -196,7 +196,7 @@ fn a_step_that_a_persons_ban_took_over_ends_with_that_ban() {
 }
 
 #[test]
-fn a_person_who_lifts_his_own_ban_ends_the_ladder_too() {
+fn lifting_a_manual_ban_also_ends_the_escalation() {
     let device = DeviceId::from_bytes([7; 16]);
     for (named, found) in
         [("eu.gateway", "eu.gateway"), (&*format!("gate.{device}"), &*format!("eu.gate.{device}"))]
@@ -214,7 +214,7 @@ fn a_person_who_lifts_his_own_ban_ends_the_ladder_too() {
 }
 
 #[test]
-fn a_region_in_which_many_sources_were_banned_stops_automation_there_and_nowhere_else() {
+fn many_bans_in_one_region_stop_automation_in_that_region_only() {
     let mut world = with_policy();
     let fleet: Vec<_> = (1..=1_300).map(|unit| device(unit).into()).collect();
     fleet.chunks(100).for_each(|some| drop(world.commit(some)));
@@ -236,7 +236,7 @@ fn a_region_in_which_many_sources_were_banned_stops_automation_there_and_nowhere
 }
 
 #[test]
-fn a_held_ban_of_a_connection_that_many_use_by_now_is_left_to_people() {
+fn a_held_ban_is_left_to_operators_if_the_connection_has_become_shared() {
     let mut world = with_policy();
     world.accept(BreakerTripped { by: "ada".into(), reason: "a test".into() });
     world.refuse("home-1", RejectionReason::Replayed, None, 50);

@@ -8,7 +8,7 @@ use events::vocabulary::{Event, EventError, Tick};
 use projector::{ApplyError, HeardHeader, HeartbeatStatus, Outcome, Projector};
 
 #[test]
-fn a_batch_that_comes_twice_changes_nothing_and_is_answered_from_what_was_kept() {
+fn a_duplicate_batch_changes_nothing_and_gets_the_stored_result() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let mut newcomer = Terminal::burned(&mut world, 2);
@@ -38,7 +38,7 @@ fn a_batch_of_another_boot_of_the_same_node_is_another_batch() {
 }
 
 #[test]
-fn time_never_goes_back_whatever_a_leader_stamps() {
+fn time_is_monotonic_regardless_of_leader_timestamps() {
     let mut world = World::new();
     let before = world.fold.stamp();
     let batch = world.batch(&[Tick {}.into()], &[]);
@@ -65,7 +65,7 @@ fn an_unknown_kind_halts_and_leaves_the_state_as_it_was() {
 }
 
 #[test]
-fn bytes_that_are_no_batch_halt_and_leave_the_state_as_it_was() {
+fn an_invalid_batch_halts_and_leaves_the_state_unchanged() {
     let mut world = World::new();
     let before = world.fold.clone();
     let index = world.applied() + 1;
@@ -98,7 +98,7 @@ fn entries_without_a_batch_only_move_the_index() {
 }
 
 #[test]
-fn an_entry_that_does_not_follow_the_last_halts_and_leaves_the_state_as_it_was() {
+fn an_out_of_sequence_entry_halts_and_leaves_the_state_unchanged() {
     let mut world = World::new();
     let (before, applied) = (world.fold.clone(), world.applied());
     let payload = world.log.last().unwrap().1.clone();
@@ -131,7 +131,7 @@ fn a_snapshot_that_was_damaged_anywhere_is_refused() {
 }
 
 #[test]
-fn every_difference_of_state_is_a_difference_of_digest() {
+fn every_state_difference_changes_the_digest() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let mut digests = vec![world.fold.digest()];

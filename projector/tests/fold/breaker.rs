@@ -34,7 +34,7 @@ fn with_wrong_rule(level: u16) -> World {
 }
 
 #[test]
-fn a_rule_that_finds_every_new_customer_is_stopped_for_a_day_and_then_for_a_week() {
+fn a_rule_that_flags_every_new_customer_is_stopped_for_a_day_and_then_for_a_week() {
     let mut world = with_wrong_rule(11);
     assert_eq!(customers(&mut world, 1..41, 10, HOUR), 30);
     let breaker = world.fold.breaker_parts().remove(0);
@@ -59,7 +59,7 @@ fn a_rule_that_finds_every_new_customer_is_stopped_for_a_day_and_then_for_a_week
 }
 
 #[test]
-fn the_breaker_of_the_fleet_names_the_limit_that_holds_and_closes_after_its_period() {
+fn the_fleet_circuit_breaker_reports_the_limit_reached_and_closes_after_its_period() {
     let mut world = World::new();
     let policy = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ ban_source = \"1h\" }]\n";
     world.adopt(&projector::scenario::shipped().text(), policy);
@@ -85,7 +85,7 @@ fn the_breaker_of_the_fleet_names_the_limit_that_holds_and_closes_after_its_peri
 }
 
 #[test]
-fn before_level_11_only_the_hour_has_a_limit() {
+fn before_level_11_only_the_hourly_limit_applies() {
     let mut world = with_wrong_rule(10);
     assert_eq!(customers(&mut world, 1..61, 10, HOUR), 60);
     assert_eq!(world.fold.breaker().day, None);

@@ -77,7 +77,7 @@ fn a_token_from_before_the_cancellation_is_recalled_on_the_date_if_it_can_still_
 }
 
 #[test]
-fn a_renewal_to_the_former_end_undoes_cancellations() {
+fn a_renewal_to_the_former_expiry_undoes_cancellations() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let term_ends = license(&world).expires;
@@ -115,7 +115,7 @@ fn a_voided_sale_ends_its_licenses_and_its_unused_codes_and_nothing_else() {
 }
 
 #[test]
-fn the_code_of_a_lost_card_is_replaced_once_and_its_reference_goes_along() {
+fn the_code_of_a_lost_card_is_replaced_once_and_keeps_its_reference() {
     let mut world = World::new();
     world.accept(ReferenceSet { codes: vec![code(7)], reference: "Order 7".into(), by: "kim".into() });
     let replace =
@@ -132,7 +132,7 @@ fn the_code_of_a_lost_card_is_replaced_once_and_its_reference_goes_along() {
 }
 
 #[test]
-fn a_voided_sale_counts_as_a_large_change_whose_undo_leaves_each_license_as_it_was() {
+fn a_voided_sale_is_a_bulk_change_whose_undo_restores_each_license() {
     let mut world = World::new();
     let terminals = [1, 2, 3, 4, 5, 6].map(|unit| Terminal::alive(&mut world, unit));
     let (by, reason) = ("kim".to_owned(), "refund".to_owned());

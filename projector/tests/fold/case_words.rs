@@ -19,7 +19,7 @@ fn the_case(world: &World, terminal: &Terminal) -> CaseView {
 }
 
 #[test]
-fn a_customer_whose_terminal_was_copied_is_told_to_type_the_code_and_then_needs_nothing_more() {
+fn the_owner_of_a_cloned_terminal_is_told_to_type_the_code_and_nothing_more_afterwards() {
     let (mut world, mut honest) = asking_before(DAY_LONG, ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();
@@ -52,7 +52,7 @@ fn a_customer_whose_terminal_was_copied_is_told_to_type_the_code_and_then_needs_
 }
 
 #[test]
-fn a_case_that_only_asks_people_names_no_way_back_since_nothing_was_taken() {
+fn a_case_that_only_awaits_approval_shows_no_recovery_instructions() {
     let steps = "{ restrict = \"24h\", approvals = 1 }";
     let (mut world, mut honest) = asking_before(steps, ANSWERS_CHALLENGES);
     lose_a_challenge(&mut world, &mut honest);

@@ -93,7 +93,7 @@ pub(crate) fn lose_a_challenge(world: &mut World, honest: &mut Terminal) -> Term
 }
 
 #[test]
-fn of_two_holders_the_one_that_proves_more_keeps_its_license_and_the_copy_is_restricted() {
+fn the_holder_with_the_stronger_proof_keeps_its_license_and_the_copy_is_restricted() {
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
@@ -184,7 +184,7 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
 }
 
 #[test]
-fn before_level_11_agents_of_the_first_release_are_asked_nothing_and_lose_nothing_by_that() {
+fn before_level_11_first_release_agents_are_neither_challenged_nor_penalized() {
     let (mut world, mut honest) = asking_in(World::of_level(10), AFTER_CHALLENGE, 0);
     let mut copy = be_cloned(&mut world, &mut honest);
     for _ in 0..3 {
@@ -207,7 +207,7 @@ fn before_level_11_agents_of_the_first_release_are_asked_nothing_and_lose_nothin
 }
 
 #[test]
-fn where_one_proves_it_and_the_other_cannot_be_asked_people_decide_and_what_they_take_hits_the_other() {
+fn if_one_holder_cannot_be_challenged_operators_decide_and_their_step_affects_only_that_one() {
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     copy.abilities = 0;
@@ -245,7 +245,7 @@ fn where_one_proves_it_and_the_other_cannot_be_asked_people_decide_and_what_they
 }
 
 #[test]
-fn a_terminal_that_proves_itself_while_no_other_speaks_is_free_again_and_keeps_no_case() {
+fn a_terminal_that_passes_a_challenge_while_no_copy_is_active_is_cleared_without_a_case() {
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = honest.clone();
     assert_eq!(honest.beat(&mut world), COMMITTED);
@@ -305,7 +305,7 @@ fn a_terminal_cannot_answer_for_another_one_with_the_same_identity() {
 }
 
 #[test]
-fn a_signature_from_before_the_question_proves_nothing() {
+fn a_signature_made_before_the_challenge_proves_nothing() {
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     let early = honest.activation(&world, None);
@@ -318,7 +318,7 @@ fn a_signature_from_before_the_question_proves_nothing() {
 }
 
 #[test]
-fn a_person_can_ask_one_terminal_and_only_one_whose_agent_answers() {
+fn an_operator_can_challenge_one_terminal_only_if_its_agent_supports_challenges() {
     let (mut world, mut terminal) = asking(ANSWERS_CHALLENGES);
     let old = Terminal::alive(&mut world, 2);
     let order = |device, expires| ChallengeOrdered {
@@ -371,7 +371,7 @@ fn a_late_equal_proof_of_the_other_terminal_reopens_the_decision() {
 }
 
 #[test]
-fn people_can_decide_for_the_other_holder() {
+fn operators_can_decide_for_the_other_holder() {
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();

@@ -21,7 +21,7 @@ fn compared(world: &mut World) -> Vec<CheckpointView> {
 }
 
 #[test]
-fn a_checkpoint_covers_entries_before_its_own_and_is_kept_with_its_place() {
+fn a_checkpoint_covers_earlier_entries_and_is_stored_with_its_log_index() {
     let mut world = World::new();
     let size = world.applied() + 1;
     world.accept(of_size(size));
@@ -43,7 +43,7 @@ fn a_checkpoint_of_entries_that_are_not_committed_before_it_is_declined() {
 }
 
 #[test]
-fn a_late_checkpoint_of_a_deposed_signer_changes_nothing_and_is_compared_all_the_same() {
+fn a_late_checkpoint_from_a_deposed_signer_changes_nothing_but_is_still_compared() {
     let mut world = World::new();
     (0..4).for_each(|_| world.wait(1000));
     world.accept(of_size(4));
@@ -63,7 +63,7 @@ fn rule_7_a_checkpoint_of_another_generation_is_declined() {
 }
 
 #[test]
-fn the_last_sixteen_are_kept() {
+fn the_last_sixteen_checkpoints_are_kept() {
     let mut world = World::new();
     for _ in 0..20 {
         world.accept(of_size(world.applied()));

@@ -16,7 +16,7 @@ fn copy_of(terminal: &Terminal) -> Terminal {
 }
 
 #[test]
-fn a_complete_copy_that_resumes_and_the_honest_one_that_resumes_after_it_convict_the_device() {
+fn resumes_by_a_full_copy_and_then_by_the_original_prove_a_clone() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
@@ -36,7 +36,7 @@ fn a_complete_copy_that_resumes_and_the_honest_one_that_resumes_after_it_convict
 }
 
 #[test]
-fn the_current_branch_that_beats_with_a_newer_seen_after_the_fork_convicts() {
+fn a_heartbeat_on_the_current_branch_with_a_seen_index_after_the_fork_proves_a_clone() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let stolen = copy_of(&honest);
@@ -50,7 +50,7 @@ fn the_current_branch_that_beats_with_a_newer_seen_after_the_fork_convicts() {
 }
 
 #[test]
-fn a_verdict_of_the_very_entry_that_forked_proves_nothing() {
+fn a_seen_index_equal_to_the_fork_entry_proves_nothing() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut stolen = copy_of(&honest);
@@ -63,7 +63,7 @@ fn a_verdict_of_the_very_entry_that_forked_proves_nothing() {
 }
 
 #[test]
-fn a_thief_who_forks_again_and_again_does_not_hide_his_first_fork() {
+fn repeated_forks_do_not_hide_the_first_fork() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut stolen = copy_of(&honest);
@@ -77,7 +77,7 @@ fn a_thief_who_forks_again_and_again_does_not_hide_his_first_fork() {
 }
 
 #[test]
-fn rule_2_one_sequence_with_two_contents_convicts_at_once() {
+fn rule_2_one_sequence_with_two_contents_proves_a_clone_at_once() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = honest.clone();
@@ -89,7 +89,7 @@ fn rule_2_one_sequence_with_two_contents_convicts_at_once() {
 }
 
 #[test]
-fn rule_2_one_sequence_with_two_contents_convicts_in_an_epoch_that_was_just_superseded() {
+fn rule_2_one_sequence_with_two_contents_proves_a_clone_in_a_just_superseded_epoch() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
@@ -112,7 +112,7 @@ fn two_nodes_admit_the_same_sequence_with_two_contents_and_the_second_row_is_ask
 }
 
 #[test]
-fn a_case_that_is_shown_needs_no_more_evidence_until_somebody_closes_it() {
+fn no_more_evidence_is_logged_for_a_proven_clone_until_its_flag_is_closed() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut contradict = |world: &mut World| {
@@ -157,7 +157,7 @@ fn rekey_and_take_back(
 }
 
 #[test]
-fn a_copy_that_re_keys_instead_of_resuming_is_convicted_by_the_second_time() {
+fn a_copy_that_rekeys_instead_of_resuming_is_detected_the_second_time() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
@@ -171,7 +171,7 @@ fn a_copy_that_re_keys_instead_of_resuming_is_convicted_by_the_second_time() {
 }
 
 #[test]
-fn a_copy_that_re_keys_once_a_lease_is_convicted_although_each_suspicion_had_healed() {
+fn a_copy_that_rekeys_once_per_lease_is_detected_although_each_suspicion_expired() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
@@ -215,7 +215,7 @@ fn a_root_that_follows_a_restore_never_counts_although_the_device_had_never_re_k
 }
 
 #[test]
-fn a_copy_that_re_keys_and_then_resumes_under_its_own_root_is_found_by_its_root_all_the_same() {
+fn a_copy_that_rekeys_and_resumes_under_its_own_root_is_still_detected() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
@@ -230,7 +230,7 @@ fn a_copy_that_re_keys_and_then_resumes_under_its_own_root_is_found_by_its_root_
 }
 
 #[test]
-fn a_copy_cannot_push_the_honest_epoch_out_by_resumes_under_its_own_root() {
+fn a_copy_cannot_evict_the_legitimate_epoch_by_resuming_under_its_own_root() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
@@ -253,7 +253,7 @@ fn a_copy_cannot_push_the_honest_epoch_out_by_resumes_under_its_own_root() {
 }
 
 #[test]
-fn a_lying_flash_after_a_re_key_is_suspect_and_heals() {
+fn lost_flash_writes_after_a_rekey_cause_only_temporary_suspicion() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let before_the_write = terminal.clone();
@@ -269,7 +269,7 @@ fn a_lying_flash_after_a_re_key_is_suspect_and_heals() {
 }
 
 #[test]
-fn re_keys_that_directives_demanded_prove_nothing_however_often_flash_lies_after_them() {
+fn rekeys_demanded_by_directives_prove_nothing_however_often_flash_loses_writes() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for round in 0..4 {
@@ -306,7 +306,7 @@ fn a_second_fork_from_an_epoch_that_was_granted_before_the_first_one_proves_noth
 }
 
 #[test]
-fn a_proven_clone_does_not_heal_by_waiting() {
+fn a_proven_clone_is_not_cleared_by_waiting() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = copy_of(&honest);
@@ -320,7 +320,7 @@ fn a_proven_clone_does_not_heal_by_waiting() {
 }
 
 #[test]
-fn a_cleared_flag_takes_its_old_evidence_with_it_and_new_evidence_raises_a_new_flag() {
+fn clearing_a_flag_discards_its_evidence_and_new_evidence_raises_a_new_flag() {
     let mut world = World::new();
     let mut honest = Terminal::alive(&mut world, 1);
     let mut copy = honest.clone();
@@ -353,7 +353,7 @@ fn resumed_at_once() -> (World, Terminal, Terminal) {
 }
 
 #[test]
-fn two_that_resume_from_one_epoch_before_any_heartbeat_are_a_clone_whoever_speaks_first() {
+fn two_resumes_from_one_epoch_before_any_heartbeat_prove_a_clone_whichever_sends_first() {
     for honest_is_first in [true, false] {
         let (mut world, honest, copy) = resumed_at_once();
         let (mut first, mut second) = if honest_is_first { (honest, copy) } else { (copy, honest) };
@@ -374,7 +374,7 @@ fn two_that_resume_from_one_epoch_before_any_heartbeat_are_a_clone_whoever_speak
 }
 
 #[test]
-fn a_copy_cannot_push_the_honest_epoch_out_by_resumes_that_it_never_uses() {
+fn a_copy_cannot_evict_the_legitimate_epoch_with_unused_resumes() {
     let mut world = World::new();
     let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ notify = true }]\n".to_owned();
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
@@ -417,7 +417,7 @@ fn a_terminal_whose_first_heartbeat_came_late_goes_on_and_is_no_clone() {
 }
 
 #[test]
-fn epochs_that_nobody_used_are_forgotten_at_a_later_start() {
+fn unused_epochs_are_discarded_at_a_later_start() {
     let (mut world, mut terminal, _) = resumed_at_once();
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     let kept = |world: &World| world.fold.device(terminal.slot).unwrap().summary().superseded;

@@ -76,7 +76,7 @@ fn a_back_test_agrees(world: &World) {
 }
 
 #[test]
-fn six_forks_among_thirty_terminals_are_a_power_cut_and_among_eight_a_simulator() {
+fn six_forks_are_not_flagged_among_thirty_terminals_but_are_a_simulator_among_eight() {
     let mut world = guarded();
     let mut all = place(&mut world, 1..31, 1, 6);
     all.extend(place(&mut world, 31..39, 2, 6));
@@ -88,7 +88,7 @@ fn six_forks_among_thirty_terminals_are_a_power_cut_and_among_eight_a_simulator(
 }
 
 #[test]
-fn a_place_that_gets_another_address_takes_its_size_along() {
+fn a_site_keeps_its_device_count_when_its_address_changes() {
     let mut world = guarded();
     let mut hotel = place(&mut world, 1..21, 1, 4);
     world.wait(8 * DAY);
@@ -105,7 +105,7 @@ fn a_place_that_gets_another_address_takes_its_size_along() {
 }
 
 #[test]
-fn a_share_is_of_the_devices_that_were_heard_within_a_week() {
+fn a_share_is_relative_to_the_devices_seen_within_a_week() {
     for (group, subject) in [
         ("lot", FlagSubject::Lot(LOT)),
         ("reseller", FlagSubject::Reseller("corner-shop".into())),
@@ -134,7 +134,7 @@ fn a_share_is_of_the_devices_that_were_heard_within_a_week() {
 }
 
 #[test]
-fn an_upgraded_cluster_refuses_such_rules_until_level_11_and_then_knows_its_groups_at_once() {
+fn an_upgraded_cluster_rejects_group_size_rules_until_level_11_and_then_knows_the_sizes() {
     let mut world = World::of_level(10);
     let _shop: Vec<_> = (1..11).map(|unit| Terminal::alive(&mut world, unit)).collect();
     let rule = format!("{RULE}on = \"replayed\"\ngroup_by = \"source\"\ncapacity = 3\nper_device = 2");
@@ -151,7 +151,7 @@ const NEVER_AGAIN: &str = "on = \"silent\"\ngroup_by = \"device\"\ncapacity = 0\
                            without = { signal = \"heard_again\", same = \"device\", within = \"10h\" }";
 
 #[test]
-fn a_signal_that_nothing_follows_counts_when_its_time_is_over() {
+fn a_signal_without_a_follow_up_counts_when_its_timeout_expires() {
     let mut world = judging_by(NEVER_AGAIN);
     let (mut returns, gone) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
     pass(&mut world, 10 * HOUR);
@@ -163,7 +163,7 @@ fn a_signal_that_nothing_follows_counts_when_its_time_is_over() {
 }
 
 #[test]
-fn what_could_not_be_heard_while_the_cluster_was_down_is_not_absent() {
+fn a_signal_does_not_count_as_absent_during_a_cluster_outage() {
     let mut world = judging_by(NEVER_AGAIN);
     let mut terminal = Terminal::alive(&mut world, 1);
     pass(&mut world, HOUR);
@@ -175,7 +175,7 @@ fn what_could_not_be_heard_while_the_cluster_was_down_is_not_absent() {
 }
 
 #[test]
-fn a_signal_after_another_counts_only_in_that_order_at_that_place_and_in_time() {
+fn a_signal_sequence_counts_only_in_order_in_the_same_group_and_within_the_time_limit() {
     let mut world = judging_by(
         "on = \"resumed\"\ngroup_by = \"address\"\ncapacity = 0\n\
          after = { signal = \"rekeyed\", same = \"address\", within = \"1h\" }",
@@ -203,7 +203,7 @@ fn raised(fields: &str, case: &str) -> Vec<projector::view::FlagView> {
 }
 
 #[test]
-fn no_more_signals_wait_than_a_scenario_has_places_and_findings_say_so() {
+fn pending_signals_per_scenario_are_bounded_and_flags_report_evictions() {
     let times = limits::PLACES_MAX + 5;
     let flags = raised(
         &NEVER_AGAIN.replace("\"device\"\ncapacity = 0", "\"lot\"\ncapacity = 0"),
@@ -215,7 +215,7 @@ fn no_more_signals_wait_than_a_scenario_has_places_and_findings_say_so() {
 }
 
 #[test]
-fn a_share_holds_in_groups_of_any_size_and_a_case_without_a_size_has_a_hundred_devices() {
+fn a_share_applies_to_any_group_size_and_a_test_case_defaults_to_a_hundred_devices() {
     let rule = "on = \"fork\"\ngroup_by = \"address\"\ndistinct = \"device\"\ncapacity = 4\nshare = \"2.5%\"";
     let forks = |times| {
         format!("signals = [{{ signal = \"fork\", times = {times}, device = \"*\", address = \"a\" }}]")
@@ -230,7 +230,7 @@ fn a_share_holds_in_groups_of_any_size_and_a_case_without_a_size_has_a_hundred_d
 }
 
 #[test]
-fn hours_and_weekdays_are_those_of_the_offset() {
+fn hours_and_weekdays_use_the_configured_utc_offset() {
     for (offset, weekday, hour) in
         [("+00:00", "fri", 8), ("+5:30", "fri", 13), ("\u{2212}9", "thu", 23), ("UTC+14", "fri", 22)]
     {
@@ -247,7 +247,7 @@ fn hours_and_weekdays_are_those_of_the_offset() {
 }
 
 #[test]
-fn a_part_that_differs_is_told_once_and_not_if_the_terminal_began_with_it() {
+fn a_changed_component_is_signaled_once_and_not_if_it_differed_from_the_start() {
     let mut world = judging_by("on = \"part_exchanged\"\ngroup_by = \"device\"\ncapacity = 0");
     let shows = |world: &mut World, terminal: &mut Terminal, code, mismatched: &[ComponentKind]| {
         world.wait(HOUR);
@@ -267,7 +267,7 @@ fn a_part_that_differs_is_told_once_and_not_if_the_terminal_began_with_it() {
 }
 
 #[test]
-fn a_comparison_that_makes_no_sense_is_refused_with_its_line() {
+fn an_invalid_comparison_is_rejected_with_its_line() {
     let good =
         format!("{RULE}on = \"silent\"\ngroup_by = \"lot\"\ncapacity = 200\nwhere = {{ directed = true }}\n");
     let distinct = "\ndistinct = \"device\"";

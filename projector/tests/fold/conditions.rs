@@ -24,7 +24,7 @@ fn licensed(world: &mut World, unit: u32) -> LicenseId {
 }
 
 #[test]
-fn of_two_renewals_from_one_read_the_second_is_declined_however_often_and_late_either_comes() {
+fn of_two_renewals_based_on_one_read_the_second_is_declined_despite_retries_and_delays() {
     let mut world = World::new();
     let (license, other) = (licensed(&mut world, 1), licensed(&mut world, 2));
     let (read, end) = (world.applied(), world.fold.license(&license).unwrap().expires);
@@ -44,7 +44,7 @@ fn of_two_renewals_from_one_read_the_second_is_declined_however_often_and_late_e
 }
 
 #[test]
-fn rules_replace_only_those_that_their_sender_read() {
+fn a_rule_update_replaces_only_the_version_that_its_sender_read() {
     let policies = |hours: u32| -> Event {
         let text = format!(
             "[policy.clone]\nwhen = {{ flag = \"clone\" }}\nladder = [{{ restrict = \"{hours}h\" }}]\n"

@@ -38,7 +38,7 @@ fn is_left_alone(mut world: World, mut terminal: Terminal, decision: impl Into<E
 }
 
 #[test]
-fn automation_leaves_a_device_alone_after_a_person_closed_its_finding() {
+fn automation_skips_a_device_after_an_operator_closed_its_flag() {
     let mut world = with_policy("clone", "{ restrict = \"24h\" }");
     let mut terminal = Terminal::alive(&mut world, 1);
     let subject = be_cloned(&mut world, &mut terminal);
@@ -47,7 +47,7 @@ fn automation_leaves_a_device_alone_after_a_person_closed_its_finding() {
 }
 
 #[test]
-fn automation_leaves_a_device_alone_after_a_case_was_reversed_whose_restriction_had_ended() {
+fn automation_skips_a_device_after_a_case_with_an_expired_restriction_was_reversed() {
     let mut world = with_policy("clone", "{ restrict = \"24h\" }");
     let mut terminal = Terminal::alive(&mut world, 1);
     be_cloned(&mut world, &mut terminal);
@@ -61,7 +61,7 @@ fn automation_leaves_a_device_alone_after_a_case_was_reversed_whose_restriction_
 }
 
 #[test]
-fn automation_leaves_a_device_alone_after_a_person_rejected_a_step_against_it() {
+fn automation_skips_a_device_after_an_operator_rejected_a_step_against_it() {
     let mut world = with_policy("clone", "{ restrict = \"24h\", approvals = 1 }");
     let mut terminal = Terminal::alive(&mut world, 1);
     be_cloned(&mut world, &mut terminal);
@@ -74,7 +74,7 @@ fn automation_leaves_a_device_alone_after_a_person_rejected_a_step_against_it() 
 }
 
 #[test]
-fn automation_leaves_a_source_alone_after_each_decision_for_it() {
+fn automation_skips_a_source_after_each_decision_in_its_favor() {
     let thief = || source("eu.garage-9");
     let decisions: [fn(&World) -> Event; 3] = [
         |world| {
@@ -105,7 +105,7 @@ fn automation_leaves_a_source_alone_after_each_decision_for_it() {
 }
 
 #[test]
-fn automation_does_not_cut_off_the_connection_of_a_device_that_a_person_reinstated() {
+fn automation_does_not_ban_the_connection_of_a_device_that_an_operator_reinstated() {
     let mut world = with_policy("replay", "{ ban_source = \"1h\" }");
     let mut terminal = Terminal::burned(&mut world, 1);
     terminal.source = format!("eu.gate.{}", terminal.id).parse().unwrap();

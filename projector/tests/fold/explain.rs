@@ -73,7 +73,7 @@ fn refusals_of_a_device_are_shown_by_reason_and_source_and_other_senders_cannot_
 }
 
 #[test]
-fn what_a_device_was_refused_on_its_way_to_a_session_is_not_shown_once_it_has_one() {
+fn refusals_during_session_setup_are_hidden_once_the_device_has_a_session() {
     let mut world = World::new();
     let mut terminal = Terminal::burned(&mut world, 1);
     world.refuse("home-1", RejectionReason::NotLicensed, Some(terminal.id), 1);
@@ -86,7 +86,7 @@ fn what_a_device_was_refused_on_its_way_to_a_session_is_not_shown_once_it_has_on
 }
 
 #[test]
-fn an_order_is_shown_with_its_author_and_reason() {
+fn a_command_is_shown_with_its_author_and_reason() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     let _ = world.by_hand(OperationKind::Restrict, terminal.id, "stolen truck");
@@ -152,7 +152,7 @@ fn restricted_by(rule: &str, abilities: u8) -> (World, Terminal) {
 }
 
 #[test]
-fn nobody_reads_the_sentence_of_a_kind_that_the_evidence_does_not_show() {
+fn the_explanation_does_not_claim_a_flag_kind_that_the_evidence_does_not_show() {
     let (world, terminal) = restricted_by(NEW_CUSTOMERS, 0);
     let sentence = explain(&world, &terminal).sentence;
     assert!(sentence.contains("scenario new counted activated signals"), "{sentence}");
@@ -161,7 +161,7 @@ fn nobody_reads_the_sentence_of_a_kind_that_the_evidence_does_not_show() {
 }
 
 #[test]
-fn the_words_of_a_rule_reach_support_as_they_are_and_only_agents_that_can_read_them() {
+fn the_message_of_a_rule_reaches_support_verbatim_and_only_agents_that_support_it() {
     let rule = format!("{NEW_CUSTOMERS}tell_customer = \"Call {{count}} <b>us</b>.\"\n");
     for (abilities, sent) in [(ANSWERS_CHALLENGES, None), (SHOWS_WORDS, Some("Call {count} <b>us</b>."))] {
         let (world, terminal) = restricted_by(&rule, abilities);
@@ -191,7 +191,7 @@ fn notice(world: &World, terminal: &Terminal) -> Option<CaseNotice> {
 const BANS: &str = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ ban_source = \"1h\" }]\n";
 
 #[test]
-fn a_device_whose_connection_is_refused_is_cut_off_until_a_time_and_under_a_number() {
+fn a_banned_device_is_shown_as_cut_off_with_an_end_time_and_a_case_number() {
     for connection in ["eu.gate.", "eu.shop-7"] {
         // At this level automation cuts off a terminal with a license, too.
         let mut world = World::of_level(10);
@@ -222,7 +222,7 @@ fn a_device_whose_connection_is_refused_is_cut_off_until_a_time_and_under_a_numb
 }
 
 #[test]
-fn a_terminal_shows_its_case_until_it_has_its_rights_back_whoever_restricts_it_longer() {
+fn a_terminal_shows_its_case_until_it_is_reinstated_whoever_extends_the_restriction() {
     let (mut world, terminal) = Terminal::under("restrict = \"24h\"");
     let first = notice(&world, &terminal).unwrap();
     assert!(
@@ -240,7 +240,7 @@ fn a_terminal_shows_its_case_until_it_has_its_rights_back_whoever_restricts_it_l
 }
 
 #[test]
-fn a_terminal_whose_license_automation_suspended_shows_the_case_and_has_its_token_back_at_its_end() {
+fn an_automatic_suspension_shows_its_case_and_the_token_returns_when_it_ends() {
     let (mut world, mut terminal) = Terminal::under("suspend_license = \"6h\"");
     let (told, shown) = (explain(&world, &terminal), notice(&world, &terminal).unwrap());
     assert!(told.sentence.contains("its license is suspended since"), "{told:?}");

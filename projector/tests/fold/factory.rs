@@ -88,7 +88,7 @@ fn rule_21_a_revoked_station_imports_nothing_and_is_never_certified_again() {
 }
 
 #[test]
-fn rule_21_what_was_burned_after_the_certificate_ended_is_declined() {
+fn rule_21_units_provisioned_after_the_certificate_expired_are_declined() {
     let mut world = World::new();
     let late = DeviceProvisioned { burned_at: Timestamp::from_millis(2_000_000_000_001), ..device(1) };
     declined(&mut world, late, Decline::CertificateEnded);
@@ -126,14 +126,14 @@ fn a_lot_is_created_once() {
 }
 
 #[test]
-fn before_the_cluster_was_created_there_is_nothing_to_apply_to() {
+fn events_before_cluster_creation_are_not_applied() {
     let mut world = World::empty();
     declined(&mut world, lot(LOT), Decline::NoCluster);
     assert_eq!(world.fold.cluster(), None);
 }
 
 #[test]
-fn rule_19_secrets_wrapped_anew_take_the_place_of_the_old_and_nothing_else_changes() {
+fn rule_19_rewrapped_secrets_replace_the_old_ones_and_nothing_else_changes() {
     let mut world = World::new();
     let slot = world.import(1);
     let before = world.fold.device(slot).unwrap().summary();

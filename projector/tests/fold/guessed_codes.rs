@@ -59,7 +59,7 @@ fn judge(world: &World, terminal: &Terminal, code: Option<CodeDigest>) -> Result
 }
 
 #[test]
-fn cards_that_exist_accuse_nobody_and_are_still_counted_for_the_source() {
+fn refusals_of_existing_codes_raise_no_flag_but_are_counted_for_the_source() {
     let mut world = todays_world();
     sell_misprinted_cards(&mut world);
     let paying = Terminal::alive(&mut world, 4);
@@ -69,7 +69,7 @@ fn cards_that_exist_accuse_nobody_and_are_still_counted_for_the_source() {
 }
 
 #[test]
-fn the_released_rules_cut_the_shop_off_in_an_old_log_and_not_after_the_level_was_raised() {
+fn the_released_rules_ban_the_shop_in_an_old_log_but_not_after_the_level_is_raised() {
     let mut old = world_with(10, RELEASED_SCENARIOS, RELEASED_POLICIES);
     sell_misprinted_cards(&mut old);
     assert!(old.fold.is_banned(&source(SHOP)));
@@ -82,7 +82,7 @@ fn the_released_rules_cut_the_shop_off_in_an_old_log_and_not_after_the_level_was
 }
 
 #[test]
-fn the_released_rules_are_named_as_harmful_and_those_of_today_are_not() {
+fn the_released_rules_are_reported_as_harmful_and_the_current_ones_are_not() {
     let named = world_with(11, RELEASED_SCENARIOS, RELEASED_POLICIES).fold.harmful_rules();
     let names: Vec<_> = named.iter().map(|rule| rule.split(' ').nth(1).unwrap()).collect();
     assert_eq!(names, ["code-guessing-device", "code-guessing-source", "noisy-source"]);
@@ -129,7 +129,7 @@ fn a_device_that_guesses_waits_for_its_next_try_and_its_neighbour_does_not() {
 }
 
 #[test]
-fn a_copy_that_guesses_does_not_keep_the_owner_from_typing_his_code() {
+fn a_copy_that_guesses_codes_does_not_block_the_owner_from_entering_the_code() {
     let mut world = todays_world();
     let owner = Terminal::alive(&mut world, 1);
     world.refuse("garage-9", CodeRefused, Some(owner.id), 50);
@@ -146,7 +146,7 @@ fn banning_world(ladder: &str) -> World {
 }
 
 #[test]
-fn the_connection_of_one_paying_terminal_is_left_to_people_until_it_was_silent_for_a_week() {
+fn banning_a_paying_terminal_is_left_to_operators_until_it_has_been_silent_for_a_week() {
     for (silent_days, is_banned) in [(0, false), (6, false), (8, true)] {
         let mut world = banning_world("{ ban_source = \"1h\" }");
         let _ = Terminal::alive(&mut world, 1);
@@ -159,7 +159,7 @@ fn the_connection_of_one_paying_terminal_is_left_to_people_until_it_was_silent_f
 }
 
 #[test]
-fn at_the_gate_automation_bans_a_terminal_without_a_license_and_none_with_one() {
+fn with_auth_callout_automation_bans_only_terminals_without_a_license() {
     let mut world = banning_world("{ ban_source = \"1h\" }");
     let (paying, other) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));
     let revoked = Terminal::alive(&mut world, 3);
@@ -173,7 +173,7 @@ fn at_the_gate_automation_bans_a_terminal_without_a_license_and_none_with_one() 
 }
 
 #[test]
-fn a_person_who_is_asked_may_cut_off_a_paying_connection_and_until_then_it_stays() {
+fn a_paying_connection_is_banned_only_after_operator_approval() {
     let mut world = banning_world("{ ban_source = \"1h\" }, { ban_source = \"1d\", approvals = 1 }");
     let _ = Terminal::alive(&mut world, 1);
     world.refuse(SHOP, Replayed, None, 50);
@@ -185,7 +185,7 @@ fn a_person_who_is_asked_may_cut_off_a_paying_connection_and_until_then_it_stays
 }
 
 #[test]
-fn a_level_is_raised_once_and_one_that_this_version_does_not_know_stops_the_fold() {
+fn a_level_is_raised_once_and_an_unknown_level_halts_the_projector() {
     let mut world = World::new();
     assert_eq!(world.tell(LevelRaised { level: projector::SNAPSHOT_VERSION }), Outcome::Duplicate);
     let later = world.batch(&[LevelRaised { level: projector::SNAPSHOT_VERSION + 1 }.into()], &[]);

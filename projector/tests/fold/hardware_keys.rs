@@ -103,7 +103,7 @@ fn copies_of_the_session_keys_never_get_the_original_restricted_whether_it_is_on
 }
 
 #[test]
-fn importing_a_manifest_again_does_not_take_back_an_unbinding() {
+fn importing_a_manifest_again_does_not_undo_an_unbinding() {
     let mut world = World::new();
     let import = [device(1).into(), HardwareKeyProvisioned { device: device_id(1), key: key(1) }.into()];
     let key_now = |world: &World| world.fold.device(world.fold.slot_of(&device_id(1))?)?.bound_key();

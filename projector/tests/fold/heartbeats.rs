@@ -63,7 +63,7 @@ fn rule_2_the_same_bytes_in_an_older_epoch_are_a_replay() {
 }
 
 #[test]
-fn rule_2_what_was_answered_long_ago_is_known_as_such_after_its_content_was_forgotten() {
+fn rule_2_an_old_answered_heartbeat_is_recognized_after_its_content_was_discarded() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for sequence in 2..200 {
@@ -114,7 +114,7 @@ fn heartbeats_out_of_order_are_all_committed_within_the_window() {
 }
 
 #[test]
-fn rule_9_a_heartbeat_that_has_seen_more_than_this_node_is_not_judged_here() {
+fn rule_9_a_node_does_not_evaluate_a_heartbeat_whose_seen_index_is_ahead_of_it() {
     let world = &mut World::new();
     let terminal = Terminal::alive(world, 1);
     let ahead = HeardHeader { seen: world.applied() + 1, ..heard(&terminal, 2) };
@@ -125,7 +125,7 @@ fn rule_9_a_heartbeat_that_has_seen_more_than_this_node_is_not_judged_here() {
 }
 
 #[test]
-fn what_does_not_fit_a_row_is_an_event() {
+fn a_heartbeat_that_does_not_fit_a_row_is_logged_as_an_event() {
     let world = &mut World::new();
     let terminal = Terminal::alive(world, 1);
     let judge = |sequence, acked| {
@@ -174,7 +174,7 @@ fn a_restricted_boot_check_is_in_the_history_and_raises_no_flag() {
 }
 
 #[test]
-fn a_row_of_an_epoch_or_slot_that_is_not_there_changes_nothing() {
+fn a_row_for_an_unknown_epoch_or_slot_changes_nothing() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     let row = terminal.row(&heard(&terminal, 2));
@@ -197,7 +197,7 @@ fn a_heartbeat_event_of_an_unknown_device_is_not_authentic() {
 }
 
 #[test]
-fn a_terminal_that_missed_heartbeats_is_silent_until_it_speaks_and_one_that_never_spoke_is_not() {
+fn a_terminal_is_silent_from_missed_heartbeats_until_its_next_one_but_not_before_its_first() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     Terminal::burned(&mut world, 2);

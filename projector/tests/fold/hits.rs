@@ -27,7 +27,7 @@ fn shop(level: u16, ladder: &str) -> (World, Vec<Terminal>) {
 }
 
 #[test]
-fn a_ban_names_the_paying_terminals_on_its_source_before_during_and_after() {
+fn a_ban_lists_the_paying_terminals_on_its_source_before_during_and_after_the_ban() {
     let (mut world, mut tills) =
         shop(11, "{ notify = true, wait = \"10m\" }, { ban_source = \"1h\", approvals = 1 }");
     let ban = |verb| format!("ban-source {verb} 3 terminals on home-1, 3 with a license");
@@ -51,14 +51,14 @@ fn a_ban_names_the_paying_terminals_on_its_source_before_during_and_after() {
 }
 
 #[test]
-fn a_held_ban_says_that_customers_would_notice() {
+fn a_held_ban_shows_that_it_affects_licensed_terminals() {
     let (mut world, _) = shop(10, "{ ban_source = \"1h\" }");
     world.accept(BreakerTripped { by: "ada".into(), reason: "a test".into() });
     assert!(world.fold.held_steps()[0].1.licensed);
 }
 
 #[test]
-fn a_restriction_that_spares_the_owner_says_so() {
+fn the_impact_of_a_restriction_shows_that_it_excludes_the_owner() {
     let (mut world, mut honest) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     let _ = lose_a_challenge(&mut world, &mut honest);
     assert_eq!(steps(&world)[1], "restrict would affect 1 terminal other than the owner's, 0 with a license");

@@ -172,7 +172,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn an_honest_terminal_is_never_suspected_whatever_its_network_and_its_power_do(
+    fn a_legitimate_terminal_is_never_suspected_despite_network_and_power_failures(
         troubles in prop::collection::vec(trouble(false), 0..60),
     ) {
         let mut world = World::new();
@@ -186,7 +186,7 @@ proptest! {
     }
 
     #[test]
-    fn flash_that_lies_about_fsync_makes_suspect_at_worst_and_heals(
+    fn flash_that_ignores_fsync_causes_at_most_temporary_suspicion(
         troubles in prop::collection::vec(trouble(true), 0..60),
     ) {
         let mut world = World::new();
@@ -201,7 +201,7 @@ proptest! {
     }
 
     #[test]
-    fn a_complete_copy_is_found_once_both_speak(
+    fn a_full_copy_is_detected_once_both_terminals_send_messages(
         before in prop::collection::vec(trouble(false), 0..20),
         honest in prop::collection::vec(trouble(false), 0..12),
         copied in prop::collection::vec(trouble(false), 0..12),

@@ -107,7 +107,7 @@ fn state_of(world: &World, unit: u32) -> LicenseState {
 }
 
 #[test]
-fn a_ban_of_297_terminals_says_so_waits_for_another_person_and_can_be_undone() {
+fn a_ban_of_297_terminals_shows_its_impact_needs_a_second_approver_and_can_be_undone() {
     let mut world = World::new();
     let terminals = fleet(&mut world, 297);
     (298..=304).for_each(|unit| _ = world.import(unit));
@@ -136,7 +136,7 @@ fn a_ban_of_297_terminals_says_so_waits_for_another_person_and_can_be_undone() {
 }
 
 #[test]
-fn a_list_in_small_parts_with_other_reasons_gets_no_further_than_the_limit_of_an_hour() {
+fn splitting_a_list_into_parts_with_different_reasons_does_not_bypass_the_hourly_limit() {
     let mut world = World::new();
     let terminals = fleet(&mut world, 16);
     let mut outcomes = Vec::new();
@@ -174,7 +174,7 @@ fn the_parts_of_a_list_wait_as_one_change_and_a_repetition_adds_nothing() {
 }
 
 #[test]
-fn a_change_that_nobody_confirms_ends_and_nobody_can_fill_the_state_with_changes() {
+fn unconfirmed_changes_expire_and_pending_changes_are_bounded() {
     let mut world = World::new();
     fleet(&mut world, 11);
     for attempt in 0..WAITING_OF_AUTHOR_MAX {
@@ -204,7 +204,7 @@ fn a_change_that_nobody_confirms_ends_and_nobody_can_fill_the_state_with_changes
 }
 
 #[test]
-fn an_undo_gives_back_only_what_the_change_took() {
+fn an_undo_restores_only_what_the_change_removed() {
     let mut world = World::new();
     let terminals = fleet(&mut world, 8);
     world.by_hand(OperationKind::Restrict, terminals[0].id, "a copy");
@@ -226,7 +226,7 @@ fn an_undo_gives_back_only_what_the_change_took() {
 }
 
 #[test]
-fn suspended_and_cancelled_licenses_come_back_and_void_codes_say_what_does_not() {
+fn an_undo_restores_suspended_and_cancelled_licenses_and_void_codes_are_marked_irreversible() {
     let mut world = World::new();
     fleet(&mut world, 7);
     world.accept(suspension(7));
@@ -258,7 +258,7 @@ fn suspended_and_cancelled_licenses_come_back_and_void_codes_say_what_does_not()
 }
 
 #[test]
-fn released_steps_count_as_the_orders_that_they_become_and_a_reset_as_what_the_breaker_then_allows() {
+fn the_impact_of_released_steps_and_of_a_breaker_reset_counts_the_resulting_commands() {
     let mut world = World::new();
     world.adopt(NEW_CUSTOMERS, RESTRICTS);
     let terminals = fleet(&mut world, 22);
@@ -280,7 +280,7 @@ fn released_steps_count_as_the_orders_that_they_become_and_a_reset_as_what_the_b
 }
 
 #[test]
-fn a_rollout_hits_all_that_it_is_for_and_its_undo_aborts_it() {
+fn a_rollout_affects_all_its_target_devices_and_its_undo_aborts_it() {
     let mut world = World::new();
     fleet(&mut world, 12);
     let rollout = [created(&world, 1, 2, rules(&[(100, 3_600), (1_000, 0)])).into()];

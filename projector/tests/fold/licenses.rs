@@ -51,7 +51,7 @@ fn two_boxes(world: &mut World) -> (Terminal, Terminal, LicenseId) {
 }
 
 #[test]
-fn after_a_transfer_the_new_box_activates_with_the_same_code_and_the_old_one_has_no_license() {
+fn after_a_transfer_the_new_terminal_activates_with_the_same_code_and_the_old_has_no_license() {
     let mut world = World::new();
     let (old, mut new, license) = two_boxes(&mut world);
     world.accept(transfer(license, old.id, new.id));
@@ -66,7 +66,7 @@ fn after_a_transfer_the_new_box_activates_with_the_same_code_and_the_old_one_has
 }
 
 #[test]
-fn the_old_box_after_a_transfer_is_neither_a_guesser_nor_flagged_however_often_it_tries_its_code() {
+fn after_a_transfer_the_old_terminal_is_not_flagged_however_often_it_tries_its_code() {
     let mut world = World::new();
     let (mut old, new, license) = two_boxes(&mut world);
     world.accept(transfer(license, old.id, new.id));
@@ -106,7 +106,7 @@ fn a_transfer_counts_once_and_only_from_the_owner_to_a_device_that_may_have_the_
 }
 
 #[test]
-fn a_license_may_come_back_and_its_first_owner_activates_again() {
+fn a_license_can_be_transferred_back_and_its_first_owner_activates_again() {
     let mut world = World::new();
     let (mut old, new, license) = two_boxes(&mut world);
     world.accept(transfer(license, old.id, new.id));
@@ -117,7 +117,7 @@ fn a_license_may_come_back_and_its_first_owner_activates_again() {
 }
 
 #[test]
-fn a_suspended_license_stays_suspended_on_the_new_box() {
+fn a_suspended_license_stays_suspended_on_the_new_terminal() {
     let mut world = World::new();
     let (old, mut new, license) = two_boxes(&mut world);
     world.accept(suspend(license));
@@ -128,7 +128,7 @@ fn a_suspended_license_stays_suspended_on_the_new_box() {
 }
 
 #[test]
-fn a_renewed_license_outlives_its_first_term_and_an_ended_one_comes_back() {
+fn a_renewed_license_outlives_its_first_term_and_an_expired_one_is_reactivated() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     let license = license_of(&world, terminal.id).unwrap();
@@ -167,7 +167,7 @@ fn no_lease_is_given_while_a_license_is_suspended() {
 }
 
 #[test]
-fn a_box_whose_older_license_is_renewed_after_its_newer_one_went_is_legitimate_again() {
+fn a_terminal_that_lost_its_newer_license_is_legitimate_again_when_its_older_one_is_renewed() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let heir = Terminal::burned(&mut world, 2);
@@ -185,7 +185,7 @@ fn a_box_whose_older_license_is_renewed_after_its_newer_one_went_is_legitimate_a
 }
 
 #[test]
-fn the_end_of_a_suspension_takes_back_the_order_that_caused_it() {
+fn ending_a_suspension_withdraws_the_command_that_caused_it() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let license = license_of(&world, terminal.id).unwrap();
@@ -243,7 +243,7 @@ fn keyed(key: u8, content: u8) -> Event {
 }
 
 #[test]
-fn a_request_that_comes_again_with_its_key_is_not_done_again_even_if_the_state_moved_on() {
+fn a_request_retried_with_its_idempotency_key_is_not_reapplied_even_if_the_state_changed() {
     let mut world = World::new();
     let (old, new, license) = two_boxes(&mut world);
     let there = [keyed(1, 1), transfer(license, old.id, new.id)];
@@ -259,7 +259,7 @@ fn a_request_that_comes_again_with_its_key_is_not_done_again_even_if_the_state_m
 }
 
 #[test]
-fn a_refused_request_is_judged_again_when_it_comes_again() {
+fn a_refused_request_is_evaluated_again_on_retry() {
     let mut world = World::new();
     let (old, new, license) = two_boxes(&mut world);
     let back = [keyed(1, 1), transfer(license, new.id, old.id)];
@@ -270,7 +270,7 @@ fn a_refused_request_is_judged_again_when_it_comes_again() {
 }
 
 #[test]
-fn what_a_person_does_to_a_license_that_automation_suspended_comes_first() {
+fn operator_actions_on_a_license_override_an_automatic_suspension() {
     let state = |world: &World, license| world.fold.license(&license).unwrap().state;
     for (act, expected) in [
         ("resume", LicenseState::Active),

@@ -60,7 +60,7 @@ fn two_lists_with_one_reason_are_two_changes() {
 }
 
 #[test]
-fn the_second_person_sees_every_step_the_order_and_what_has_changed() {
+fn the_second_approver_sees_every_step_the_order_and_what_has_changed() {
     let mut world = World::new();
     fleet(&mut world, 14);
     let suspensions: Vec<_> = (1..=11).map(suspension).collect();
@@ -93,7 +93,7 @@ fn the_second_person_sees_every_step_the_order_and_what_has_changed() {
 }
 
 #[test]
-fn an_undo_names_the_license_that_it_leaves_alone_with_its_former_end() {
+fn an_undo_reports_a_skipped_license_with_its_former_expiry() {
     let mut world = World::new();
     fleet(&mut world, 6);
     let end = world.fold.license(&license(6)).unwrap().expires;
@@ -106,7 +106,7 @@ fn an_undo_names_the_license_that_it_leaves_alone_with_its_former_end() {
 }
 
 #[test]
-fn an_undo_takes_back_the_renewals_of_a_list() {
+fn an_undo_reverts_the_renewals_of_a_list() {
     let mut world = World::new();
     fleet(&mut world, 7);
     let end = world.fold.license(&license(7)).unwrap().expires;

@@ -69,7 +69,7 @@ fn found(rows: &[ReportRow]) -> Vec<(Option<&str>, u32, u32)> {
 }
 
 #[test]
-fn a_month_counts_verdicts_and_for_how_long_honest_terminals_were_hit() {
+fn a_monthly_report_counts_verdicts_and_how_long_legitimate_terminals_were_affected() {
     let mut world = strict(11, "stable", RESTRICT);
     let mut terminals: Vec<_> = (1..=4).map(|unit| in_eu(&mut world, unit)).collect();
     be_found(&mut world, &mut terminals[0]);
@@ -122,7 +122,7 @@ fn a_past_month_stays_as_it_was_when_its_terminals_move_and_years_pass() {
 }
 
 #[test]
-fn a_terminal_that_is_hit_twice_counts_once_and_the_wait_for_an_approval_is_no_harm() {
+fn a_terminal_affected_twice_counts_once_and_waiting_for_approval_does_not_count_as_harm() {
     let mut world = strict(11, "stable", "{ restrict = \"24h\", approvals = 1 }");
     let mut terminal = in_eu(&mut world, 1);
     for case in 0..2 {
@@ -141,7 +141,7 @@ fn a_terminal_that_is_hit_twice_counts_once_and_the_wait_for_an_approval_is_no_h
 }
 
 #[test]
-fn the_owner_of_a_copied_terminal_was_hit_until_he_typed_his_code_and_not_at_all_if_he_was_spared() {
+fn the_owner_of_a_cloned_terminal_counts_as_affected_until_the_code_is_typed_unless_spared() {
     let (mut world, mut honest) = asking_before(RESTRICT, ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();
@@ -165,7 +165,7 @@ fn the_owner_of_a_copied_terminal_was_hit_until_he_typed_his_code_and_not_at_all
 }
 
 #[test]
-fn an_experimental_scenario_has_its_row_and_is_in_no_sum() {
+fn an_experimental_scenario_has_its_own_row_and_is_excluded_from_totals() {
     let mut world = strict(11, "experimental", RESTRICT);
     let mut terminal = in_eu(&mut world, 1);
     let flag = be_found(&mut world, &mut terminal);
@@ -175,7 +175,7 @@ fn an_experimental_scenario_has_its_row_and_is_in_no_sum() {
 }
 
 #[test]
-fn findings_of_an_earlier_version_are_counted_and_the_report_says_what_they_lack() {
+fn flags_from_an_earlier_version_are_counted_and_the_report_notes_their_missing_data() {
     let mut world = strict(10, "stable", RESTRICT);
     let mut terminal = in_eu(&mut world, 1);
     be_found(&mut world, &mut terminal);

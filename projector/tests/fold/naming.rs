@@ -13,7 +13,7 @@ fn labelled(units: &[(u32, &str)]) -> UnitsLabelled {
 }
 
 #[test]
-fn a_unit_is_found_by_what_is_printed_on_its_case_until_that_is_erased() {
+fn a_unit_is_found_by_its_printed_label_until_the_label_is_erased() {
     let mut world = World::new();
     (1..=3).for_each(|unit| {
         world.import(unit);
@@ -35,7 +35,7 @@ fn a_unit_is_found_by_what_is_printed_on_its_case_until_that_is_erased() {
 }
 
 #[test]
-fn a_list_of_labels_with_a_device_that_is_not_there_changes_nothing() {
+fn a_label_list_with_an_unknown_device_changes_nothing() {
     let mut world = World::new();
     world.import(1);
     let unknown = world.tell(labelled(&[(1, "SN 0001"), (9, "SN 0009")]));

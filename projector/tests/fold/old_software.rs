@@ -70,7 +70,7 @@ impl Scene {
 }
 
 #[test]
-fn people_are_asked_at_once_and_after_a_day_the_copy_alone_is_restricted_whoever_runs_old_software() {
+fn with_an_old_agent_operators_are_asked_at_once_and_only_the_copy_is_restricted_after_a_day() {
     for old in [Old::Copy, Old::Honest, Old::Both] {
         let mut scene = Scene::new(11, old);
         let case = scene.case();
@@ -91,7 +91,7 @@ fn people_are_asked_at_once_and_after_a_day_the_copy_alone_is_restricted_whoever
 }
 
 #[test]
-fn the_activation_code_decides_at_once_also_from_old_software() {
+fn the_activation_code_decides_at_once_even_from_an_old_agent() {
     for old in [Old::Copy, Old::Honest, Old::Both] {
         let mut scene = Scene::new(11, old);
         // The customer's terminal is the one that moved.
@@ -102,7 +102,7 @@ fn the_activation_code_decides_at_once_also_from_old_software() {
 }
 
 #[test]
-fn a_customer_who_was_taken_for_the_copy_gets_the_device_back_with_the_code() {
+fn a_customer_mistaken_for_the_copy_recovers_the_device_with_the_code() {
     let mut scene = Scene::new(11, Old::Honest);
     assert_eq!(scene.pass(DAY), (Legitimate, Restricted));
     assert_eq!(asks(&scene.world, &scene.copy), Factors::CODE);
@@ -120,7 +120,7 @@ fn two_terminals_on_one_source_are_both_restricted_as_if_both_had_answered() {
 }
 
 #[test]
-fn what_people_decide_stands() {
+fn operator_decisions_take_precedence() {
     let (by, reason) = (|| "ada".to_owned(), || "called the customer".to_owned());
     let mut scene = Scene::new(11, Old::Honest);
     let case = scene.case().case.at();
@@ -171,7 +171,7 @@ fn terminals_that_get_new_software_meanwhile_are_challenged() {
 }
 
 #[test]
-fn a_copy_that_was_suspect_for_ever_before_level_11_is_decided_after_it() {
+fn a_copy_left_suspect_indefinitely_before_level_11_is_decided_after_it() {
     let mut scene = Scene::new(10, Old::Copy);
     assert_eq!((scene.pass(9 * DAY), scene.world.fold.case_count()), ((Suspect, Suspect), 0));
     scene.world.accept(LevelRaised { level: 11 });

@@ -17,7 +17,7 @@ fn convict(world: &mut World, terminal: &mut Terminal) {
 }
 
 #[test]
-fn a_proven_clone_is_wanted_restricted_ordered_once_and_obeyed() {
+fn a_restriction_of_a_proven_clone_is_requested_issued_once_and_executed() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     convict(&mut world, &mut terminal);
@@ -73,7 +73,7 @@ fn automation_only_restricts_devices_with_an_open_flag() {
 }
 
 #[test]
-fn after_a_person_reinstates_a_device_automation_does_nothing_to_it_for_an_hour() {
+fn automation_skips_a_device_for_an_hour_after_an_operator_reinstates_it() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     convict(&mut world, &mut terminal);
@@ -125,7 +125,7 @@ fn the_breaker_stops_automation_that_restricts_too_many_and_closes_after_a_quiet
 }
 
 #[test]
-fn a_person_can_resume_automation_at_once() {
+fn an_operator_can_resume_automation_at_once() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (0..25).map(|unit| Terminal::alive(&mut world, unit)).collect();
     for terminal in &mut fleet {
@@ -151,7 +151,7 @@ fn a_person_can_resume_automation_at_once() {
 }
 
 #[test]
-fn automation_that_a_person_stopped_orders_nothing_until_a_person_lets_it_go_on() {
+fn automation_stopped_by_an_operator_issues_no_commands_until_it_is_resumed() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (0..5).map(|unit| Terminal::alive(&mut world, unit)).collect();
     let trip = || BreakerTripped { by: "ada".into(), reason: "half of a region is flagged".into() };
@@ -181,7 +181,7 @@ fn automation_that_a_person_stopped_orders_nothing_until_a_person_lets_it_go_on(
 }
 
 #[test]
-fn an_order_that_ends_is_lifted_when_its_time_comes() {
+fn a_time_limited_command_is_lifted_when_it_expires() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let expires = world.now().plus_millis(2 * HOUR);
@@ -213,7 +213,7 @@ fn reinstating_and_revoking_have_no_time_limit() {
 }
 
 #[test]
-fn a_restriction_that_ends_while_the_case_is_open_leaves_the_device_suspect_and_wanted() {
+fn a_restriction_that_expires_with_an_open_flag_leaves_the_device_suspect_and_is_requested_again() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let expires = world.now().plus_millis(HOUR);
@@ -238,7 +238,7 @@ fn story(world: &World, terminal: &Terminal) -> Vec<String> {
 }
 
 #[test]
-fn rule_12_the_lowest_directive_is_named_and_obeying_it_settles_it_alone() {
+fn rule_12_the_lowest_directive_is_sent_and_executing_it_completes_only_that_one() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
@@ -258,7 +258,7 @@ fn rule_12_the_lowest_directive_is_named_and_obeying_it_settles_it_alone() {
 }
 
 #[test]
-fn rule_12_a_directive_whose_every_push_and_verdict_was_dropped_is_named_again_and_hides_nothing() {
+fn rule_12_a_directive_whose_pushes_and_verdicts_were_all_lost_is_resent_and_hides_no_other() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
@@ -274,7 +274,7 @@ fn rule_12_a_directive_whose_every_push_and_verdict_was_dropped_is_named_again_a
 }
 
 #[test]
-fn a_directive_below_one_that_was_obeyed_is_void_and_never_counts_as_obeyed() {
+fn a_directive_below_an_executed_one_is_void_and_never_counts_as_executed() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
@@ -287,7 +287,7 @@ fn a_directive_below_one_that_was_obeyed_is_void_and_never_counts_as_obeyed() {
 }
 
 #[test]
-fn a_directive_that_a_terminal_cannot_obey_is_refused_after_three_heartbeats_and_frees_those_above_it() {
+fn an_unexecutable_directive_is_refused_after_three_heartbeats_and_unblocks_later_ones() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "not for this firmware");
@@ -306,7 +306,7 @@ fn a_directive_that_a_terminal_cannot_obey_is_refused_after_three_heartbeats_and
 }
 
 #[test]
-fn routine_heartbeats_that_heed_no_directive_count_as_refusals_too() {
+fn routine_heartbeats_that_ignore_a_directive_also_count_as_refusals() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "not for this firmware");
@@ -351,7 +351,7 @@ fn the_oldest_of_too_many_directives_expires_and_the_history_shows_it() {
 }
 
 #[test]
-fn what_the_shell_learns_of_an_order_settles_it_once() {
+fn a_reported_command_result_completes_the_command_once() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Rekey, terminal.id, "rotation");
@@ -365,7 +365,7 @@ fn what_the_shell_learns_of_an_order_settles_it_once() {
 }
 
 #[test]
-fn a_person_may_order_the_same_again_once_the_first_order_is_settled() {
+fn an_operator_may_repeat_a_command_once_the_first_is_complete() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let rekey = |world: &mut World, id| world.by_hand(OperationKind::Rekey, id, "rotation");
@@ -378,7 +378,7 @@ fn a_person_may_order_the_same_again_once_the_first_order_is_settled() {
 }
 
 #[test]
-fn orders_that_the_state_does_not_allow_are_declined() {
+fn commands_that_the_state_does_not_allow_are_declined() {
     let mut world = World::new();
     let id = Terminal::burned(&mut world, 1).id;
     let not_applicable = Outcome::Declined(Decline::NotApplicable);
@@ -426,7 +426,7 @@ fn rule_20_a_restricted_device_gets_no_new_lease_until_it_is_reinstated() {
 }
 
 #[test]
-fn notify_notifies_people_and_is_settled_at_once() {
+fn a_notify_command_notifies_operators_and_completes_at_once() {
     let mut world = World::new();
     let id = Terminal::burned(&mut world, 1).id;
     assert_eq!(world.by_hand(OperationKind::Notify, id, "look"), Outcome::Ordered { directive: None });

@@ -50,7 +50,7 @@ fn a_cluster_that_starts_after_four_days_bans_a_source_only_if_it_attacks_again(
 }
 
 #[test]
-fn what_a_leader_read_before_the_outage_is_not_ordered_after_it() {
+fn a_command_planned_before_an_outage_is_not_issued_after_it() {
     let mut world = replayed(11);
     world.wait(10 * MINUTE);
     let WantBan { source, cause, .. } = world.fold.wanted_bans().remove(0);
@@ -65,7 +65,7 @@ fn what_a_leader_read_before_the_outage_is_not_ordered_after_it() {
 }
 
 #[test]
-fn a_step_of_any_kind_comes_after_the_wait_of_its_policy_and_not_days_later() {
+fn a_step_of_any_kind_runs_after_its_policy_delay_but_not_days_later() {
     for step in ["restrict", "throttle", "suspend_license"] {
         for (pause, steps) in [(3 * DAY, 1), (7 * DAY, 0)] {
             let mut world = new_customer(&format!(
@@ -79,7 +79,7 @@ fn a_step_of_any_kind_comes_after_the_wait_of_its_policy_and_not_days_later() {
 }
 
 #[test]
-fn a_policy_that_comes_days_after_a_finding_takes_no_step_for_it_and_says_so_before() {
+fn a_policy_adopted_days_after_a_flag_takes_no_step_for_it_and_the_preview_says_so() {
     let mut world = new_customer("ladder = [{ notify = true }]");
     world.obey_wants();
     world.wait(4 * DAY);
@@ -99,7 +99,7 @@ fn a_reset_of_the_breaker_bans_no_source_for_an_attack_of_days_ago() {
 }
 
 #[test]
-fn terminals_whose_time_for_an_answer_ended_in_an_outage_are_asked_again() {
+fn terminals_whose_challenge_expired_during_an_outage_are_challenged_again() {
     let (mut world, mut honest) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();
@@ -117,7 +117,7 @@ fn terminals_whose_time_for_an_answer_ended_in_an_outage_are_asked_again() {
 }
 
 #[test]
-fn the_finding_of_a_copy_that_still_speaks_has_not_ended() {
+fn the_flag_of_a_copy_that_is_still_active_is_not_outdated() {
     let (mut world, mut honest) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     world.wait(4 * DAY);

@@ -40,7 +40,7 @@ fn cases(world: &World, terminal: &Terminal) -> Vec<(CaseStanding, Timestamp, Op
 }
 
 #[test]
-fn a_restriction_lasts_until_a_person_ends_it_once_a_person_ordered_that() {
+fn a_manual_indefinite_restriction_lasts_until_an_operator_ends_it() {
     let mut world = World::new();
     let terminal = restricted(&mut world);
     let ordered = world.by_hand(OperationKind::Restrict, terminal.id, "sold on a market");
@@ -58,7 +58,7 @@ fn a_restriction_lasts_until_a_person_ends_it_once_a_person_ordered_that() {
 }
 
 #[test]
-fn a_restriction_ends_when_a_person_says_and_its_finding_with_it_whatever_its_policy_is_called() {
+fn a_restriction_and_its_flag_end_at_the_time_an_operator_set_even_if_the_policy_is_renamed() {
     for renamed in [false, true] {
         let mut world = World::new();
         let terminal = restricted(&mut world);
@@ -78,7 +78,7 @@ fn a_restriction_ends_when_a_person_says_and_its_finding_with_it_whatever_its_po
 }
 
 #[test]
-fn a_copy_that_lost_stays_restricted_as_long_as_a_person_says() {
+fn a_copy_that_lost_a_challenge_stays_restricted_as_long_as_an_operator_specifies() {
     let (mut world, mut honest) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     let copy = lose_a_challenge(&mut world, &mut honest);
     world.obey_wants();
@@ -89,7 +89,7 @@ fn a_copy_that_lost_stays_restricted_as_long_as_a_person_says() {
 }
 
 #[test]
-fn a_restriction_without_end_is_ordered_once() {
+fn an_indefinite_restriction_is_issued_once() {
     let mut world = World::new();
     adopt(&mut world, "clone", "{ notify = true }");
     let terminal = Terminal::alive(&mut world, 1);
@@ -108,7 +108,7 @@ fn a_device_that_was_never_activated_is_provisioned_again_when_it_is_reinstated(
 }
 
 #[test]
-fn a_proof_that_a_person_asked_for_closes_no_finding_in_the_name_of_a_simulated_policy() {
+fn a_manual_challenge_closes_no_flag_on_behalf_of_a_simulated_policy() {
     let mut world = World::new();
     let scenario = "[scenario.guesser]\nstatus = \"stable\"\nsays = \"{device} guesses codes\"\non = \"code_refused\"\n\
                     group_by = \"device\"\ncapacity = 3\nleak_every = \"1d\"\nraises = \"code_bruteforce\"\n\
@@ -134,7 +134,7 @@ fn a_proof_that_a_person_asked_for_closes_no_finding_in_the_name_of_a_simulated_
 }
 
 #[test]
-fn an_order_without_end_counts_although_the_same_one_with_an_end_is_not_obeyed_yet() {
+fn an_indefinite_command_is_accepted_while_the_same_time_limited_one_is_pending() {
     let mut world = World::new();
     adopt(&mut world, "clone", "{ notify = true }");
     let terminal = Terminal::alive(&mut world, 1);

@@ -65,7 +65,7 @@ fn a_restriction_ends_by_itself_and_the_next_one_lasts_twice_as_long() {
 }
 
 #[test]
-fn a_device_without_new_findings_goes_back_to_earlier_steps() {
+fn a_device_without_new_flags_returns_to_earlier_steps() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }, { restrict = \"10d\" }");
@@ -87,7 +87,7 @@ fn a_device_without_new_findings_goes_back_to_earlier_steps() {
 }
 
 #[test]
-fn a_finding_that_nobody_closed_leads_to_the_next_step() {
+fn a_flag_that_stays_open_leads_to_the_next_step() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ notify = true, wait = \"1h\" }, { restrict = \"24h\" }");
@@ -104,7 +104,7 @@ fn a_finding_that_nobody_closed_leads_to_the_next_step() {
 }
 
 #[test]
-fn a_device_is_revoked_only_after_two_people_approved_and_stays_restricted_meanwhile() {
+fn a_device_is_revoked_only_after_two_approvals_and_stays_restricted_meanwhile() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }, { revoke = \"ask\", approvals = 2 }");
@@ -131,7 +131,7 @@ fn a_device_is_revoked_only_after_two_people_approved_and_stays_restricted_meanw
 }
 
 #[test]
-fn a_step_that_people_refuse_is_not_taken() {
+fn a_step_that_operators_reject_is_not_taken() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", approvals = 1 }");
@@ -145,7 +145,7 @@ fn a_step_that_people_refuse_is_not_taken() {
 }
 
 #[test]
-fn a_decision_for_the_device_gives_its_rights_back_and_counts_against_what_raised_the_finding() {
+fn reversing_a_case_reinstates_the_device_and_counts_against_the_rule_that_flagged_it() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
@@ -171,7 +171,7 @@ fn a_decision_for_the_device_gives_its_rights_back_and_counts_against_what_raise
 }
 
 #[test]
-fn reinstating_by_hand_decides_the_case_too() {
+fn a_manual_reinstatement_also_decides_the_case() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
@@ -228,7 +228,7 @@ fn a_license_that_automation_suspended_comes_back() {
 }
 
 #[test]
-fn the_breaker_counts_every_step_that_takes_something_for_the_fleet_and_for_each_lot() {
+fn the_circuit_breaker_counts_every_punitive_step_for_the_fleet_and_for_each_lot() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (0..12).map(|unit| Terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, "{ suspend_license = \"6h\" }, { restrict = \"24h\" }");
@@ -244,7 +244,7 @@ fn the_breaker_counts_every_step_that_takes_something_for_the_fleet_and_for_each
 }
 
 #[test]
-fn what_is_open_when_policies_are_adopted_begins_its_ladder_and_old_restrictions_stay() {
+fn adopting_policies_starts_escalation_for_open_flags_and_keeps_old_restrictions() {
     let mut world = World::new();
     let (mut old, mut new) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
     convict(&mut world, &mut old);
@@ -268,7 +268,7 @@ fn what_is_open_when_policies_are_adopted_begins_its_ladder_and_old_restrictions
 }
 
 #[test]
-fn policies_that_make_no_sense_are_not_adopted() {
+fn invalid_policies_are_not_adopted() {
     let mut world = World::new();
     let adopted = |text: &str| PoliciesAdopted { text: text.into(), by: "ada".into(), reason: "x".into() };
     assert_eq!(world.tell(adopted("[policy.x]")), Outcome::Declined(Decline::Malformed));
@@ -278,7 +278,7 @@ fn policies_that_make_no_sense_are_not_adopted() {
 }
 
 #[test]
-fn a_simulated_policy_that_is_armed_restricts_whom_it_only_counted_before() {
+fn activating_a_simulated_policy_restricts_the_devices_that_it_only_counted_before() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let text = |more: &str| format!("{CLONES}ladder = [{{ restrict = \"24h\" }}]\n{more}");
@@ -292,7 +292,7 @@ fn a_simulated_policy_that_is_armed_restricts_whom_it_only_counted_before() {
 }
 
 #[test]
-fn a_step_that_waits_while_other_policies_are_adopted_needs_their_approvals() {
+fn a_pending_step_needs_the_approvals_of_newly_adopted_policies() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
@@ -307,7 +307,7 @@ fn a_step_that_waits_while_other_policies_are_adopted_needs_their_approvals() {
 }
 
 #[test]
-fn what_was_found_on_a_subject_on_the_allow_list_is_answered_when_that_ends() {
+fn a_flag_on_an_allow_listed_subject_is_acted_on_when_the_entry_expires() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");
@@ -321,7 +321,7 @@ fn what_was_found_on_a_subject_on_the_allow_list_is_answered_when_that_ends() {
 }
 
 #[test]
-fn what_a_person_allows_soon_after_another_decision_is_done_at_once() {
+fn a_step_that_an_operator_allows_soon_after_another_decision_runs_at_once() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", approvals = 1 }");
@@ -336,7 +336,7 @@ fn what_a_person_allows_soon_after_another_decision_is_done_at_once() {
 }
 
 #[test]
-fn people_see_which_steps_the_breaker_holds_and_let_some_go_and_drop_others() {
+fn operators_can_list_release_and_drop_steps_held_by_the_circuit_breaker() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (0..13).map(|unit| Terminal::alive(&mut world, unit)).collect();
     adopt(&mut world, "{ restrict = \"24h\" }");
@@ -372,7 +372,7 @@ fn held(world: &mut World) -> (Terminal, FlagId) {
 }
 
 #[test]
-fn a_release_in_the_name_of_one_policy_leaves_the_step_of_another_one_held() {
+fn releasing_the_step_of_one_policy_leaves_the_step_of_another_held() {
     let mut world = World::new();
     let (terminal, flag) = held(&mut world);
     let release = |policy: &str| {
@@ -387,7 +387,7 @@ fn a_release_in_the_name_of_one_policy_leaves_the_step_of_another_one_held() {
 }
 
 #[test]
-fn a_drop_closes_no_finding_whose_step_was_taken() {
+fn a_drop_closes_no_flag_whose_step_was_taken() {
     let mut world = World::new();
     let (terminal, flag) = held(&mut world);
     let (by, reason) = (|| "ada".to_owned(), || "seen".to_owned());
@@ -399,7 +399,7 @@ fn a_drop_closes_no_finding_whose_step_was_taken() {
 }
 
 #[test]
-fn nobody_is_asked_about_a_finding_that_a_person_closed() {
+fn no_approval_is_requested_for_a_flag_that_an_operator_closed() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", approvals = 1 }");
@@ -414,7 +414,7 @@ fn nobody_is_asked_about_a_finding_that_a_person_closed() {
 }
 
 #[test]
-fn a_reversed_case_makes_its_finding_wrong_whoever_confirmed_it_before_or_tries_to_afterwards() {
+fn a_reversed_case_makes_its_flag_a_false_positive_despite_earlier_or_later_confirmations() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\" }");

@@ -43,7 +43,7 @@ fn only_step(preview: &AdoptionPreview) -> (OperationKind, StepStart, u32, u32) 
 }
 
 #[test]
-fn a_preview_names_who_would_lose_something_at_once_and_an_adoption_hits_these() {
+fn a_preview_lists_the_devices_that_an_adoption_then_affects_immediately() {
     let mut world = World::new();
     adopt(&mut world, policies("clone", "{ notify = true }"));
     let devices = [1, 2].map(|unit| cloned(&mut world, unit));
@@ -62,7 +62,7 @@ fn a_preview_names_who_would_lose_something_at_once_and_an_adoption_hits_these()
 }
 
 #[test]
-fn a_preview_tells_what_is_asked_and_what_is_only_simulated_from_what_is_taken() {
+fn a_preview_distinguishes_steps_that_need_approval_are_simulated_or_are_taken() {
     let mut world = World::new();
     adopt(&mut world, policies("tamper", "{ notify = true }"));
     cloned(&mut world, 1);
@@ -79,7 +79,7 @@ fn a_preview_tells_what_is_asked_and_what_is_only_simulated_from_what_is_taken()
 }
 
 #[test]
-fn policies_that_stay_as_they_are_would_do_nothing_about_what_waits_already() {
+fn a_preview_of_unchanged_policies_ignores_steps_that_are_already_held() {
     let mut world = World::new();
     adopt(&mut world, policies("clone", DAY_OF_RESTRICTION));
     world.accept(BreakerTripped { by: "ada".into(), reason: "what is this?".into() });
@@ -90,7 +90,7 @@ fn policies_that_stay_as_they_are_would_do_nothing_about_what_waits_already() {
 }
 
 #[test]
-fn a_scenario_that_is_armed_leads_to_reactions_to_what_it_found_on_trial() {
+fn promoting_a_scenario_leads_to_reactions_to_flags_it_raised_while_experimental() {
     let mut world = World::new();
     adopt(&mut world, policies("code_bruteforce", DAY_OF_RESTRICTION));
     let arm = |text: &str| ScenariosAdopted { text: text.into(), by: "ada".into(), reason: "a test".into() };

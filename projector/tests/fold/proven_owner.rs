@@ -43,7 +43,7 @@ fn a_license_is_not_suspended_for_what_a_copy_does_and_the_next_step_follows() {
 }
 
 #[test]
-fn people_are_told_of_a_copy_for_which_no_step_is_left() {
+fn operators_are_notified_of_a_copy_for_which_no_step_is_left() {
     let (mut world, mut honest) = asking_before("{ suspend_license = \"7d\" }", ANSWERS_CHALLENGES);
     lose_a_challenge(&mut world, &mut honest);
     assert_eq!((world.obey_wants(), license(&world, &honest)), (vec![], LicenseState::Active));
@@ -81,7 +81,7 @@ fn a_suspended_license_comes_back_when_its_owner_proves_itself() {
 }
 
 #[test]
-fn a_copy_that_people_write_off_gets_no_service_any_more_and_the_owner_keeps_all() {
+fn a_copy_that_operators_revoke_loses_service_and_the_owner_is_unaffected() {
     let (mut world, mut honest) = asking_before("{ revoke = \"ask\" }", ANSWERS_CHALLENGES);
     let mut copy = lose_a_challenge(&mut world, &mut honest);
     let case = world.fold.cases_of(&about(&honest)).pop().unwrap().case.at();
@@ -99,7 +99,7 @@ fn a_copy_that_people_write_off_gets_no_service_any_more_and_the_owner_keeps_all
 }
 
 #[test]
-fn a_case_ends_when_a_person_closes_the_finding_for_which_only_the_copy_was_restricted() {
+fn a_case_ends_when_an_operator_closes_the_flag_for_which_only_the_copy_was_restricted() {
     let (mut world, mut honest) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
     lose_a_challenge(&mut world, &mut honest);
     world.obey_wants();

@@ -9,7 +9,7 @@ use projector::{Projector, snapshot_level};
 const BANS: &str = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ ban_source = \"1h\" }]\n";
 
 #[test]
-fn a_node_that_goes_on_from_a_snapshot_of_level_10_has_the_state_of_one_that_folded_the_log() {
+fn a_node_restored_from_a_level_10_snapshot_has_the_same_state_as_one_that_replayed_the_log() {
     let mut world = World::of_level(10);
     // More licenses than fit into one hashed chunk.
     (0..70).for_each(|unit| drop(Terminal::alive(&mut world, unit)));
@@ -29,7 +29,7 @@ fn a_node_that_goes_on_from_a_snapshot_of_level_10_has_the_state_of_one_that_fol
 }
 
 #[test]
-fn a_shop_that_was_last_heard_before_the_level_was_raised_is_not_banned_after_it() {
+fn a_shop_last_seen_before_the_level_was_raised_is_not_banned_after_it() {
     let mut world = World::of_level(10);
     let mut terminal = Terminal::burned(&mut world, 1);
     terminal.source = source("eu.shop-7");

@@ -14,7 +14,7 @@ fn standing(world: &World, terminal: &Terminal, epoch: u32) -> Option<EpochStand
 }
 
 #[test]
-fn rule_5_the_first_word_under_a_pending_epoch_confirms_it_and_the_others_die() {
+fn rule_5_the_first_message_under_a_pending_epoch_confirms_it_and_discards_the_others() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for _ in 0..2 {
@@ -42,7 +42,7 @@ fn rule_5_a_resume_under_a_pending_epoch_confirms_it_too() {
 }
 
 #[test]
-fn rule_5_a_resume_that_comes_twice_gets_what_was_kept() {
+fn rule_5_a_duplicate_resume_gets_the_stored_result() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let mut event = terminal.resumption(&world);
@@ -57,7 +57,7 @@ fn rule_5_a_resume_that_comes_twice_gets_what_was_kept() {
 }
 
 #[test]
-fn rule_5_at_most_four_successors_wait_and_the_fifth_pushes_out_the_one_with_the_oldest_ticket() {
+fn rule_5_at_most_four_epochs_are_pending_and_a_fifth_evicts_the_one_with_the_oldest_ticket() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for _ in 0..6 {
@@ -71,7 +71,7 @@ fn rule_5_at_most_four_successors_wait_and_the_fifth_pushes_out_the_one_with_the
 }
 
 #[test]
-fn rule_5_captured_resumes_that_are_replayed_never_push_out_the_newest() {
+fn rule_5_replayed_resumes_never_evict_the_newest_pending_epoch() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let mut captured = Vec::new();
@@ -99,7 +99,7 @@ fn rule_5_captured_resumes_that_are_replayed_never_push_out_the_newest() {
 }
 
 #[test]
-fn rule_5_a_resume_with_an_older_ticket_than_all_that_wait_pushes_out_none_of_them() {
+fn rule_5_a_resume_with_an_older_ticket_than_all_pending_epochs_evicts_none() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let held_back = terminal.resumption(&world);
@@ -116,7 +116,7 @@ fn rule_5_a_resume_with_an_older_ticket_than_all_that_wait_pushes_out_none_of_th
 }
 
 #[test]
-fn rule_5_an_activation_that_finds_no_place_takes_a_fresh_ticket_and_costs_no_code() {
+fn rule_5_an_activation_without_a_free_epoch_slot_needs_a_fresh_ticket_and_consumes_no_code() {
     let mut world = World::new();
     let mut terminal = Terminal::burned(&mut world, 1);
     let held_back = terminal.activation(&world, Some(code(7)));
@@ -162,7 +162,7 @@ fn two_superseded_epochs_are_kept_and_older_ones_are_unknown() {
 }
 
 #[test]
-fn rule_4_a_resume_from_a_superseded_epoch_with_an_older_ticket_is_late_and_nothing_more() {
+fn rule_4_a_resume_from_a_superseded_epoch_with_an_older_ticket_is_only_treated_as_late() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let late = terminal.clone().resumption(&world);
@@ -175,7 +175,7 @@ fn rule_4_a_resume_from_a_superseded_epoch_with_an_older_ticket_is_late_and_noth
 }
 
 #[test]
-fn rule_4_a_ticket_issued_while_the_successor_only_waited_makes_no_fork() {
+fn rule_4_a_ticket_issued_while_the_successor_was_pending_causes_no_fork() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     assert!(terminal.clone().resume(&mut world));
@@ -185,7 +185,7 @@ fn rule_4_a_ticket_issued_while_the_successor_only_waited_makes_no_fork() {
 }
 
 #[test]
-fn rule_4_a_fork_alone_makes_suspect_and_a_day_of_silence_heals_it() {
+fn rule_4_a_single_fork_makes_a_device_suspect_and_a_quiet_day_clears_it() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let before_the_write = terminal.clone();
@@ -230,7 +230,7 @@ fn rule_4_suspicion_ends_a_day_after_the_last_fork_however_many_there_were() {
 }
 
 #[test]
-fn rule_4_flash_that_lies_again_and_again_is_suspect_but_never_convicted() {
+fn rule_4_flash_that_repeatedly_loses_writes_is_suspect_but_never_flagged_as_a_clone() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for round in 0..3 {
@@ -247,7 +247,7 @@ fn rule_4_flash_that_lies_again_and_again_is_suspect_but_never_convicted() {
 }
 
 #[test]
-fn rule_4_a_resume_of_lying_flash_that_the_network_held_back_makes_no_second_fork() {
+fn rule_4_a_delayed_resume_after_lost_flash_writes_causes_no_second_fork() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let before_the_write = terminal.clone();

@@ -49,7 +49,7 @@ fn the_old_device_learns_from_its_next_verdict_that_its_token_is_void() {
 }
 
 #[test]
-fn a_suspension_recalls_the_token_of_the_present_owner_although_its_node_read_the_one_before() {
+fn a_suspension_recalls_the_token_of_the_current_owner_even_if_its_node_read_the_previous_one() {
     for level in [10, 11] {
         let mut world = World::of_level(level);
         let (old, new) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));
@@ -82,7 +82,7 @@ fn a_device_keeps_the_token_of_its_own_license() {
 }
 
 #[test]
-fn a_license_that_is_given_back_brings_another_token_with_the_next_verdict() {
+fn a_restored_license_brings_a_new_token_with_the_next_verdict() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let license = license_of(&world, &terminal);
@@ -101,7 +101,7 @@ fn write(key: u8, content: u8, bytes: u8) -> Event {
 }
 
 #[test]
-fn a_key_is_known_for_a_day_by_what_it_was_used_for_however_that_was_spelled() {
+fn an_idempotency_key_is_matched_for_a_day_by_request_meaning_and_not_by_encoding() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     let license = license_of(&world, &terminal);
@@ -116,7 +116,7 @@ fn a_key_is_known_for_a_day_by_what_it_was_used_for_however_that_was_spelled() {
 }
 
 #[test]
-fn a_key_that_an_older_member_wrote_down_is_known_by_its_bytes() {
+fn an_idempotency_key_recorded_by_an_older_member_is_matched_by_request_bytes() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     let license = license_of(&world, &terminal);

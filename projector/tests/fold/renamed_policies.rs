@@ -31,7 +31,7 @@ const DAY_OF_RESTRICTION: &str = "{ restrict = \"24h\" }";
 const OTHERS: &str = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ notify = true }]\n";
 
 #[test]
-fn a_device_is_restricted_once_for_a_finding_however_its_policy_is_renamed() {
+fn a_device_is_restricted_once_per_flag_even_if_the_policy_is_renamed() {
     for again in [DAY_OF_RESTRICTION, "{ notify = true }, { restrict = \"48h\" }", "{ throttle = \"2h\" }"] {
         let mut world = World::new();
         adopt(&mut world, "clone", DAY_OF_RESTRICTION);
@@ -48,7 +48,7 @@ fn a_device_is_restricted_once_for_a_finding_however_its_policy_is_renamed() {
 }
 
 #[test]
-fn a_policy_that_comes_back_after_its_step_ended_finds_nothing_to_do() {
+fn a_policy_readopted_after_its_step_ended_does_nothing() {
     let mut world = World::new();
     adopt(&mut world, "clone", DAY_OF_RESTRICTION);
     let terminal = convicted(&mut world);
@@ -81,7 +81,7 @@ fn a_throttle_and_a_suspended_license_end_as_planned_under_another_policy() {
 }
 
 #[test]
-fn a_finding_that_only_a_simulated_policy_follows_is_answered_by_the_first_one_that_acts() {
+fn a_flag_matched_only_by_a_simulated_policy_is_handled_by_the_first_active_one() {
     let mut world = World::new();
     let text = |acting: &str| {
         format!(

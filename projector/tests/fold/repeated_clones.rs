@@ -33,7 +33,7 @@ fn each_copy_is_restricted_alone_and_the_next_one_for_twice_as_long() {
 }
 
 #[test]
-fn people_see_that_the_terminals_are_asked_again_and_what_follows() {
+fn operators_see_the_repeated_challenge_and_the_next_step() {
     let (mut world, mut honest) = asking_before(DOUBLING, ANSWERS_CHALLENGES);
     lose_a_challenge(&mut world, &mut honest);
     world.obey_wants();
@@ -51,7 +51,7 @@ fn people_see_that_the_terminals_are_asked_again_and_what_follows() {
 }
 
 #[test]
-fn a_finding_that_a_proof_refutes_neither_raises_nor_forgets_the_step() {
+fn a_flag_refuted_by_a_proof_neither_advances_nor_resets_the_escalation() {
     let (mut world, mut honest) = asking_before(DOUBLING, ANSWERS_CHALLENGES);
     lose_a_challenge(&mut world, &mut honest);
     world.obey_wants();
@@ -73,7 +73,7 @@ fn a_finding_that_a_proof_refutes_neither_raises_nor_forgets_the_step() {
 }
 
 #[test]
-fn a_copy_of_the_flash_is_not_believed_because_the_owner_once_brought_the_code() {
+fn a_flash_copy_is_not_trusted_because_the_owner_entered_the_code_earlier() {
     let (mut world, mut honest) = asking_before(DOUBLING, ANSWERS_CHALLENGES);
     let mut full_copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();
@@ -101,7 +101,7 @@ fn a_copy_of_the_flash_is_not_believed_because_the_owner_once_brought_the_code()
 }
 
 #[test]
-fn a_copy_that_was_believed_first_is_restricted_when_the_owner_brings_the_code() {
+fn a_copy_that_was_trusted_first_is_restricted_when_the_owner_enters_the_code() {
     let (mut world, mut honest) = asking_before(DOUBLING, ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
     world.obey_wants();
@@ -119,7 +119,7 @@ fn a_copy_that_was_believed_first_is_restricted_when_the_owner_brings_the_code()
 }
 
 #[test]
-fn a_copy_that_is_restricted_alone_is_restricted_once_for_a_finding_whatever_its_policy_is_called() {
+fn a_copy_is_restricted_once_per_flag_even_if_the_policy_is_renamed() {
     let (mut world, mut honest) = asking_before(DOUBLING, ANSWERS_CHALLENGES);
     let mut copy = lose_a_challenge(&mut world, &mut honest);
     world.obey_wants();

@@ -21,7 +21,7 @@ fn counts_on(level: u16, from: &str, to: &str) -> bool {
 }
 
 #[test]
-fn only_what_changes_the_count_of_a_scenario_resets_it() {
+fn only_changes_that_affect_counting_reset_a_scenario() {
     for (from, to) in [
         ("repeats", "sends the same again"),
         ("capacity", "honest = [\"a broken switch\"]\nversion = 2\ncapacity"),
@@ -53,7 +53,7 @@ fn second_ban(level: u16, changed: &str) -> u64 {
 }
 
 #[test]
-fn a_policy_with_another_name_or_one_more_step_still_knows_who_came_before() {
+fn a_renamed_or_extended_policy_keeps_its_repeat_offense_history() {
     let renamed = BANS.replace("policy.replay", "policy.repeats");
     let longer = BANS.replace("[{", "[{ notify = true, wait = \"10m\" }, {");
     for changed in [renamed, longer] {
@@ -62,7 +62,7 @@ fn a_policy_with_another_name_or_one_more_step_still_knows_who_came_before() {
 }
 
 #[test]
-fn what_a_simulated_policy_counted_stays_under_its_new_name() {
+fn a_renamed_simulated_policy_keeps_its_counts() {
     let mut world = World::new();
     world.adopt(RULE, &format!("{BANS}simulate = true\n"));
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);

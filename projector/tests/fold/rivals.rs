@@ -76,7 +76,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn the_code_brings_the_buyer_back_whatever_happened(
+    fn the_activation_code_always_restores_service_to_the_buyer(
         ladder in 0..LADDERS.len(),
         actions in prop::collection::vec((0u8..18, 0usize..3, 0u8..4), 0..150),
     ) {

@@ -25,7 +25,7 @@ fn with(from: &str, to: &str) -> String {
 }
 
 #[test]
-fn an_ambiguous_span_is_refused_in_a_new_text_and_keeps_its_meaning_in_a_log() {
+fn an_ambiguous_duration_is_rejected_in_a_new_text_and_keeps_its_meaning_in_a_log() {
     const MONTH_AND_A_DAY: u64 = 2_716_416_000;
     let scenario = with("1h", "1M 1d");
     refused(&scenario, 5, &["`leak_every`", "1min for minutes, or 1months"]);
@@ -52,7 +52,7 @@ fn a_field_that_is_missing_is_named_with_an_example() {
 }
 
 #[test]
-fn a_misspelled_word_is_refused_with_the_one_that_was_meant() {
+fn a_misspelled_word_is_rejected_with_a_suggestion() {
     for (from, to, line, meant) in [
         ("capacity", "capactiy", 4, "did you mean `capacity`"),
         ("leak_every", "leakEvery", 5, "did you mean `leak_every`"),
@@ -68,7 +68,7 @@ fn a_misspelled_word_is_refused_with_the_one_that_was_meant() {
 }
 
 #[test]
-fn a_value_of_a_wrong_type_is_told_with_what_stands_there() {
+fn a_type_error_shows_the_actual_value() {
     for (from, to, line, says) in [
         ("\"replayed\"", "7", 2, ["`on` must be one of activated", "got 7"]),
         ("\"source\"", "[\"source\"]", 3, ["`group_by` must be one of source, region", "got [\"source\"]"]),
@@ -99,7 +99,7 @@ fn a_value_of_a_wrong_type_is_told_with_what_stands_there() {
 }
 
 #[test]
-fn a_value_out_of_range_is_told_with_the_range() {
+fn an_out_of_range_error_shows_the_range() {
     refused(&with("capacity = 3", "capacity = -1"), 4, &["0 to 1000000", "got -1"]);
     refused(&with("capacity = 3", "capacity = 9_999_999"), 4, &["0 to 1000000"]);
     refused(&with("capacity = 3", "capacity = 257\ndistinct = \"region\""), 5, &["has only one region"]);
@@ -116,7 +116,7 @@ fn a_value_out_of_range_is_told_with_the_range() {
 }
 
 #[test]
-fn what_contradicts_itself_or_selects_nothing_is_refused() {
+fn a_contradictory_or_empty_selection_is_rejected() {
     refused(&with("\"replay\"", "\"clone\""), 6, &["only protocol checks", "simulator"]);
     refused(&with("capacity = 3", "capacity = 3\ndistinct = \"source\""), 5, &["only one source"]);
     refused(&with("= \"source\"", "= \"device\""), 3, &["no field `device`", "source, region"]);
@@ -133,7 +133,7 @@ fn what_contradicts_itself_or_selects_nothing_is_refused() {
 }
 
 #[test]
-fn what_stands_twice_or_in_a_wrong_place_is_refused_with_its_line() {
+fn a_duplicate_or_misplaced_entry_is_rejected_with_its_line() {
     refused(&with("capacity = 3", "capacity = 3\ncapacity = 4"), 5, &["`capacity` is defined twice"]);
     refused(&format!("{GOOD}{GOOD}"), 7, &["`a` is defined twice"]);
     refused(&format!("{GOOD}[rule.b]\n"), 7, &["`rule` is unknown here", "[scenario.NAME]"]);
@@ -145,7 +145,7 @@ fn what_stands_twice_or_in_a_wrong_place_is_refused_with_its_line() {
 }
 
 #[test]
-fn all_scenarios_with_a_mistake_are_told_at_once_in_the_order_of_their_lines() {
+fn all_invalid_scenarios_are_reported_together_in_line_order() {
     let text =
         with("capacity = 3", "capacity = -3") + &with("scenario.a", "scenario.b").replace("1h", "soon");
     let error = ScenarioSet::read(&text).unwrap_err();
@@ -154,7 +154,7 @@ fn all_scenarios_with_a_mistake_are_told_at_once_in_the_order_of_their_lines() {
 }
 
 #[test]
-fn all_mistakes_of_one_scenario_are_told_at_once() {
+fn all_errors_of_one_scenario_are_reported_together() {
     let text = "[scenario.a]\non = \"replayed\"\ngroup_by = \"sorce\"\ncapacity = \"3\"\nleak_every = 60\n\
                 raises = \"clone\"\ncolour = \"red\"\nstatus = \"ready\"\n";
     let error = ScenarioSet::read(text).unwrap_err();
@@ -169,7 +169,7 @@ fn all_mistakes_of_one_scenario_are_told_at_once() {
 }
 
 #[test]
-fn a_rule_of_another_program_is_refused_with_how_one_begins_here() {
+fn a_rule_in_the_format_of_another_program_is_rejected_with_the_expected_header() {
     for text in ["title: Odd activation\nlevel: high\n", "- rule: odd\n", "<rule id=\"7\">\n"] {
         refused(text, 1, &["invalid TOML", "a scenario begins with [scenario.NAME]"]);
     }
@@ -204,7 +204,7 @@ fn too_many_scenarios_are_refused_at_the_first_one_too_many() {
 }
 
 #[test]
-fn a_name_that_two_files_have_is_told_with_the_other_file() {
+fn a_name_defined_in_two_files_is_reported_with_the_other_file() {
     let files = [("one.toml", GOOD), ("two.toml", &format!("\n{GOOD}"))];
     let (file, error) = ScenarioSet::read_all(&files).unwrap_err();
     assert_eq!(file, 1);
@@ -212,7 +212,7 @@ fn a_name_that_two_files_have_is_told_with_the_other_file() {
 }
 
 #[test]
-fn a_scenario_that_counts_its_own_flags_is_refused_with_its_line_and_the_way_that_they_take() {
+fn a_scenario_that_counts_its_own_flags_is_rejected_with_its_line_and_the_cycle() {
     let on_flag = |name: &str, kind: &str, raises: &str| {
         format!(
             "[scenario.{name}]\non = \"flag\"\nwhere = {{ kind = \"{kind}\" }}\ngroup_by = \"lot\"\ncapacity = 1\n\
@@ -236,7 +236,7 @@ fn a_scenario_that_counts_its_own_flags_is_refused_with_its_line_and_the_way_tha
 }
 
 #[test]
-fn cases_say_what_is_wrong_with_them_and_where() {
+fn invalid_test_cases_are_reported_with_cause_and_location() {
     let case =
         |signal: &str| format!("[[case]]\nname = \"a\"\nraises = \"replay\"\nsignals = [{{ {signal} }}]\n");
     let wrong = |text: &str, line: usize, says: &str| is_said(&cases::read(text).unwrap_err(), line, &[says]);
@@ -287,7 +287,7 @@ fn everyday(on: &str, group_by: &str, capacity: u32, leak_every: &str, more: &st
 }
 
 #[test]
-fn a_scenario_that_every_honest_terminal_sets_off_is_refused_with_the_field_to_change() {
+fn a_scenario_that_every_legitimate_terminal_triggers_is_rejected_with_the_field_to_change() {
     for (text, line, says) in [
         (everyday("resumed", "device", 1, "366d", ""), 5, "switched on twice a day is flagged on day 1."),
         (everyday("resumed", "device", 20, "1d", ""), 5, "flagged on day 2"),
@@ -311,7 +311,7 @@ fn a_scenario_that_every_honest_terminal_sets_off_is_refused_with_the_field_to_c
 }
 
 #[test]
-fn a_scenario_about_some_terminals_or_about_what_is_rare_is_accepted() {
+fn a_scenario_limited_to_some_terminals_or_to_rare_signals_is_accepted() {
     for text in [
         everyday("resumed", "device", 20, "1h", ""),
         everyday("resumed", "device", 0, "1d", "where = { firmware = \"<7\" }"),
@@ -327,7 +327,7 @@ fn a_scenario_about_some_terminals_or_about_what_is_rare_is_accepted() {
 }
 
 #[test]
-fn a_scenario_that_can_find_nothing_is_refused() {
+fn a_scenario_that_can_never_match_is_rejected() {
     let source = "where = { source = [\"eu.a\", \"eu.b\"] }\n";
     refused(
         &format!("{GOOD}{source}except = {{ source = [\"eu.b\", \"eu.a\"] }}"),

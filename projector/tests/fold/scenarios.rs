@@ -42,7 +42,7 @@ honest = [\"a network that doubles packets\"]
 ";
 
 #[test]
-fn from_the_first_adoption_on_a_scenario_counts_what_a_bucket_counted_before() {
+fn scenarios_replace_the_built_in_buckets_from_the_first_adoption() {
     let mut world = World::new();
     world.refuse("garage-9", RejectionReason::Replayed, None, 5);
     assert_eq!(world.flags(), [], "ten are let pass before the adoption");
@@ -59,7 +59,7 @@ fn from_the_first_adoption_on_a_scenario_counts_what_a_bucket_counted_before() {
 }
 
 #[test]
-fn if_every_signal_counts_a_finding_names_the_other_participants() {
+fn if_every_signal_counts_a_flag_lists_the_other_participants() {
     let mut world = guarded();
     for unit in 1..13 {
         let guesser = Terminal::burned(&mut world, unit).id;
@@ -71,7 +71,7 @@ fn if_every_signal_counts_a_finding_names_the_other_participants() {
 }
 
 #[test]
-fn a_text_that_is_no_set_of_scenarios_is_declined_and_the_same_set_again_is_a_duplicate() {
+fn invalid_scenario_text_is_declined_and_an_unchanged_set_is_a_duplicate() {
     let mut world = World::new();
     assert_eq!(adopt(&mut world, "[scenario.a]\non = \"nonsense\""), Outcome::Declined(Decline::Malformed));
     assert!(world.fold.scenarios().is_none());
@@ -81,7 +81,7 @@ fn a_text_that_is_no_set_of_scenarios_is_declined_and_the_same_set_again_is_a_du
 }
 
 #[test]
-fn what_a_scenario_holds_outlives_an_adoption_that_leaves_it_as_it_is() {
+fn an_unchanged_scenario_keeps_its_counts_across_an_adoption() {
     let mut world = World::new();
     adopt(&mut world, REPLAY);
     world.refuse("garage-9", RejectionReason::Replayed, None, 3);
@@ -92,7 +92,7 @@ fn what_a_scenario_holds_outlives_an_adoption_that_leaves_it_as_it_is() {
 }
 
 #[test]
-fn a_case_that_a_person_closed_begins_anew() {
+fn counting_restarts_after_an_operator_clears_a_flag() {
     let mut world = World::new();
     adopt(&mut world, REPLAY);
     world.refuse("garage-9", RejectionReason::Replayed, None, 4);
@@ -121,7 +121,7 @@ fn scenarios_do_not_count_an_exempt_source_until_the_exemption_ends() {
 }
 
 #[test]
-fn what_is_sent_in_a_victims_name_accuses_the_connection_and_never_the_victim() {
+fn messages_sent_in_the_name_of_a_victim_flag_the_connection_and_never_the_victim() {
     let mut world = guarded();
     let victim = Terminal::alive(&mut world, 1);
     for reason in RejectionReason::ALL.iter().copied() {
@@ -136,7 +136,7 @@ fn what_is_sent_in_a_victims_name_accuses_the_connection_and_never_the_victim() 
 }
 
 #[test]
-fn a_used_code_on_other_terminals_flags_the_code_only_while_its_own_runs_at_another_place() {
+fn a_used_code_tried_on_other_terminals_is_flagged_only_while_its_owner_is_active_elsewhere() {
     let mut world = guarded();
     let mut owner = Terminal::alive(&mut world, 1);
     let _exchanged = Terminal::alive(&mut world, 9);
@@ -163,7 +163,7 @@ fn a_used_code_on_other_terminals_flags_the_code_only_while_its_own_runs_at_anot
 }
 
 #[test]
-fn a_terminal_that_reads_an_order_and_goes_on_is_a_zombie() {
+fn a_terminal_that_receives_a_command_and_ignores_it_is_flagged_as_a_zombie() {
     let mut world = guarded();
     let mut terminal = Terminal::alive(&mut world, 1);
     let _ = world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
@@ -174,7 +174,7 @@ fn a_terminal_that_reads_an_order_and_goes_on_is_a_zombie() {
 }
 
 #[test]
-fn a_terminal_that_goes_silent_with_an_open_order_is_reported_and_its_return_too() {
+fn a_terminal_that_goes_silent_with_a_pending_command_is_reported_and_so_is_its_return() {
     let mut world = guarded();
     let (mut told, mut quiet) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
     let _ = world.by_hand(OperationKind::Rekey, told.id, "new keys");
@@ -188,7 +188,7 @@ fn a_terminal_that_goes_silent_with_an_open_order_is_reported_and_its_return_too
 }
 
 #[test]
-fn time_without_a_cluster_does_not_count_as_silence() {
+fn cluster_downtime_does_not_count_as_silence() {
     let mut world = guarded();
     let mut told = Terminal::alive(&mut world, 1);
     let _ = world.by_hand(OperationKind::Rekey, told.id, "new keys");
@@ -199,7 +199,7 @@ fn time_without_a_cluster_does_not_count_as_silence() {
 }
 
 #[test]
-fn records_that_were_altered_show_their_lot() {
+fn altered_records_flag_their_lot() {
     let mut world = guarded();
     for unit in 1..8 {
         let slot = world.import(unit);
@@ -242,7 +242,7 @@ fn a_terminal_that_alternates_between_two_regions_is_flagged_and_one_that_leaves
 }
 
 #[test]
-fn copies_accuse_their_lot_and_the_address_where_they_are_but_not_the_shop_where_they_are_from() {
+fn copies_flag_their_lot_and_their_own_address_but_not_the_shop_of_the_originals() {
     const SHOP: [u8; 8] = [5; 8];
     const FARM: [u8; 8] = [7; 8];
     let mut world = guarded();
@@ -272,7 +272,7 @@ fn copies_accuse_their_lot_and_the_address_where_they_are_but_not_the_shop_where
 }
 
 #[test]
-fn a_scenario_leaves_out_what_it_excepts() {
+fn a_scenario_ignores_signals_that_match_its_except_clause() {
     let mut world = World::new();
     adopt(&mut world, &format!("{REPLAY}except = {{ source = [\"bench-1\", \"bench-2\"] }}\n"));
     for from in ["bench-1", "garage-9"] {
@@ -298,7 +298,7 @@ fn a_condition_compares_numbers_such_as_how_long_a_terminal_was_silent() {
 }
 
 #[test]
-fn what_an_experimental_scenario_finds_is_answered_by_simulated_policies_alone() {
+fn flags_of_an_experimental_scenario_are_handled_only_by_simulated_policies() {
     let mut world = World::new();
     adopt(&mut world, &REPLAY.replace("\"stable\"", "\"experimental\""));
     let policies = |simulate: bool| PoliciesAdopted {
@@ -326,7 +326,7 @@ fn what_an_experimental_scenario_finds_is_answered_by_simulated_policies_alone()
 }
 
 #[test]
-fn a_policy_for_one_scenario_takes_over_what_another_policy_only_told() {
+fn a_policy_for_one_scenario_takes_over_a_flag_that_another_policy_only_notified_about() {
     let mut world = World::new();
     adopt(&mut world, REPLAY);
     let told = "[policy.all]\nwhen = { flag = \"replay\" }\nladder = [{ notify = true }]\n";
@@ -340,7 +340,7 @@ fn a_policy_for_one_scenario_takes_over_what_another_policy_only_told() {
 }
 
 #[test]
-fn a_flag_names_those_who_take_part_later_and_counts_each_once() {
+fn a_flag_lists_later_participants_and_counts_each_once() {
     let mut world = World::new();
     let text = "[scenario.began-anew]\nsays = \"{count} terminals of {lot}\"\non = \"rekeyed\"\ngroup_by = \"lot\"\n\
         distinct = \"device\"\ncapacity = 3\nleak_every = \"1d\"\nraises = \"lot_leak\"\n";
@@ -358,7 +358,7 @@ fn a_flag_names_those_who_take_part_later_and_counts_each_once() {
 }
 
 #[test]
-fn a_flag_of_one_scenario_counts_what_another_one_finds_once() {
+fn a_flag_counts_a_device_once_even_if_another_scenario_also_detects_it() {
     let mut world = World::new();
     let mut early: Vec<_> = (1..=5).map(|unit| Terminal::alive(&mut world, unit)).collect();
     let scenario = |on: &str| {
@@ -377,7 +377,7 @@ fn a_flag_of_one_scenario_counts_what_another_one_finds_once() {
 }
 
 #[test]
-fn the_first_person_who_finds_a_flag_right_is_kept_and_the_flag_stays_open() {
+fn the_first_operator_to_confirm_a_flag_is_recorded_and_the_flag_stays_open() {
     let mut world = World::new();
     adopt(&mut world, REPLAY);
     world.refuse("garage-9", RejectionReason::Replayed, None, 9);
@@ -392,7 +392,7 @@ fn the_first_person_who_finds_a_flag_right_is_kept_and_the_flag_stays_open() {
 }
 
 #[test]
-fn a_flag_that_was_closed_as_wrong_counts_as_right_while_a_person_confirms_it() {
+fn a_flag_closed_as_a_false_positive_counts_as_correct_while_an_operator_confirms_it() {
     let mut world = World::new();
     adopt(&mut world, REPLAY);
     world.refuse("garage-9", RejectionReason::Replayed, None, 9);

@@ -29,7 +29,7 @@ fn ban(source: SourceId, until: Timestamp) -> SourceBanned {
 }
 
 #[test]
-fn a_device_plays_from_its_activation_to_the_end_of_its_term() {
+fn a_device_has_service_from_its_activation_to_the_end_of_its_term() {
     let mut world = World::new();
     let mut terminal = Terminal::burned(&mut world, 1);
     assert_eq!(why_not(&world), (NoLicense, EnterCode, None));
@@ -44,7 +44,7 @@ fn a_device_plays_from_its_activation_to_the_end_of_its_term() {
 }
 
 #[test]
-fn what_a_person_takes_has_its_reason_and_no_end() {
+fn a_manual_loss_of_service_has_a_reason_and_no_end_time() {
     let kinds = [OperationKind::Restrict, OperationKind::Revoke, OperationKind::SuspendLicense];
     for (kind, reason) in kinds.into_iter().zip([Restricted, Revoked, Suspended]) {
         let mut world = World::new();
@@ -55,7 +55,7 @@ fn what_a_person_takes_has_its_reason_and_no_end() {
 }
 
 #[test]
-fn what_automation_takes_for_a_while_has_its_case_and_ends_when_it_says() {
+fn a_temporary_automatic_loss_of_service_has_a_case_and_ends_at_the_stated_time() {
     for (step, reason) in [("restrict", Restricted), ("suspend_license", Suspended)] {
         let (mut world, _) = Terminal::under(&format!("{step} = \"1h\""));
         assert_eq!(why_not(&world), (reason, Wait, Some(world.now().plus_millis(HOUR))));
@@ -66,7 +66,7 @@ fn what_automation_takes_for_a_while_has_its_case_and_ends_when_it_says() {
 }
 
 #[test]
-fn a_ban_of_its_connection_counts_and_its_end_promises_nothing_if_the_license_ends_before() {
+fn a_ban_denies_service_and_shows_no_end_time_if_the_license_ends_first() {
     for at_gate in [false, true] {
         let mut world = World::new();
         let mut terminal = Terminal::alive(&mut world, 1);
@@ -89,7 +89,7 @@ fn a_ban_of_its_connection_counts_and_its_end_promises_nothing_if_the_license_en
 }
 
 #[test]
-fn a_device_whose_boot_check_fails_does_not_play() {
+fn a_device_whose_boot_check_fails_has_no_service() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     let heard = projector::HeardHeader {

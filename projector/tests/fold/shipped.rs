@@ -6,7 +6,7 @@ use projector::view::FlagView;
 use std::collections::BTreeSet;
 
 #[test]
-fn what_is_shipped_reads_and_its_text_reads_back() {
+fn the_shipped_scenarios_parse_and_round_trip() {
     let set = shipped();
     assert_eq!(ScenarioSet::read(&set.text()), Ok(set.clone()));
     assert_eq!(ScenarioSet::read(&set.text()).unwrap().text(), set.text());
@@ -21,7 +21,7 @@ fn every_file_in_the_folder_is_shipped() {
 
 /// Runs all scenarios together: a case that one file lists as legitimate must not be flagged by another.
 #[test]
-fn each_shipped_scenario_finds_what_its_cases_say_and_leaves_the_honest_alone() {
+fn each_shipped_scenario_passes_its_test_cases_and_flags_no_legitimate_device() {
     let set = shipped();
     let (mut raised, mut wrong) = (BTreeSet::new(), Vec::new());
     for file in SHIPPED {
@@ -43,7 +43,7 @@ fn each_shipped_scenario_finds_what_its_cases_say_and_leaves_the_honest_alone() 
 }
 
 #[test]
-fn each_documented_rule_finds_its_fraud_and_no_rule_finds_the_honest_case_beside_it() {
+fn each_documented_rule_detects_its_fraud_and_no_rule_flags_the_legitimate_counterpart() {
     let documented = ScenarioSet::read(include_str!("../../../docs/frauds/rules.toml")).unwrap();
     let all = shipped().with(&documented);
     let (mut raised, mut honest) = (BTreeSet::new(), 0);

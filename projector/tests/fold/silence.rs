@@ -27,7 +27,7 @@ fn found_after(level: u16, abilities: u8) -> u64 {
 }
 
 #[test]
-fn waiting_as_told_is_no_silence_and_the_past_is_judged_as_before() {
+fn the_login_spread_does_not_count_as_silence_and_level_10_behavior_is_unchanged() {
     // A round over all devices takes ten minutes.
     assert!((50..=61).contains(&found_after(11, SPREADS_LOGINS)));
     assert!((30..=41).contains(&found_after(11, 0)));

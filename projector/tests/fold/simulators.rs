@@ -32,7 +32,7 @@ fn copied(world: &mut World, unit: u32, home: [u8; 8]) -> (Terminal, Terminal) {
 }
 
 #[test]
-fn two_old_copies_name_their_machine_and_a_shop_that_moves_is_left_alone() {
+fn two_stale_copies_flag_their_address_and_a_shop_that_moves_is_not_flagged() {
     let mut world = guarded();
     let mut shop: Vec<_> = (1..9).map(|unit| copied(&mut world, unit, [1; 8])).collect();
     let copies: Vec<_> = (20..22).map(|unit| copied(&mut world, unit, [unit as u8; 8]).1).collect();
@@ -52,7 +52,7 @@ fn two_old_copies_name_their_machine_and_a_shop_that_moves_is_left_alone() {
 }
 
 #[test]
-fn two_new_terminals_on_other_boards_name_their_machine_and_repaired_ones_do_not() {
+fn two_new_terminals_on_other_boards_flag_their_address_and_repaired_ones_do_not() {
     let mut world = guarded();
     let activates_on_another_board =
         |world: &mut World, terminal: &mut Terminal, unit: u32, network: [u8; 8]| {

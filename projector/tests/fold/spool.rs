@@ -63,7 +63,7 @@ fn counted(world: &World, terminal: &Terminal) -> (u64, u64) {
 }
 
 #[test]
-fn spooled_bodies_count_and_nothing_else_follows_from_them() {
+fn spooled_bodies_are_counted_and_have_no_other_effect() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.wait(8 * HOUR);
@@ -84,7 +84,7 @@ fn spooled_bodies_count_and_nothing_else_follows_from_them() {
 }
 
 #[test]
-fn a_spool_that_comes_in_parts_is_one_line_of_the_story() {
+fn a_spool_sent_in_parts_is_one_line_in_the_device_history() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     terminal.number = 1_000;
@@ -114,7 +114,7 @@ fn a_body_counts_once_under_whatever_epochs_it_comes() {
 }
 
 #[test]
-fn a_row_whose_answer_was_lost_does_not_count_again_when_the_spool_brings_it() {
+fn a_row_whose_reply_was_lost_does_not_count_again_when_it_arrives_from_the_spool() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     for _ in 0..4 {
@@ -142,7 +142,7 @@ fn impossible_spooled_bodies_are_not_counted() {
 }
 
 #[test]
-fn what_a_dead_epoch_brings_does_not_count_and_comes_again() {
+fn bodies_spooled_under_a_dead_epoch_do_not_count_and_are_resent() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let mut late = terminal.clone();
@@ -273,7 +273,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn an_honest_terminal_with_a_spool_is_never_flagged_and_no_body_counts_twice(
+    fn a_legitimate_terminal_with_a_spool_is_never_flagged_and_no_body_counts_twice(
         days in prop::collection::vec(day(), 0..50),
     ) {
         let mut world = World::new();
@@ -298,7 +298,7 @@ proptest! {
 }
 
 #[test]
-fn three_offline_boots_with_a_full_spool_count_whole() {
+fn three_offline_boots_with_a_full_spool_are_fully_counted() {
     let mut world = World::new();
     let mut life = Life::begin(&mut world);
     for made in [80, 88, 88] {

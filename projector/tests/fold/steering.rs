@@ -145,7 +145,7 @@ fn a_terminal_that_was_revoked_before_level_11_counts_until_that_level() {
 }
 
 #[test]
-fn a_phase_whose_only_terminal_is_scrapped_takes_another_one_and_is_not_passed_over() {
+fn a_phase_whose_only_terminal_is_scrapped_takes_another_one_and_is_not_skipped() {
     let mut world = World::new();
     let mut terminals: Vec<_> = (1..=3).map(|unit| Terminal::alive(&mut world, unit)).collect();
     terminals.sort_by_key(|terminal| cohort(&rollout(1), terminal.id.as_bytes()));
@@ -160,7 +160,7 @@ fn a_phase_whose_only_terminal_is_scrapped_takes_another_one_and_is_not_passed_o
 }
 
 #[test]
-fn a_rollout_for_one_lot_takes_that_lot_out_of_the_one_for_the_sku_which_goes_on_with_the_others() {
+fn a_lot_rollout_removes_that_lot_from_the_sku_rollout_which_continues_with_other_lots() {
     let mut world = World::new();
     let (mut here, mut there) = (Terminal::alive(&mut world, 1), elsewhere(&mut world, 2));
     let sku = UpdateScope::Sku("box-1".into());
@@ -304,7 +304,7 @@ fn a_stalled_rollout_is_reported_once_and_can_be_retried_and_pushed() {
 }
 
 #[test]
-fn an_aborted_rollout_goes_on_when_it_is_retried_and_an_agent_that_takes_it_once_stays_failed() {
+fn a_retried_aborted_rollout_continues_and_an_agent_without_retry_support_stays_failed() {
     let mut world = World::new();
     let mut fleet = fleet(&mut world, 2);
     world.accept(planned(&world, 1, 2, &[(1000, 0)], RolloutPlan::default()));
@@ -323,7 +323,7 @@ fn an_aborted_rollout_goes_on_when_it_is_retried_and_an_agent_that_takes_it_once
 }
 
 #[test]
-fn no_device_gets_an_offer_before_the_start_and_windows_only_delay_agents_that_do_not_know_them() {
+fn no_offer_is_sent_before_the_start_and_windows_delay_offers_only_for_agents_that_lack_them() {
     let mut world = World::new();
     let mut fleet = fleet(&mut world, 2);
     let start = world.now().plus_millis(DAY);
@@ -355,7 +355,7 @@ fn no_device_gets_an_offer_before_the_start_and_windows_only_delay_agents_that_d
 }
 
 #[test]
-fn a_device_that_answers_not_now_is_pending_and_its_repeated_answers_do_not_grow_the_log() {
+fn a_device_that_defers_is_pending_and_its_repeated_deferrals_do_not_grow_the_log() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.accept(planned(&world, 1, 2, &[(1000, 0)], RolloutPlan::default()));
@@ -388,7 +388,7 @@ fn first_state(world: &World) -> RolloutDeviceState {
 }
 
 #[test]
-fn a_device_that_cannot_download_is_pending_with_its_reason_until_it_takes_that_back_or_is_done() {
+fn a_device_that_cannot_download_is_pending_with_its_reason_until_it_recovers_or_finishes() {
     let mut world = World::new();
     let (mut terminal, missing) = without_artifact(&mut world);
     let shown = view(&world, 1);
@@ -408,7 +408,7 @@ fn a_device_that_cannot_download_is_pending_with_its_reason_until_it_takes_that_
 }
 
 #[test]
-fn words_about_a_download_do_not_grow_the_log_however_often_they_are_repeated_or_changed() {
+fn repeated_or_changing_download_reports_cause_only_bounded_log_growth() {
     let mut world = World::new();
     let (terminal, missing) = without_artifact(&mut world);
     world.wait(HOUR);
@@ -421,7 +421,7 @@ fn words_about_a_download_do_not_grow_the_log_however_often_they_are_repeated_or
 }
 
 #[test]
-fn a_report_of_a_device_that_the_rollout_is_not_for_is_not_awaited() {
+fn a_report_is_not_awaited_from_a_device_outside_the_rollout() {
     let mut world = World::new();
     let fleet = fleet(&mut world, 2);
     world.accept(planned(&world, 1, 2, &[(1000, 0)], first(&[fleet[0].id], 3_600)));
@@ -430,7 +430,7 @@ fn a_report_of_a_device_that_the_rollout_is_not_for_is_not_awaited() {
 }
 
 #[test]
-fn before_level_11_words_about_a_download_are_a_not_now() {
+fn before_level_11_a_download_problem_counts_as_a_deferral() {
     let mut world = World::of_level(10);
     let (terminal, _) = without_artifact(&mut world);
     assert_eq!((view(&world, 1).cannot_download.len(), first_state(&world)), (0, RolloutDeviceState::NotNow));
@@ -438,7 +438,7 @@ fn before_level_11_words_about_a_download_are_a_not_now() {
 }
 
 #[test]
-fn groups_are_kept_by_name_and_are_gone_without_devices() {
+fn groups_are_stored_by_name_and_removed_when_empty() {
     let mut world = World::new();
     let fleet = fleet(&mut world, 2);
     let (one, two) = (fleet[0].id, fleet[1].id);

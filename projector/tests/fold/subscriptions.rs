@@ -87,7 +87,7 @@ fn a_plan_changes_now_or_at_its_date_and_the_end_stays() {
 }
 
 #[test]
-fn only_a_fitting_top_up_code_extends_the_license_at_the_terminal() {
+fn only_a_matching_top_up_code_extends_the_license_at_the_terminal() {
     let (mut world, mut terminal) = customer();
     let end = license(&world).expires;
     top_up_card(&mut world, 5_000, "other", false);
@@ -106,7 +106,7 @@ fn only_a_fitting_top_up_code_extends_the_license_at_the_terminal() {
 }
 
 #[test]
-fn a_top_up_counts_from_the_paid_end_and_its_refund_takes_only_its_own_time() {
+fn a_top_up_extends_from_the_paid_expiry_and_its_refund_removes_only_its_own_time() {
     let (mut world, terminal) = customer();
     let paid = license(&world).expires;
     top_up_card(&mut world, 5_000, "basic", false);
@@ -206,7 +206,7 @@ fn the_remaining_time_is_in_the_code_or_in_the_license_and_never_in_both() {
 }
 
 #[test]
-fn a_stolen_device_takes_no_code_license_or_reinstatement_until_the_mark_is_lifted() {
+fn a_stolen_device_accepts_no_code_license_or_reinstatement_until_the_mark_is_lifted() {
     let (mut world, stolen) = customer();
     let (device, spare) = (stolen.id, Terminal::burned(&mut world, 2).id);
     world.accept(signed!(LicenseTransferred { license: id(), from: device, to: spare }));
@@ -252,7 +252,7 @@ fn a_license_that_was_reissued_twice_counts_as_one_used_code() {
 }
 
 #[test]
-fn renewals_in_bulk_are_recorded_and_their_undo_leaves_what_was_paid_for_since() {
+fn bulk_renewals_are_recorded_and_their_undo_keeps_time_paid_for_since() {
     let mut world = World::new();
     let _terminals = [1, 2, 3, 4, 5, 6].map(|unit| Terminal::alive(&mut world, unit));
     let ends = |world: &World| Vec::from_iter(world.fold.licenses().map(|license| license.expires));

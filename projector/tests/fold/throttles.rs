@@ -42,7 +42,7 @@ fn an_interval_that_was_adopted_before_it_was_limited_is_read_and_shortened() {
 }
 
 #[test]
-fn a_throttled_terminal_speaks_often_enough_to_renew_its_license() {
+fn a_throttled_terminal_sends_heartbeats_often_enough_to_renew_its_license() {
     // Its lease lasts three days, and is renewed after an eighth of that time.
     assert_eq!(throttled_millis(MINUTE, "{ throttle = \"2d\" }"), 10 * MINUTE);
     assert_eq!(throttled_millis(2 * HOUR, "{ throttle = \"2d\" }"), 9 * HOUR);

@@ -94,7 +94,7 @@ pub(crate) fn fleet(world: &mut World, units: u32) -> Vec<Terminal> {
 }
 
 #[test]
-fn an_offer_is_named_in_every_verdict_until_the_new_version_runs_and_costs_the_log_nothing() {
+fn every_verdict_announces_an_offer_until_the_new_version_runs_without_growing_the_log() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     assert!(!is_offered(&beat(&mut world, &mut terminal, 0)));
@@ -132,7 +132,7 @@ fn firmware_below_the_floor_of_an_installed_update_is_a_rollback() {
 }
 
 #[test]
-fn a_verdict_names_a_restriction_before_an_update_and_a_restricted_terminal_still_gets_the_update() {
+fn a_verdict_sends_a_restriction_before_an_update_and_a_restricted_terminal_still_updates() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
@@ -167,7 +167,7 @@ fn only_the_devices_of_the_phase_get_the_offer_and_the_next_phase_waits_for_time
 }
 
 #[test]
-fn a_phase_without_terminals_is_passed_and_one_whose_terminals_are_silent_is_not() {
+fn an_empty_phase_is_skipped_and_one_whose_terminals_are_silent_is_not() {
     let mut world = World::new();
     let _switched_off = fleet(&mut world, 8);
     let nobody = |n: u8| (1..=8).all(|unit| cohort(&rollout(n), device_id(unit).as_bytes()) >= 10);
@@ -287,7 +287,7 @@ fn during_a_pause_no_device_gets_the_offer_and_afterwards_the_phase_begins_again
 }
 
 #[test]
-fn a_newer_version_takes_the_place_of_the_one_under_way_and_an_older_one_does_not() {
+fn a_newer_version_replaces_the_running_rollout_and_an_older_one_does_not() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
     let first = created(&world, 1, 2, rules(&[(1000, 0)]));
@@ -319,7 +319,7 @@ fn an_expired_offer_is_not_sent_to_any_device() {
 }
 
 #[test]
-fn what_makes_no_sense_is_declined_and_changes_nothing() {
+fn invalid_rollout_events_are_declined_and_change_nothing() {
     let mut world = World::new();
     let _terminal = Terminal::alive(&mut world, 1);
     let good = created(&world, 1, 2, rules(&[(1000, 0)]));
@@ -350,7 +350,7 @@ fn what_makes_no_sense_is_declined_and_changes_nothing() {
 }
 
 #[test]
-fn a_rollout_is_complete_once_every_terminal_in_use_runs_it_also_after_it_expired() {
+fn a_rollout_is_complete_once_every_active_terminal_runs_it_even_after_it_expired() {
     let mut world = World::new();
     let mut terminals = fleet(&mut world, 2);
     Terminal::burned(&mut world, 3);

@@ -152,7 +152,7 @@ fn an_open_flag_of_another_rule_does_not_shield_a_flooding_terminal() {
 }
 
 #[test]
-fn the_code_supersedes_the_copies_for_good() {
+fn the_code_permanently_supersedes_the_copies() {
     let (mut world, mut owner) = shared();
     let mut copy = Terminal { entropy: 500_000, ..owner.clone() };
     owner.activate(&mut world, code(1));
@@ -172,7 +172,7 @@ fn the_code_supersedes_the_copies_for_good() {
 }
 
 #[test]
-fn the_code_supersedes_the_copies_also_before_anybody_asked_for_it() {
+fn the_code_supersedes_the_copies_even_before_it_is_requested() {
     let mut world = with_shipped_rules();
     let mut owner = customer(&mut world, 1);
     assert_eq!(floor(&world, &owner), (0, 0));
@@ -209,7 +209,7 @@ fn without_an_answer_the_identity_is_restricted_until_the_code_is_typed() {
 }
 
 #[test]
-fn an_outage_of_the_cluster_is_not_the_owners_silence() {
+fn a_cluster_outage_does_not_count_as_a_missing_response_from_the_owner() {
     let (mut world, owner) = shared();
     world.wait(HOUR);
     assert_eq!((world.obey_wants().len(), refusal(&world, &owner)), (0, None));
@@ -233,7 +233,7 @@ fn a_terminal_that_shares_again_is_asked_again_and_then_restricted() {
 }
 
 #[test]
-fn clearing_the_flag_ends_the_question_for_the_code() {
+fn clearing_the_flag_ends_the_request_for_the_code() {
     let (mut world, owner) = shared();
     let flag = world.the_flag(FlagKind::ImpossibleTravel, &about(&owner)).id;
     world.accept(FlagCleared { flag, by: "kim".into(), reason: "a test bench".into() });
@@ -295,7 +295,7 @@ fn a_false_report_of_an_outdated_token_never_supersedes_the_token_that_the_termi
 }
 
 #[test]
-fn the_winner_of_a_clone_case_gets_a_lease_that_the_copy_cannot_reach() {
+fn the_winner_of_a_clone_case_gets_a_lease_that_the_copy_cannot_obtain() {
     let (mut world, mut owner) = asking_before("{ notify = true }", ANSWERS_CHALLENGES);
     let mut copy = lose_a_challenge(&mut world, &mut owner);
     let of_copy = leases(&world, &owner);
@@ -318,14 +318,14 @@ fn the_code_also_supersedes_a_token_whose_lease_a_restore_has_lost() {
 }
 
 #[test]
-fn the_shipped_policies_can_be_adopted_before_the_scenarios_for_the_service() {
+fn the_shipped_policies_can_be_adopted_before_the_usage_scenarios() {
     let mut scenarios = policy::PolicyTargets::scenarios_of(&shipped());
     scenarios.retain(|name, _| !name.starts_with("service-"));
     assert_eq!(policy::PolicyTargets { scenarios, lots: None }.check(policy::SHIPPED), Ok(()));
 }
 
 #[test]
-fn nothing_of_this_happens_before_level_12() {
+fn usage_detection_is_inactive_before_level_12() {
     let mut world = World::of_level(11);
     let mut owner = customer(&mut world, 1);
     owner.activate(&mut world, code(1));

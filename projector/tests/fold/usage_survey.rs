@@ -61,13 +61,13 @@ fn only_heard(world: &mut World, heard: &mut [Terminal]) {
 }
 
 #[test]
-fn a_hotel_and_households_give_no_entry() {
+fn a_hotel_and_households_produce_no_usage_entries() {
     let (world, hotel, others) = fleet(Some(HOTEL));
     assert_eq!(survey(&world, &playing(&hotel, HOTEL, &others)), []);
 }
 
 #[test]
-fn a_crowd_away_from_its_heartbeats_is_logged_once() {
+fn many_devices_used_at_an_address_other_than_that_of_their_heartbeats_are_logged_once() {
     let (mut world, owners, others) = fleet(None);
     assert_eq!(survey(&world, &playing(&owners[..9], FARM, &others)), []);
     let entries = survey(&world, &playing(&owners, FARM, &others));
@@ -77,7 +77,7 @@ fn a_crowd_away_from_its_heartbeats_is_logged_once() {
 }
 
 #[test]
-fn copies_that_join_a_stopped_crowd_are_logged() {
+fn copies_that_join_an_already_blocked_crowded_address_are_logged() {
     let (mut world, mut owners, others) = fleet(None);
     let entries = survey(&world, &playing(&owners[..10], FARM, &others));
     world.accept(UsageReported { window_seconds: 30, entries, overflow: 0 });
@@ -105,7 +105,7 @@ fn silence_counts_unless_an_outage_or_a_recent_start_explains_it() {
 }
 
 #[test]
-fn a_hotel_whose_firewall_blocks_nats_is_not_elsewhere() {
+fn a_hotel_whose_firewall_blocks_nats_is_not_flagged() {
     let (mut world, hotel, mut others) = fleet(Some(HOTEL));
     only_heard(&mut world, &mut others);
     let entries = survey(&world, &playing(&hotel, HOTEL, &others));

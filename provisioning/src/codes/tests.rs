@@ -25,7 +25,7 @@ fn secret_file(path: &Path, text: &str) {
 }
 
 #[test]
-fn codes_and_what_they_grant_survive_their_file_which_is_closed_to_others() {
+fn codes_and_their_grants_round_trip_through_a_private_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("codes.csv");
     let codes = issued(50);
@@ -49,7 +49,7 @@ fn codes_and_what_they_grant_survive_their_file_which_is_closed_to_others() {
 }
 
 #[test]
-fn a_file_of_a_version_that_kept_the_plans_name_only_gives_its_codes_and_says_what_it_lacks() {
+fn a_legacy_file_with_only_a_plan_name_yields_its_codes_and_reports_the_missing_fields() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("codes.csv");
     let codes = issued(1);
@@ -60,7 +60,7 @@ fn a_file_of_a_version_that_kept_the_plans_name_only_gives_its_codes_and_says_wh
 }
 
 #[test]
-fn what_no_license_could_grant_is_refused_before_it_is_sold() {
+fn an_invalid_grant_is_rejected_before_codes_are_issued() {
     let with = |change: fn(&mut SaleTerms)| {
         let mut sold = sold("premium");
         change(&mut sold);
@@ -75,7 +75,7 @@ fn what_no_license_could_grant_is_refused_before_it_is_sold() {
 }
 
 #[test]
-fn an_issue_never_overwrites_another() {
+fn a_code_batch_never_overwrites_another() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("codes.csv");
     issued(1).write_csv(&path).unwrap();
@@ -84,7 +84,7 @@ fn an_issue_never_overwrites_another() {
 }
 
 #[test]
-fn an_issue_without_codes_or_with_too_many_is_refused() {
+fn an_empty_or_oversized_code_batch_is_rejected() {
     for count in [0, CODES_PER_ISSUE_MAX + 1] {
         let refused = IssuedCodes::issue(sold("premium"), count, &mut UnwrapErr(SysRng));
         assert!(matches!(refused, Err(CodesError::Count(n)) if n == count));
@@ -95,7 +95,7 @@ fn an_issue_without_codes_or_with_too_many_is_refused() {
 }
 
 #[test]
-fn one_wrong_line_is_named_and_nothing_of_the_file_counts() {
+fn one_invalid_line_is_reported_and_the_whole_file_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("codes.csv");
     let codes = issued(3);
@@ -126,7 +126,7 @@ fn an_error_never_quotes_a_code() {
 }
 
 #[test]
-fn a_void_list_reads_codes_as_people_write_them() {
+fn a_void_list_accepts_common_code_spellings() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("void.csv");
     let codes = issued(2);
@@ -144,7 +144,7 @@ fn a_void_list_reads_codes_as_people_write_them() {
 }
 
 #[test]
-fn a_void_list_is_read_as_a_spreadsheet_saved_it_and_its_lines_are_those_of_an_editor() {
+fn a_void_list_is_read_from_a_spreadsheet_export_with_editor_line_numbers() {
     let dir = tempfile::tempdir().unwrap();
     let codes = issued(2).codes;
     let dashed = codes[0].to_string().replace('-', "\u{2013}");

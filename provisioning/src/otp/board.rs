@@ -240,7 +240,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_greeting_and_an_echo_of_the_commands_are_not_taken_for_answers() {
+    fn a_login_banner_and_command_echo_are_not_mistaken_for_output() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("it's $(a) `name`");
         fs::write(&file, b"4f3c\0\n").unwrap();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_exactly_one_file() {
+    fn a_wildcard_must_match_exactly_one_file() {
         let dir = tempfile::tempdir().unwrap();
         let (board, any) = (Board::connect("sh").unwrap(), dir.path().join("mmc*"));
         assert_eq!(board.read(&any, 0, 4).unwrap_err().kind(), ErrorKind::NotFound);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_shell_or_lacks_a_command_is_refused_at_once() {
+    fn a_connection_without_a_shell_or_a_required_command_is_rejected_at_once() {
         for (command, why) in
             [("true", "was closed"), ("yes", "was closed"), ("PATH=/nowhere /bin/sh", "it needs")]
         {
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dump_with_a_lost_or_a_foreign_line_is_refused() {
+    fn a_dump_with_a_missing_or_an_unexpected_line_is_rejected() {
         let read = |dump: &str| bytes_of(&Vec::from_iter(dump.lines().map(|line| line.to_owned().into())));
         assert_eq!(*read("0000000 001 377\n0000002").unwrap(), [1, 255]);
         assert!(read("0000020 001\n0000021").is_err());

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_file_is_a_blank_slot_for_a_burn_and_does_not_exist_for_a_check() {
+    fn a_missing_file_is_a_blank_slot_when_provisioning_and_an_error_when_verifying() {
         let dir = tempfile::tempdir().unwrap();
         let mut otp = FileOtp::new(dir.path().join("otp"), 256);
         assert_eq!(otp.read().unwrap(), vec![0; 256]);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_burned_is_read_back_and_padded_with_blank_bytes() {
+    fn written_bytes_are_read_back_padded_with_blank_bytes() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("otp");
         fs::write(&path, [0; 100]).unwrap();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_burn_is_refused_even_of_the_same_bytes() {
+    fn a_second_write_is_rejected_even_with_the_same_bytes() {
         let dir = tempfile::tempdir().unwrap();
         let mut otp = FileOtp::new(dir.path().join("otp"), 32);
         otp.burn(&[1; 32]).unwrap();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn more_bytes_than_the_slot_has_are_refused_before_anything_is_burned() {
+    fn data_larger_than_the_slot_is_rejected_before_anything_is_written() {
         let dir = tempfile::tempdir().unwrap();
         let mut otp = FileOtp::new(dir.path().join("otp"), 32);
         assert!(matches!(otp.burn(&[1; 33]), Err(OtpMemoryError::TooSmall { size: 32, need: 33, .. })));

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_driver_that_takes_nothing_but_one_word_at_a_time_gets_each_word_once_and_in_order() {
+    fn a_driver_that_accepts_one_word_at_a_time_gets_each_word_once_and_in_order() {
         let bytes: Vec<u8> = (0..240).collect();
         let mut burned = Vec::new();
         let as_imx_ocotp = |word: &[u8], at: usize| {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_cannot_be_burned_is_named_and_none_after_it_is_touched() {
+    fn a_word_that_cannot_be_written_is_reported_and_later_words_are_untouched() {
         let mut calls = 0;
         let fails_at_third = |_: &[u8], at: usize| {
             calls += 1;

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_burned_at_its_offset_and_nowhere_else() {
+    fn a_record_is_written_only_at_its_offset() {
         for host in hosts() {
             let (fake, record) = (FakeSysfs::new("OTP", Some("1"), 1024), Vec::from_iter(0..240));
             let mut otp = NvmemOtp::open_up_to(host, fake.device(), 512, 240, 256, 0).unwrap();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_is_as_long_as_a_terminal_reads_it_where_the_memory_has_that_much() {
+    fn a_slot_has_the_size_that_a_terminal_reads_unless_the_memory_ends_earlier() {
         let fake = FakeSysfs::new("OTP", None, 1024);
         for host in hosts() {
             let size = |offset| {
@@ -266,7 +266,7 @@ mod tests {
 
     /// A file of the kernel whose reported size is 0, but which has contents.
     #[test]
-    fn memory_whose_size_the_kernel_does_not_tell_is_measured_by_reading() {
+    fn memory_whose_size_the_kernel_does_not_report_is_measured_by_reading() {
         let fake = FakeSysfs::new("OTP", None, 0);
         let contents = fake.device().join("nvmem");
         fs::remove_file(&contents).unwrap();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_burn_is_refused() {
+    fn a_second_write_is_rejected() {
         let fake = FakeSysfs::new("OTP", None, 256);
         let mut otp = NvmemOtp::open(fake.device(), 0, 256, 0).unwrap();
         otp.burn(&[9; 240]).unwrap();
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn one_burned_byte_makes_a_slot_not_blank() {
+    fn one_written_byte_makes_a_slot_not_blank() {
         let fake = FakeSysfs::new("OTP", None, 256);
         let mut memory = vec![0; 256];
         memory[255] = 1;
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn locked_memory_is_unlocked_for_the_burn_and_locked_again() {
+    fn locked_memory_is_unlocked_for_the_write_and_locked_again() {
         let fake = FakeSysfs::new("Unknown", Some("1"), 256);
         let mut otp = NvmemOtp::open(fake.device(), 0, 256, 0).unwrap();
         otp.burn(&[9; 240]).unwrap();
@@ -312,7 +312,7 @@ mod tests {
 
     /// Root may write any ordinary file, so this looks at the mode itself.
     #[test]
-    fn the_mode_of_locked_memory_allows_writing_during_the_burn_only() {
+    fn the_file_mode_of_locked_memory_allows_writing_only_during_provisioning() {
         for host in hosts() {
             let fake = FakeSysfs::new("OTP", Some("1"), 256);
             let mut lock = WriteLock::open(&*host, &fake.device()).unwrap();
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_burn_leaves_the_memory_locked() {
+    fn a_failed_write_leaves_the_memory_locked() {
         let fake = FakeSysfs::new("OTP", Some("1"), 256);
         let mut otp = NvmemOtp::open(fake.device(), 0, 256, 0).unwrap();
         let lock = WriteLock::open(&ThisMachine, &fake.device()).unwrap();
@@ -336,14 +336,14 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_can_be_rewritten_is_refused_by_name() {
+    fn rewritable_memory_is_rejected_with_a_specific_error() {
         let fake = FakeSysfs::new("EEPROM", None, 256);
         let refused = NvmemOtp::open(fake.device(), 0, 256, 0).unwrap_err();
         assert!(matches!(&refused, OtpMemoryError::Rewritable { found, .. } if found == "EEPROM"));
     }
 
     #[test]
-    fn a_slot_past_the_end_or_off_a_word_is_refused() {
+    fn an_out_of_range_or_unaligned_slot_is_rejected() {
         let fake = FakeSysfs::new("OTP", None, 256);
         let open = |offset, size| NvmemOtp::open(fake.device(), offset, size, 0);
         assert!(matches!(open(16, 256), Err(OtpMemoryError::TooSmall { size: 256, need: 272, .. })));
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_is_not_there_names_those_that_are() {
+    fn the_error_for_a_missing_device_lists_the_available_ones() {
         let fake = FakeSysfs::new("OTP", None, 256);
         for host in hosts() {
             let refused =

@@ -265,14 +265,14 @@ mod tests {
     }
 
     #[test]
-    fn steps_written_at_once_are_the_same_as_one_by_one() {
+    fn a_batched_write_equals_writing_the_steps_one_by_one() {
         let paper = MemoryMedium::default();
         paper.open().unwrap().record_all(AT, &steps()).unwrap();
         assert_eq!(paper.bytes(), written());
     }
 
     #[test]
-    fn a_journal_cut_anywhere_opens_with_the_lines_that_were_whole() {
+    fn a_journal_truncated_anywhere_opens_with_its_complete_lines() {
         let whole = written();
         for length in 0..whole.len() {
             let paper = MemoryMedium::with(&whole[..length]);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_journal_opens_by_its_summary_and_says_the_same() {
+    fn a_long_journal_opens_from_its_summary_with_the_same_state() {
         let opened = Step::Opened { station: StationId::from_bytes([1; 4]), lot: LotId::from_bytes([2; 4]) };
         let units = (1..=LINES_UNSUMMED_MAX as u32 / 2).flat_map(|unit| {
             [Step::Planned(planned(unit)), Step::Voided { unit, reason: VoidReason::Blank }]

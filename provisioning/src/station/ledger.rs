@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn time_does_not_go_back_with_the_clock() {
+    fn ledger_time_is_monotonic_despite_a_clock_rollback() {
         let ledger = opened();
         assert_eq!(ledger.not_before_last(Timestamp::ZERO), AT);
         assert_eq!(ledger.not_before_last(AT.plus_millis(1)), AT.plus_millis(1));

@@ -178,7 +178,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn every_line_survives_its_text(number: u64, at: u64, step in any_step()) {
+        fn every_line_round_trips(number: u64, at: u64, step in any_step()) {
             let line = Line { number, at: Timestamp::from_millis(at), step };
             prop_assert_eq!(Line::decode(line.encode().as_bytes()), Some(line));
         }
@@ -190,7 +190,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_line_reads_like_the_documentation_says() {
+    fn the_line_format_matches_the_documentation() {
         let at = Timestamp::from_millis(1_795_374_203_042);
         let line = Line { number: 3, at, step: Step::Burning { unit: 1 } };
         let text = line.encode();

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_says_what_the_journal_does_besides_the_entries() {
+    fn a_summary_has_the_same_state_as_the_journal_except_for_the_entries() {
         let text = Summary::encode(b"journal", 9, &ledger()).unwrap();
         let read = Summary::decode(&text, b"journal and more").unwrap();
         assert_eq!((read.bytes, read.lines), (7, 9));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_none_while_a_unit_is_unfinished() {
+    fn no_summary_is_written_while_a_unit_is_unfinished() {
         let mut ledger = ledger();
         ledger.apply(AT, &Step::Planned(planned(4))).unwrap();
         assert!(Summary::encode(b"journal", 9, &ledger).is_none());
@@ -176,7 +176,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_changed_byte_in_journal_or_summary_makes_it_worthless(at: prop::sample::Index, bit in 0_u8..8) {
+        fn a_changed_byte_in_the_journal_or_summary_invalidates_the_summary(at: prop::sample::Index, bit in 0_u8..8) {
             let (mut journal, mut text) = (b"journal".to_vec(), Summary::encode(b"journal", 9, &ledger()).unwrap());
             match at.index(journal.len() + text.len()) {
                 at if at < journal.len() => journal[at] ^= 1 << bit,

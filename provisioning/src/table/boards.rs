@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn serial_numbers_are_read_with_a_header_or_without_and_each_once() {
+    fn serial_numbers_are_read_with_or_without_a_header_and_deduplicated() {
         for text in [
             "00a1-7\n00b2-8\n",
             "Boards sold in 2024\nSeriennummer\n\n\"00a1\u{2013}7\"\n# returned: 00c3-9\n 00b2-8 \n00a1-7",
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_spreadsheet_or_a_person_changed_is_refused_with_its_line() {
+    fn values_altered_by_a_spreadsheet_or_a_user_are_rejected_with_their_line() {
         for (value, why) in [
             ("1.23457E+15", Doubt::Formatted),
             ("1234", Doubt::Shortened),
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reader_says_what_it_skipped_and_merged_and_takes_no_serial_number_for_a_title() {
+    fn the_reader_reports_skipped_and_merged_lines_and_mistakes_no_serial_number_for_a_title() {
         let list = read_boards("Sold boxes\nJKXWQRS\n7XK2M93\nHKXWQRT\n7XK2M93\n", &serial_only(), &[], true)
             .unwrap();
         assert_eq!((list.boards.len(), list.skipped, list.repeated), (3, vec![1], vec![5]));

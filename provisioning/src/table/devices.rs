@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_devices_is_read_as_people_and_programs_save_it() {
+    fn a_device_list_is_read_in_common_handwritten_and_exported_formats() {
         assert_is_about_a_and_b(&[
             "{A}\n{B}",
             "Device;Place\n# lab\n{A}\n\n  {B};shelf 4\n",
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_column_device_counts_and_no_other() {
+    fn only_the_device_column_is_used() {
         assert_is_about_a_and_b(&[
             "replacement,device\n{X},{A}\n,{B}\n",
             "Device list\nreplacement device;Device\n{X};{A}\n{X};{B}\n",
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_leaves_open_which_device_is_meant_is_refused_with_its_line() {
+    fn a_row_with_an_ambiguous_device_is_rejected_with_its_line() {
         for (text, why) in [
             ("{A}\n{X},{B}\n", "line 2 contains several devices"),
             ("{A} replaced by {X}\n", "line 1 contains several devices"),

@@ -12,7 +12,7 @@ use provisioning::{files, manifest};
 use std::fs;
 
 #[test]
-fn rule_22_burned_units_reach_the_cluster_in_a_sealed_manifest() {
+fn rule_22_provisioned_units_reach_the_cluster_in_a_sealed_manifest() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     let burned: Vec<_> = (0..3).map(|terminal| floor.burn(&mut station, terminal).unwrap()).collect();
@@ -31,7 +31,7 @@ fn rule_22_burned_units_reach_the_cluster_in_a_sealed_manifest() {
 }
 
 #[test]
-fn a_place_that_cannot_be_written_is_found_before_units_are_written_down_as_exported() {
+fn an_unwritable_destination_is_detected_before_units_are_marked_as_exported() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     floor.burn(&mut station, 0).unwrap();
@@ -49,7 +49,7 @@ fn a_place_that_cannot_be_written_is_found_before_units_are_written_down_as_expo
 }
 
 #[test]
-fn a_manifest_whose_file_was_lost_is_made_again_by_its_number_also_after_later_ones() {
+fn a_lost_manifest_is_recreated_by_its_number_even_after_later_exports() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     let out = |name: &str| floor.dir.path().join(name);
@@ -115,7 +115,7 @@ fn exporting_again_gives_the_same_units_under_the_same_number() {
 }
 
 #[test]
-fn two_hundred_units_are_burned_in_one_go() {
+fn two_hundred_units_are_provisioned_in_one_run() {
     let floor = Floor::new(200);
     let mut station = floor.open().unwrap();
     let started = std::time::Instant::now();
@@ -129,7 +129,7 @@ fn two_hundred_units_are_burned_in_one_go() {
 }
 
 #[test]
-fn no_secret_of_a_unit_lies_on_the_stations_disk() {
+fn no_unit_secret_is_stored_on_the_station_disk() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     floor.burn(&mut station, 0).unwrap();

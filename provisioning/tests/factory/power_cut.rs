@@ -121,7 +121,7 @@ impl<'a> Line<'a> {
 }
 
 #[test]
-fn whenever_the_power_goes_every_terminal_ends_definite_and_none_is_lost() {
+fn after_a_power_cut_at_any_point_every_terminal_has_a_definite_state_and_none_is_lost() {
     let bench = Bench::new(1000);
     let mut fates: BTreeMap<&str, u32> = BTreeMap::new();
     let mut cuts = 0;
@@ -152,7 +152,7 @@ fn whenever_the_power_goes_every_terminal_ends_definite_and_none_is_lost() {
 }
 
 #[test]
-fn a_burned_terminal_whose_last_line_was_lost_is_answered_as_burned_and_keeps_its_unit() {
+fn a_provisioned_terminal_whose_last_journal_line_was_lost_is_recognized_and_keeps_its_unit() {
     let bench = Bench::new(1000);
     let mut resumed = 0;
     for (after, percent_done) in cuts() {
@@ -194,7 +194,7 @@ fn another_terminal_is_not_touched_while_one_is_unfinished() {
 }
 
 #[test]
-fn a_cut_during_an_export_loses_no_unit_and_exports_none_in_two_manifests() {
+fn a_power_cut_during_an_export_loses_no_unit_and_exports_none_twice() {
     let bench = Bench::new(1000);
     for (after, percent_done) in cuts() {
         let mut line = Line::new(&bench, 2);
@@ -214,7 +214,7 @@ fn a_cut_during_an_export_loses_no_unit_and_exports_none_in_two_manifests() {
 
 #[test]
 #[should_panic(expected = "the manifest names exactly the terminals that work")]
-fn these_checks_catch_a_planted_bug_an_fsync_that_lies() {
+fn the_checks_catch_an_injected_fsync_that_loses_data() {
     let bench = Bench::new(1000);
     let mut line = Line::new(&bench, 1);
     line.power.lie_about_fsync();
@@ -231,7 +231,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
     #[test]
-    fn no_sequence_of_power_cuts_burns_a_terminal_twice_or_loses_one(
+    fn no_sequence_of_power_cuts_provisions_a_terminal_twice_or_loses_one(
         work in prop::collection::vec((0usize..3, any_cut()), 0..8)
     ) {
         let bench = Bench::new(1000);

@@ -18,7 +18,7 @@ use std::path::Path;
 const DEVELOPMENT: BurnConsent = BurnConsent::DevelopmentOnly;
 
 #[test]
-fn a_second_burn_of_one_terminal_is_refused_and_names_its_unit() {
+fn provisioning_a_terminal_twice_is_rejected_and_names_its_unit() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     floor.burn(&mut station, 0).unwrap();
@@ -30,7 +30,7 @@ fn a_second_burn_of_one_terminal_is_refused_and_names_its_unit() {
 }
 
 #[test]
-fn memory_that_holds_anything_else_is_refused_before_a_unit_is_planned() {
+fn memory_with_other_content_is_rejected_before_a_unit_is_planned() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     let mut otp = floor.otp(0);
@@ -43,7 +43,7 @@ fn memory_that_holds_anything_else_is_refused_before_a_unit_is_planned() {
 }
 
 #[test]
-fn data_behind_the_record_is_found_before_the_burn_and_by_the_verification_as_the_terminal_will_find_it() {
+fn data_after_the_record_is_detected_before_provisioning_and_by_verification() {
     let (bench, power) = (Bench::new(10), Power::default());
     let mut station = bench.station(&power).unwrap();
     let mut fuses = Fuses::new(&power, SLOT_BYTES);
@@ -70,7 +70,7 @@ fn terminal_error(refused: BurnError) -> TerminalError {
 }
 
 #[test]
-fn two_terminals_with_the_very_same_components_are_not_both_burned() {
+fn two_terminals_with_identical_components_are_not_both_provisioned() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     floor.burn(&mut station, 0).unwrap();
@@ -81,7 +81,7 @@ fn two_terminals_with_the_very_same_components_are_not_both_burned() {
 }
 
 #[test]
-fn rule_21_a_station_burns_no_more_than_its_quota() {
+fn rule_21_a_station_provisions_no_more_than_its_quota() {
     let floor = Floor::new(2);
     let mut station = floor.open().unwrap();
     for terminal in 0..2 {
@@ -107,7 +107,7 @@ fn a_renewed_certificate_raises_the_quota_of_the_same_station() {
 }
 
 #[test]
-fn rule_21_a_station_burns_nothing_after_its_end_date() {
+fn rule_21_a_station_provisions_nothing_after_its_end_date() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     burn(&mut station, 0, &mut floor.otp(0), UNTIL).unwrap();
@@ -137,7 +137,7 @@ fn a_station_with_another_key_does_not_open() {
 }
 
 #[test]
-fn a_certified_station_does_not_go_on_with_the_journal_of_another() {
+fn a_certified_station_rejects_the_journal_of_another_station() {
     let mut floor = Floor::new(10);
     drop(floor.open().unwrap());
     let other = floor.dir.path().join("other");
@@ -174,7 +174,7 @@ fn a_station_whose_files_others_can_read_does_not_open() {
 }
 
 #[test]
-fn a_verified_terminal_is_known_with_what_its_boot_check_will_find() {
+fn verification_identifies_the_terminal_and_predicts_its_boot_check_result() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     let burned = floor.burn(&mut station, 0).unwrap();
@@ -200,7 +200,7 @@ fn a_record_on_other_hardware_does_not_verify() {
 }
 
 #[test]
-fn a_verification_tells_a_missing_file_a_folder_an_unreadable_file_and_blank_memory_apart() {
+fn verification_distinguishes_a_missing_file_a_directory_an_unreadable_file_and_blank_memory() {
     let floor = Floor::new(10);
     let station = floor.open().unwrap();
     let at = |name: &str| floor.dir.path().join(name);
@@ -223,7 +223,7 @@ fn a_verification_tells_a_missing_file_a_folder_an_unreadable_file_and_blank_mem
 }
 
 #[test]
-fn a_terminal_without_a_component_of_the_lot_is_refused_by_the_component_and_stays_blank() {
+fn a_terminal_missing_a_component_of_the_lot_is_rejected_with_its_name_and_stays_blank() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     let soc = Component::new(ComponentKind::SocSerial, b"soc").unwrap();
@@ -238,7 +238,7 @@ fn a_terminal_without_a_component_of_the_lot_is_refused_by_the_component_and_sta
 }
 
 #[test]
-fn permanent_memory_is_burned_only_after_a_confirmation() {
+fn permanent_memory_is_written_only_after_a_confirmation() {
     let floor = Floor::new(10);
     let mut station = floor.open().unwrap();
     let sysfs = floor.dir.path().join("fuses0");
@@ -275,7 +275,7 @@ fn in_the_seed_profile_fuses_and_stored_record_open_only_together() {
 }
 
 #[test]
-fn rule_22_a_burn_that_leaves_the_memory_blank_is_voided_and_tried_again_as_another_unit() {
+fn rule_22_a_write_that_leaves_the_memory_blank_is_voided_and_retried_as_another_unit() {
     let bench = Bench::new(10);
     let power = Power::default();
     let mut station = bench.station(&power).unwrap();
@@ -288,7 +288,7 @@ fn rule_22_a_burn_that_leaves_the_memory_blank_is_voided_and_tried_again_as_anot
 }
 
 #[test]
-fn memory_that_never_takes_a_burn_is_given_up_after_three() {
+fn memory_that_never_accepts_a_write_is_abandoned_after_three_attempts() {
     let bench = Bench::new(10);
     let power = Power::default();
     let mut station = bench.station(&power).unwrap();
@@ -300,7 +300,7 @@ fn memory_that_never_takes_a_burn_is_given_up_after_three() {
 }
 
 #[test]
-fn a_burn_that_stops_half_way_or_burns_a_wrong_bit_makes_scrap_and_is_not_tried_again() {
+fn a_partial_write_or_a_wrong_bit_scraps_the_unit_and_is_not_retried() {
     for fault in [Fault::Half, Fault::WrongBit] {
         let (bench, power) = (Bench::new(10), Power::default());
         let mut station = bench.station(&power).unwrap();

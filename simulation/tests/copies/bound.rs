@@ -92,7 +92,7 @@ fn a_hundred_copies_add_no_more_to_the_log_than_one() {
 }
 
 #[test]
-fn a_failed_chip_is_named_on_both_sides_and_unbinding_brings_the_service_back() {
+fn a_failed_chip_is_reported_on_both_sides_and_unbinding_restores_service() {
     let mut fleet = bound_fleet();
     restart_with(&mut fleet, OWNER, None);
     pass(&mut fleet, 30 * MINUTE);
@@ -130,7 +130,7 @@ fn a_failed_chip_does_not_affect_an_unbound_device() {
 }
 
 #[test]
-fn the_key_of_a_copy_cannot_be_bound_while_the_original_is_heard() {
+fn the_key_of_a_copy_cannot_be_bound_while_the_original_is_online() {
     let mut fleet = fleet_of(1);
     let copy = fleet.copy(OWNER);
     fleet.set_chip(copy, Some(chip("pirate")));

@@ -78,7 +78,7 @@ fn after_the_owner_has_typed_the_code_no_copy_is_served_however_many_there_are()
 }
 
 #[test]
-fn every_owner_plays_within_a_minute_after_each_restriction_has_ended() {
+fn every_owner_is_served_within_a_minute_after_each_restriction_ends() {
     const OWNERS: usize = 22;
     let mut fleet = fleet_of(OWNERS);
     (0..OWNERS).for_each(|owner| drop(running_copies(&mut fleet, owner, 1 + owner % 2)));
@@ -113,7 +113,7 @@ fn every_owner_plays_within_a_minute_after_each_restriction_has_ended() {
 }
 
 #[test]
-fn an_owner_whose_flag_is_cleared_plays_again() {
+fn an_owner_whose_flag_is_cleared_is_served_again() {
     let (mut fleet, copy) = restricted_pair();
     fleet.cut_power(copy);
     let flag = flags(&fleet).into_iter().find(|flag| flag.cleared.is_none()).unwrap().id;
@@ -136,7 +136,7 @@ fn four_days_old(fleet: &mut DrivenFleet, owner: usize) -> usize {
 }
 
 #[test]
-fn a_terminal_that_falls_back_to_old_flash_plays_within_a_minute() {
+fn a_terminal_that_reverts_to_old_flash_is_served_within_a_minute() {
     let mut fleet = fleet_of(1);
     let old = four_days_old(&mut fleet, OWNER);
     fleet.switch_on(old);
@@ -173,7 +173,7 @@ fn every_fork_is_counted() {
 }
 
 #[test]
-fn the_flag_on_kiosks_with_a_write_filter_suggests_an_allowance_that_ends_it() {
+fn the_flag_on_kiosks_with_a_write_filter_suggests_an_exception_that_resolves_it() {
     let mut fleet = fleet_of(12);
     let open_flags = |fleet: &DrivenFleet| {
         let is_stable = |flag: &&Flag| flag.cleared.is_none() && !flag.reports_only();

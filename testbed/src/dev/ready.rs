@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_fleet_was_refused_or_did_not_hear_is_named_with_its_number() {
+    fn fleet_refusals_and_retries_are_reported_with_their_counts() {
         assert_eq!(of_fleet(&Counters { heartbeats_sent: 90, ..Counters::default() }), Vec::<String>::new());
         let mut counters = Counters { retries: 1, activations_refused: 3, ..Counters::default() };
         counters.refusals.insert("RATE_LIMITED".to_owned(), 1_200);

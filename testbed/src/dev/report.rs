@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn each_figure_that_is_wrong_is_named() {
+    fn each_wrong_figure_is_reported() {
         type Spoil = fn(&mut Report);
         let wrong: [(&str, Spoil); 15] = [
             ("lost", |r| r.heartbeats.lost = 1),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_players_expected_counts_too() {
+    fn failed_checks_of_the_simulated_actors_count_in_the_report() {
         let mut report = good();
         report.checks = vec![Check::new(false, "the victim went on")];
         report.judge(10);

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_victim_of_a_replay_is_honest_and_no_real_agent() {
+    fn the_victim_of_a_replay_is_legitimate_and_not_a_real_agent() {
         for seed in 0..200 {
             let roles = Roles::draw(seed, 10 + seed as usize);
             assert!(!roles.guessers.contains(&roles.replayed) && roles.replayed >= AGENTS, "{roles:?}");

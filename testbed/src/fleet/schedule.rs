@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terminals_come_up_in_the_order_of_their_times() {
+    fn terminals_become_due_in_time_order() {
         let mut schedule = Schedule::default();
         for (number, due) in [(0, 30), (1, 10), (2, 20)] {
             schedule.set(number, Some(due));
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_was_changed_or_withdrawn_does_not_come_up() {
+    fn a_changed_or_cancelled_time_does_not_fire() {
         let mut schedule = Schedule::default();
         schedule.set(0, Some(10));
         schedule.set(0, Some(40));
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_time_set_twice_comes_up_once() {
+    fn the_same_time_set_twice_fires_once() {
         let mut schedule = Schedule::default();
         schedule.set(0, Some(10));
         schedule.set(0, Some(20));

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_goal_counts_from_the_commit() {
+    fn the_latency_goal_is_measured_from_the_commit() {
         let delays = |millis| vec![Duration::from_millis(millis)];
         assert!(DelayReport::of(delays(50), delays(90)).unwrap().met);
         assert!(!DelayReport::of(delays(51), delays(90)).unwrap().met);

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn no_placeholder_is_left_in_the_words_of_a_shipped_scenario() {
+    fn no_placeholder_is_left_in_the_text_of_a_shipped_scenario() {
         for scenario in shipped().iter() {
             let said = in_words(scenario);
             assert!(!said.contains(['{', '}']), "{}: {said}", scenario.name);

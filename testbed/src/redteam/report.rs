@@ -231,14 +231,14 @@ mod tests {
     }
 
     #[test]
-    fn an_attack_that_was_found_and_harmed_nobody_holds() {
+    fn an_attack_that_was_detected_and_harmed_nobody_passes() {
         let report = Report::judge(vec![found()], Vec::new(), 1.0);
         assert!(report.ok, "{:?}", report.not_held);
         assert!(report.to_string().contains("2s 300ms"), "{report}");
     }
 
     #[test]
-    fn each_thing_that_went_wrong_is_named() {
+    fn each_failure_is_reported() {
         let missed = Outcome { found: false, ..found() };
         let harmful = Outcome { harmed: vec!["dev_1 is restricted".to_owned()], ..found() };
         let below =

@@ -147,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn every_shipped_scenario_begins_exactly_where_it_says() {
+    fn every_shipped_scenario_triggers_exactly_at_its_stated_threshold() {
         let thresholds = shipped();
         let wrong: Vec<_> = thresholds.iter().filter(|threshold| !threshold.holds).collect();
         assert!(!thresholds.is_empty() && wrong.is_empty(), "{wrong:#?}");
     }
 
     #[test]
-    fn an_attack_is_played_below_each_shipped_threshold_that_lets_something_pass() {
+    fn every_shipped_threshold_that_tolerates_activity_has_an_attack_that_stays_below_it() {
         let thresholds = shipped();
         let lets_pass = thresholds.iter().filter(|threshold| threshold.at_once > 0);
         let missing: Vec<_> =
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patient_guesser_below_one_threshold_is_found_by_another() {
+    fn a_slow_guesser_below_one_threshold_is_detected_by_another() {
         let thresholds = shipped();
         let one = thresholds.iter().find(|one| one.scenario == "code-guessing-source").unwrap();
         assert!(one.also_found_by.contains("code-guessing-slow"), "{:?}", one.also_found_by);

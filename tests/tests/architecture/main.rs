@@ -212,7 +212,7 @@ fn pure_crates_depend_on_no_runtime_or_network() {
 }
 
 #[test]
-fn pure_crates_name_no_clock_file_network_or_entropy() {
+fn pure_crates_use_no_clock_file_network_or_entropy() {
     const IMPURE: [&str; 11] = [
         "std::fs",
         "std::net",
@@ -251,7 +251,7 @@ fn no_source_file_is_longer_than_five_hundred_lines() {
 }
 
 #[test]
-fn no_file_knows_the_machine_it_was_written_on() {
+fn no_file_contains_a_path_of_a_developer_machine() {
     let machine_paths =
         [concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/Us", "ers/")];
     let mut wrong = Vec::new();
@@ -267,7 +267,7 @@ fn no_file_knows_the_machine_it_was_written_on() {
 }
 
 #[test]
-fn nothing_is_left_for_later() {
+fn no_source_file_has_unfinished_work_markers() {
     let marks = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X:"), concat!("HA", "CK:")];
     let mut wrong = Vec::new();
     for path in files().into_iter().filter(|path| path.extension() == Some("rs".as_ref())) {

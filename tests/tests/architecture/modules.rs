@@ -282,7 +282,7 @@ fn no_layer_of_the_projector_calls_a_method_of_a_higher_one() {
 
 /// Otherwise, adding a field to an API response would change snapshots and digests.
 #[test]
-fn no_type_of_the_state_is_part_of_an_answer() {
+fn no_state_type_is_part_of_an_api_response() {
     let state = layer_of_projector("state");
     assert!(state.contains("struct State {") && !state.contains("ToSchema"));
 }

@@ -25,7 +25,7 @@ async fn a_leader_that_is_killed_or_frozen_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_does_not_lead_is_killed_and_catches_up_with_what_it_missed() {
+async fn a_killed_follower_catches_up() {
     let world = World::set_up(12).await;
     let leader = world.leader().await;
     let killed = world.nodes.iter().map(|node| node.id).find(|id| *id != leader).unwrap();
@@ -40,7 +40,7 @@ async fn a_node_that_does_not_lead_is_killed_and_catches_up_with_what_it_missed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_cut_off_acknowledges_nothing_and_comes_back() {
+async fn a_partitioned_leader_acknowledges_nothing_and_rejoins() {
     let world = World::set_up(12).await;
     let cut_off = world.leader().await;
     world.cut_off(cut_off);
@@ -54,7 +54,7 @@ async fn a_leader_that_is_cut_off_acknowledges_nothing_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nats_and_agents_that_are_killed_come_back_by_themselves() {
+async fn killed_nats_servers_and_agents_recover_automatically() {
     let world = World::set_up(12).await;
     docker::kill(&world.nats.name);
     docker::start(&world.nats.name);

@@ -89,7 +89,7 @@ fn wait_until_it_waits(pod: &Pod) {
 }
 
 #[test]
-fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never_begins_again() {
+fn the_guide_creates_a_working_cluster_and_a_node_that_lost_its_volume_never_bootstraps_again() {
     if !rustix::process::geteuid().is_root() {
         eprintln!("SKIPPED: only root can give volumes the owners that they have in Kubernetes");
         return;

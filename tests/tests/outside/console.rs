@@ -106,7 +106,7 @@ async fn restricted(stage: &Stage, clone: DeviceId) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn a_clone_is_found_understood_and_decided_with_the_keyboard_alone_with_and_without_script() {
+async fn a_clone_is_investigated_and_decided_by_keyboard_alone_with_and_without_javascript() {
     let staged = tests::staged(devices()).await;
     let (stage, api) = (&staged.stage, &staged.stage.cluster.api);
     let clones = cloned(stage).await;
@@ -206,7 +206,7 @@ async fn held(stage: &Stage) -> DeviceId {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn a_step_that_the_breaker_holds_is_shown_among_the_cases_and_released_without_script() {
+async fn a_step_held_by_the_circuit_breaker_is_listed_with_the_cases_and_released_without_javascript() {
     let staged = tests::staged(10).await;
     let device = held(&staged.stage).await;
     // A report includes it regardless of the age of its flag.

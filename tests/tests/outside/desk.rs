@@ -134,7 +134,7 @@ impl Desk for InBrowser {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn eight_calls_about_subscriptions_end_in_the_browser_with_what_the_box_says() {
+async fn eight_subscription_support_calls_are_resolved_in_the_browser() {
     let mut staged = tests::staged_on(1, &tests::programs(), subscriptions::DEVICES).await;
     add_tokens(&mut staged.stage.cluster, &subscriptions::PEOPLE).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
@@ -149,7 +149,7 @@ async fn eight_calls_about_subscriptions_end_in_the_browser_with_what_the_box_sa
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn a_person_of_support_ends_ten_calls_in_the_browser() {
+async fn support_resolves_ten_calls_in_the_browser() {
     let mut staged = tests::staged(10).await;
     add_tokens(&mut staged.stage.cluster, &[calls::KIM]).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();

@@ -6,7 +6,7 @@ use tests::generated::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn a_flood_of_cases_shows_what_it_has_in_common_and_is_decided_at_once() {
+async fn a_flood_of_cases_shows_what_they_have_in_common_and_is_decided_in_bulk() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = AttackedCluster::start(dir.path(), 200, 90).await.unwrap();
     let address = console_with(cluster.api.clone()).await;

@@ -113,7 +113,7 @@ impl Glewlwyd {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs glewlwyd, sqlite3 and openssl"]
-async fn people_log_in_at_glewlwyd_and_have_the_jobs_of_their_groups() {
+async fn people_log_in_at_glewlwyd_and_get_the_roles_of_their_groups() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = small_cluster(dir.path(), &[]).await.unwrap();
     let mut console = TeamConsole::lay_out(&cluster.nodes, dir.path()).unwrap();

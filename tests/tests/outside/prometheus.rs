@@ -62,7 +62,7 @@ async fn ask(server: &str, expression: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Prometheus: ./ops/test outside"]
-async fn prometheus_scrapes_every_node_and_knows_each_name_of_the_alerts_and_the_dashboard() {
+async fn prometheus_scrapes_every_node_and_has_every_metric_used_by_the_alerts_and_the_dashboard() {
     let staged = tests::staged(10).await;
     let dir = tempfile::tempdir().unwrap();
     write_example(dir.path(), &staged.stage);

@@ -66,7 +66,7 @@ async fn until_it_runs(folder: &Path, firmware: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn rollouts_challenges_and_scenarios_are_steered_in_the_browser_with_and_without_script() {
+async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_without_javascript() {
     let mut staged = tests::staged(3).await;
     let dir = staged.dir.path().to_owned();
     let key =

@@ -9,7 +9,7 @@ const EACH_NEW_CUSTOMER: &str = "[scenario.new]\nstatus = \"stable\"\non = \"act
 const RESTRICT: &str = "[policy.new]\nwhen = { scenario = \"new\" }\nladder = [{ restrict = \"1d\" }]\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_that_takes_nothing_at_once_is_seen_to_hit_customers_on_history_and_in_the_honest_fleet() {
+async fn a_policy_with_no_immediate_effect_shows_false_positives_on_history_and_the_legitimate_fleet() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = AttackedCluster::start(dir.path(), 40, 12).await.unwrap();
     let context = cluster.context_file.display().to_string();

@@ -31,7 +31,7 @@ fn run(dir: &Path, script: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause() {
+async fn a_backup_is_incremental_and_an_invalid_one_is_refused_with_the_cause() {
     let mut staged = tests::staged(3).await;
     let (dir, cluster) = (&staged.dir.path().join("cluster"), &mut staged.stage.cluster);
     // Restarting the node closes its first segment.

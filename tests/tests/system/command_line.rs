@@ -108,7 +108,7 @@ fn a_cluster_that_does_not_answer_and_one_that_refuses_have_different_exit_codes
 }
 
 #[test]
-fn wrong_ids_and_numbers_are_refused_before_anything_is_asked() {
+fn invalid_ids_and_numbers_are_refused_before_any_request() {
     for arguments in [
         &["device", "show", "lic_00"][..],
         &["device", "show", "dev_00"],
@@ -192,7 +192,7 @@ fn a_check_warns_about_an_archive_that_cannot_be_written_and_succeeds() {
 }
 
 #[test]
-fn a_members_certificate_is_made_anew_and_its_node_takes_it() {
+fn a_member_certificate_is_reissued_and_its_node_accepts_it() {
     let dir = tempfile::tempdir().unwrap();
     laid_out(dir.path());
     let pem = dir.path().join("c/nodes/2/node.pem");
@@ -211,7 +211,7 @@ fn a_members_certificate_is_made_anew_and_its_node_takes_it() {
 }
 
 #[test]
-fn a_configuration_out_of_range_or_with_its_keyring_among_the_data_is_refused() {
+fn a_configuration_out_of_range_or_with_its_keyring_in_the_data_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     laid_out(dir.path());
     let config = dir.path().join("c/nodes/1/node.toml");
@@ -232,7 +232,7 @@ fn a_configuration_out_of_range_or_with_its_keyring_among_the_data_is_refused() 
 }
 
 #[test]
-fn a_second_cluster_is_never_laid_out_over_a_first() {
+fn init_never_overwrites_an_existing_cluster() {
     let dir = tempfile::tempdir().unwrap();
     laid_out(dir.path());
     let keyring = std::fs::read(dir.path().join("c/keyring.json")).unwrap();
@@ -243,7 +243,7 @@ fn a_second_cluster_is_never_laid_out_over_a_first() {
 }
 
 #[test]
-fn with_json_a_failure_too_is_one_document() {
+fn in_json_mode_a_failure_is_also_one_document() {
     let dir = tempfile::tempdir().unwrap();
     laid_out(dir.path());
     // The status output already says that no node responds, so no separate error is printed.
@@ -285,7 +285,7 @@ fn every_command_has_a_man_page_and_every_shell_its_completions() {
 
 /// The first process of a container ignores a signal for which it has no handler. Without one, the signal would kill it here.
 #[tokio::test]
-async fn a_link_ends_by_itself_at_sigterm() {
+async fn a_link_exits_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     let far = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let near = testbed::ports::free(1).unwrap()[0];

@@ -22,7 +22,7 @@ fn timeout_of(check: &str) -> Duration {
 }
 
 #[test]
-fn both_ways_to_an_image_give_it_the_same_health_check() {
+fn both_ways_to_build_an_image_give_it_the_same_health_check() {
     let mut conventional = health_checks("Dockerfile");
     let mut own = ["muster", "muster-agent"]
         .map(|image| health_checks(&format!("ops/deploy/images/{image}.Dockerfile")))
@@ -34,7 +34,7 @@ fn both_ways_to_an_image_give_it_the_same_health_check() {
 
 /// A status check that only reads flash cannot detect a hung agent.
 #[test]
-fn an_agents_image_is_asked_for_an_answer_and_waits_for_it_longer_than_the_question_takes() {
+fn the_agent_image_health_check_probes_the_running_agent_with_a_sufficient_timeout() {
     let check = health_checks("ops/deploy/images/muster-agent.Dockerfile").remove(0);
     assert!(check.contains("\"status\", \"--running\""), "{check}");
     assert!(timeout_of(&check) > edge_agent::shell::control::ALIVE_WITHIN, "{check}");
@@ -61,7 +61,7 @@ fn the_units_keep_their_state_from_other_users() {
 }
 
 #[test]
-fn the_service_manager_starts_a_node_again_unless_its_disk_failed() {
+fn the_service_manager_restarts_a_node_unless_its_disk_failed() {
     let unit = text("ops/deploy/systemd/muster-node.service");
     assert!(unit.contains("\nRestart=always\n"));
     let kept_down = unit.lines().filter(|line| line.starts_with("RestartPreventExitStatus="));
@@ -154,7 +154,7 @@ impl Compose {
 }
 
 #[test]
-fn what_prepares_the_compose_cluster_can_be_run_again_after_it_failed_and_never_over_a_cluster() {
+fn compose_setup_can_be_rerun_after_a_failure_and_never_overwrites_a_cluster() {
     let compose = Compose::new("");
     let at = |name| compose.at(name);
     if std::process::Command::new("openssl").arg("version").output().is_err() {
@@ -183,7 +183,7 @@ fn what_prepares_the_compose_cluster_can_be_run_again_after_it_failed_and_never_
 
 /// Each region is a separate network, in which the other regions are reached by the names of their links.
 #[test]
-fn in_three_regions_of_containers_every_mount_is_there_and_every_host_has_a_name_where_it_is_needed() {
+fn the_three_region_container_setup_has_every_mount_and_hostname_that_it_needs() {
     let compose = Compose::new("regions");
     let (done, said) = compose.prepare();
     assert!(done, "{said}");

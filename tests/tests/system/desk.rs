@@ -121,7 +121,7 @@ impl Desk for OverHttp<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_forms_of_the_console_end_the_calls_about_licenses_and_bans() {
+async fn console_forms_resolve_support_calls_about_licenses_and_bans() {
     let mut staged = tests::staged_on(1, &tests::programs(), 8).await;
     add_tokens(&mut staged.stage.cluster, &[calls::KIM]).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
@@ -130,7 +130,7 @@ async fn the_forms_of_the_console_end_the_calls_about_licenses_and_bans() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_forms_of_the_console_end_the_calls_about_subscriptions() {
+async fn console_forms_resolve_support_calls_about_subscriptions() {
     let mut staged = tests::staged_on(1, &tests::programs(), subscriptions::DEVICES).await;
     add_tokens(&mut staged.stage.cluster, &subscriptions::PEOPLE).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();

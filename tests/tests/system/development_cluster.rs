@@ -75,7 +75,7 @@ fn a_killed_development_cluster_leaves_no_process_behind() {
 }
 
 #[test]
-fn a_second_development_cluster_in_a_folder_leaves_the_commands_to_the_first_while_that_one_runs() {
+fn commands_keep_using_the_first_development_cluster_when_a_second_starts_in_the_same_folder() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = || {
         crate::support::muster_json(dir.path(), &["cluster", "status"])["nodes"][0]["status"]["cluster"]
@@ -98,7 +98,7 @@ fn a_second_development_cluster_in_a_folder_leaves_the_commands_to_the_first_whi
 }
 
 #[test]
-fn an_interrupted_development_cluster_ends_in_good_order_and_its_logs_are_sound() {
+fn an_interrupted_development_cluster_shuts_down_cleanly_and_its_logs_are_intact() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = up(dir.path());
     let interrupted = Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap();
@@ -138,7 +138,7 @@ fn the_suggested_commands_call_the_demo_service_and_show_a_revocation() {
 }
 
 #[test]
-fn the_demo_needs_only_one_binary_and_shows_orders_an_attack_and_a_case() {
+fn the_demo_needs_only_one_binary_and_shows_commands_an_attack_and_a_case() {
     let dir = tempfile::tempdir().unwrap();
     let (programs, alone) = (tests::programs(), dir.path().join("muster"));
     std::fs::copy(&programs.muster, &alone).unwrap();

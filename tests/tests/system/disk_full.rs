@@ -52,7 +52,7 @@ fn health(config: &Path) -> (bool, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_stops_one_node_with_a_word_and_loses_nothing() {
+async fn a_full_disk_stops_one_node_with_a_message_and_loses_nothing() {
     let mut staged = tests::staged(6).await;
     let node = 3;
     let data = staged.stage.cluster.data_directory(node).unwrap();

@@ -23,7 +23,7 @@ fn checkpoint(dir: &Path, context: &[&str], out: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_auditor_holds_a_running_cluster_to_what_it_signed() {
+async fn an_auditor_verifies_a_running_cluster_against_its_signed_checkpoints() {
     let staged = tests::staged(10).await;
     let dir = staged.dir.path();
     let file = staged.stage.context_file.display().to_string();

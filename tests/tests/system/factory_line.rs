@@ -41,7 +41,7 @@ fn terminal<'a>(verb: &'a str, otp: &'a str) -> Vec<&'a str> {
 }
 
 #[test]
-fn a_unit_is_burned_once_verified_and_exported_offline() {
+fn a_unit_is_provisioned_once_verified_and_exported_offline() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     factory(dir);
@@ -61,7 +61,7 @@ fn a_unit_is_burned_once_verified_and_exported_offline() {
 }
 
 #[test]
-fn a_record_on_another_board_does_not_pass_and_one_replaced_part_does() {
+fn a_record_fails_on_another_board_but_passes_with_one_replaced_part() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     factory(dir);
@@ -80,7 +80,7 @@ fn a_record_on_another_board_does_not_pass_and_one_replaced_part_does() {
 }
 
 #[test]
-fn a_spelling_that_a_station_burned_before_goes_on_and_is_verified_and_another_is_refused() {
+fn a_station_keeps_accepting_a_component_format_that_it_used_before_and_refuses_another() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     factory_with_quota(dir, "9");
@@ -114,7 +114,7 @@ fn a_spelling_that_a_station_burned_before_goes_on_and_is_verified_and_another_i
 }
 
 #[test]
-fn a_station_burns_no_more_than_its_quota() {
+fn a_station_provisions_no_more_than_its_quota() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     factory(dir);
@@ -142,7 +142,7 @@ fn on_board<'a>(dir: &Path, verb: &'a str, shell: &'a str) -> Vec<&'a str> {
 }
 
 #[test]
-fn a_board_is_burned_through_its_shell_and_a_link_that_ends_after_the_burn_loses_no_unit() {
+fn a_board_is_provisioned_through_its_shell_and_a_disconnect_after_the_write_loses_no_unit() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     factory(dir);
@@ -180,7 +180,7 @@ fn a_board_is_sent_its_own_secret_and_record_and_no_other_bytes() {
 }
 
 #[test]
-fn sold_boards_get_one_record_each_from_a_list_and_a_list_with_a_fault_gets_none() {
+fn sold_boards_get_one_record_each_from_a_list_and_an_invalid_list_gets_none() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     factory_with_quota(dir, "3");
@@ -228,7 +228,7 @@ fn burn_one(dir: &Path, station: &str, lot: &str, cluster: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_manifests_of_two_stations_are_imported_by_one_command_and_nothing_is_if_one_is_no_manifest() {
+async fn one_command_imports_two_station_manifests_and_imports_nothing_if_one_is_invalid() {
     let staged = tests::staged(10).await;
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -248,7 +248,7 @@ async fn the_manifests_of_two_stations_are_imported_by_one_command_and_nothing_i
 }
 
 #[test]
-fn a_station_of_another_lot_is_not_equipped() {
+fn a_station_cannot_be_equipped_with_firmware_of_another_lot() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     factory(dir);

@@ -160,7 +160,7 @@ async fn an_unknown_device_and_a_bad_tag_get_the_same_answer() {
 }
 
 #[tokio::test]
-async fn a_node_answers_nowhere_but_in_the_inbox_of_the_device_named() {
+async fn a_node_replies_only_to_the_inbox_of_the_named_device() {
     let staged = tests::staged(10).await;
     let stage = &staged.stage;
     let attacker = Attacker::of(stage).await;

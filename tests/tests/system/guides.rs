@@ -10,7 +10,7 @@ fn script(guide: &str) -> String {
 }
 
 #[test]
-fn the_factory_guide_burns_a_unit_from_nothing() {
+fn the_factory_guide_provisions_a_unit_from_scratch() {
     let dir = tempfile::tempdir().unwrap();
     let muster = tests::muster();
     let path = format!("{}:{}", muster.parent().unwrap().display(), std::env::var("PATH").unwrap());
@@ -30,7 +30,7 @@ fn the_factory_guide_burns_a_unit_from_nothing() {
 
 /// Python 3.13 and later check certificates with this flag of OpenSSL.
 #[test]
-fn the_authority_of_the_nats_guide_and_those_of_muster_pass_a_strict_check() {
+fn the_ca_of_the_nats_guide_and_musters_cas_pass_a_strict_check() {
     let dir = tempfile::tempdir().unwrap();
     let checks = "\"$0\" cluster init --dir c --nats-host n.example --nats-name balancer.example
         openssl verify -x509_strict -purpose sslserver -CAfile nats-ca.pem nats.pem
@@ -51,7 +51,7 @@ fn the_authority_of_the_nats_guide_and_those_of_muster_pass_a_strict_check() {
 
 /// Uses free ports, because other tests and programs use the default ones.
 #[test]
-fn the_first_guide_leads_from_nothing_to_an_activated_terminal() {
+fn the_first_guide_leads_from_scratch_to_an_activated_terminal() {
     let dir = tempfile::tempdir().unwrap();
     let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
     let commands = script("docs/getting-started.md")

@@ -34,7 +34,7 @@ fn all() -> Vec<(&'static str, Value)> {
 }
 
 #[test]
-fn every_manifest_is_what_the_api_of_kubernetes_takes() {
+fn every_manifest_is_valid_for_the_kubernetes_api() {
     for (file, object) in all() {
         assert_eq!(
             faults(&object),
@@ -47,14 +47,14 @@ fn every_manifest_is_what_the_api_of_kubernetes_takes() {
 }
 
 #[test]
-fn a_field_that_kubernetes_does_not_know_is_found() {
+fn a_field_unknown_to_kubernetes_is_detected() {
     let mut set = objects("node.yaml").pop().unwrap();
     set["spec"]["template"]["spec"]["containers"][0]["readynessProbe"] = json!({});
     assert!(!faults(&set).is_empty());
 }
 
 #[test]
-fn no_container_may_more_than_it_needs() {
+fn no_container_has_more_privileges_than_it_needs() {
     let templates = all()
         .into_iter()
         .filter_map(|(file, object)| Some((file, object.pointer("/spec/template/spec")?.clone())));
@@ -82,7 +82,7 @@ fn kubernetes_restarts_a_node_only_if_it_is_not_live_and_uses_it_only_if_it_is_r
 }
 
 #[test]
-fn the_load_balancer_keeps_the_addresses_of_terminals() {
+fn the_load_balancer_preserves_terminal_addresses() {
     assert_eq!(objects("nats.yaml")[0]["spec"]["externalTrafficPolicy"], json!("Local"));
 }
 
@@ -95,7 +95,7 @@ fn the_network_policies_let_prometheus_in_and_let_nodes_call_anybody() {
 }
 
 #[test]
-fn a_node_takes_its_own_birth_file_however_it_was_saved_and_only_before_it_has_a_log() {
+fn a_node_accepts_its_bootstrap_file_in_any_encoding_only_before_it_has_a_log() {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
     control::files::close_dir(dir.path()).unwrap();

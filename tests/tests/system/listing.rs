@@ -163,7 +163,7 @@ async fn a_page_is_printed_before_the_next_one_comes_and_names_reach_the_node_un
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn for_programs_all_pages_are_one_document() {
+async fn json_output_joins_all_pages_into_one_document() {
     let node = Node::start().await;
     node.goes_on.send_replace(true);
     let mut child = node.list(&["--json"]).spawn().unwrap();
@@ -188,7 +188,7 @@ async fn an_interrupted_list_is_not_valid_json_and_the_last_line_has_the_reason(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_has_the_code_that_the_apis_document_names_for_people_and_for_programs() {
+async fn a_refusal_has_the_code_from_the_openapi_document_in_text_and_json_output() {
     let node = Node::start().await;
     let mut command = node.list(&["--reseller", "refused"]);
     let ran = command.stderr(Stdio::piped()).output().await.unwrap();
@@ -200,7 +200,7 @@ async fn a_refusal_has_the_code_that_the_apis_document_names_for_people_and_for_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn issues_of_codes_are_shown_to_the_last_page() {
+async fn code_issues_are_listed_through_the_last_page() {
     let node = Node::start().await;
     let ran = node.command(&["code", "show", "--json"]).output().await.unwrap();
     let shown: Value = serde_json::from_slice(&ran.stdout).unwrap();
@@ -211,7 +211,7 @@ async fn issues_of_codes_are_shown_to_the_last_page() {
 
 /// Days are added to the license's current expiry, so a retry would add them twice.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewal_by_days_whose_answer_is_lost_names_the_end_to_repeat_it_with() {
+async fn a_renewal_by_days_whose_response_is_lost_prints_the_end_date_to_retry_with() {
     let node = Node::start().await;
     let id = LicenseId::from_bytes([1; 16]).to_string();
     let renew = ["license", "renew", &id, "--days", "30", "--reason", "paid"];

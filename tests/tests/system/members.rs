@@ -22,7 +22,7 @@ async fn beats(stage: &Stage, more: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_is_gone_is_replaced_the_new_one_moves_and_then_another_may_fail() {
+async fn a_node_with_a_lost_disk_is_replaced_the_new_one_moves_and_then_another_may_fail() {
     let mut staged = tests::staged(6).await;
     let lost = 3;
     let data = staged.stage.cluster.data_directory(lost).unwrap();

@@ -58,7 +58,7 @@ fn copy(dir: &Path, from: &str, to: &str) {
 }
 
 #[test]
-fn a_certificate_of_another_node_cluster_or_authority_is_refused() {
+fn a_certificate_of_another_node_cluster_or_ca_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let _others = lay_out(dir, "c");
@@ -81,7 +81,7 @@ fn a_certificate_of_another_node_cluster_or_authority_is_refused() {
 }
 
 #[tokio::test]
-async fn an_old_keyring_regions_that_do_not_fit_and_a_wiped_folder_are_named() {
+async fn an_old_keyring_mismatched_regions_and_a_wiped_folder_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let _others = lay_out(dir, "c");

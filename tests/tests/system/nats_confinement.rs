@@ -53,7 +53,7 @@ async fn violation(said: &mut mpsc::UnboundedReceiver<String>) -> String {
 }
 
 #[tokio::test]
-async fn a_source_can_publish_only_under_its_own_name() {
+async fn a_nats_user_can_publish_only_under_its_own_name() {
     let dir = tempfile::tempdir().unwrap();
     let server = server(dir.path()).await;
     let (nodes, _quiet) = connect(&server, "nodes").await;
@@ -72,7 +72,7 @@ async fn a_source_can_publish_only_under_its_own_name() {
 }
 
 #[tokio::test]
-async fn a_source_cannot_listen_to_another() {
+async fn a_nats_user_cannot_subscribe_to_another_users_messages() {
     let dir = tempfile::tempdir().unwrap();
     let server = server(dir.path()).await;
     for subject in ["muster.v1.home.up.>", "_INBOX_dev_shop.>", ">"] {
@@ -83,7 +83,7 @@ async fn a_source_cannot_listen_to_another() {
 }
 
 #[tokio::test]
-async fn a_node_speaks_where_inboxes_are_and_cannot_be_made_to_speak_as_a_source() {
+async fn a_node_publishes_to_inboxes_and_cannot_be_made_to_publish_as_a_nats_user() {
     let dir = tempfile::tempdir().unwrap();
     let server = server(dir.path()).await;
     let (nodes, mut said) = connect(&server, "nodes").await;
@@ -113,7 +113,7 @@ async fn a_node_speaks_where_inboxes_are_and_cannot_be_made_to_speak_as_a_source
 }
 
 #[tokio::test]
-async fn a_source_that_wants_more_than_a_terminal_needs_is_cut_off() {
+async fn a_nats_user_that_exceeds_the_limits_of_a_terminal_is_disconnected() {
     let dir = tempfile::tempdir().unwrap();
     let server = server(dir.path()).await;
     let (nodes, _quiet) = connect(&server, "nodes").await;

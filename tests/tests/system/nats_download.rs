@@ -4,7 +4,7 @@ use sha2::{Digest as _, Sha256};
 use std::process::Command;
 
 #[test]
-fn only_the_pinned_release_is_installed_and_the_wheel_is_tried_only_when_told_to() {
+fn only_the_pinned_release_is_installed_and_the_wheel_is_tried_only_on_request() {
     if Command::new("curl").arg("--version").output().is_err() {
         eprintln!("SKIPPED: no curl");
         return;

@@ -70,7 +70,7 @@ async fn health_under(config: &Path) -> BusHealth {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_connects_only_to_servers_of_the_configured_authority_and_reads_renewed_files() {
+async fn a_node_connects_only_to_servers_of_the_configured_ca_and_reloads_renewed_files() {
     let dir = certified();
     let address = ports::free(1).unwrap()[0];
     let (listen, url) = (address.to_string(), format!("nats://{address}"));
@@ -117,7 +117,7 @@ async fn a_node_connects_only_to_servers_of_the_configured_authority_and_reads_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_an_authority_sends_no_password_to_a_server_without_encryption() {
+async fn a_node_with_a_ca_sends_no_password_to_a_server_without_tls() {
     let dir = certified();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("nats://{}", listener.local_addr().unwrap());
@@ -140,7 +140,7 @@ async fn a_node_with_an_authority_sends_no_password_to_a_server_without_encrypti
 
 /// Uses the configuration file from docs/regions.md. Without it, giving up takes 30 s or more.
 #[tokio::test]
-async fn a_server_gives_up_a_silent_gateway_to_another_region_soon() {
+async fn a_server_quickly_drops_an_unresponsive_gateway_to_another_region() {
     let dir = tempfile::tempdir().unwrap();
     let free = ports::free(4).unwrap();
     let hosts = ["--nats-host", "127.0.0.1:1@eu", "--nats-host", "127.0.0.1:2@us", "--round-trip", "eu:us=1"];
@@ -196,7 +196,7 @@ fn fleet(url: &str, password: &str, authority: Option<PathBuf>) -> FleetOptions 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fleet_reaches_an_encrypted_server_with_its_authority_and_not_without() {
+async fn a_fleet_reaches_a_tls_server_only_with_its_ca() {
     let dir = certified();
     let address = ports::free(1).unwrap()[0];
     let (listen, url) = (address.to_string(), format!("nats://{address}"));
@@ -213,7 +213,7 @@ async fn a_fleet_reaches_an_encrypted_server_with_its_authority_and_not_without(
 }
 
 #[test]
-fn a_list_without_encryption_warns_and_can_get_a_certificate_later() {
+fn source_init_without_tls_warns_and_a_certificate_can_be_added_later() {
     let dir = certified();
     let ran = muster(dir.path(), &["source", "init", "--dir", "nats"]);
     assert!(ran.code == 0 && ran.stdout.contains("Nothing is encrypted"), "{}{}", ran.stdout, ran.stderr);
@@ -225,7 +225,7 @@ fn a_list_without_encryption_warns_and_can_get_a_certificate_later() {
 }
 
 #[test]
-fn a_certificate_that_cannot_serve_is_refused_when_the_list_begins() {
+fn source_init_refuses_an_unusable_certificate() {
     let dir = certified();
     let stranger = certified();
     std::fs::copy(stranger.path().join("tls.key"), dir.path().join("other.key")).unwrap();

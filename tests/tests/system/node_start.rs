@@ -55,8 +55,7 @@ async fn until_held(dir: &std::path::Path, arguments: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_node_is_alive_with_a_wildcard_certificate_of_any_authority_and_another_node_at_its_port_is_not_taken_for_it()
- {
+async fn liveness_accepts_a_wildcard_certificate_of_any_ca_but_not_another_node_on_the_same_port() {
     let dir = tempfile::tempdir().unwrap();
     let config = laid_out(dir.path());
     let wildcard = rcgen::generate_simple_self_signed(["*.muster.example".to_owned()]).unwrap();
@@ -80,7 +79,7 @@ async fn a_node_is_alive_with_a_wildcard_certificate_of_any_authority_and_anothe
 }
 
 #[tokio::test]
-async fn somebody_with_a_certificate_of_the_cluster_asks_without_a_token_what_the_role_may() {
+async fn a_client_with_a_cluster_certificate_needs_no_token_for_what_its_role_allows() {
     let dir = tempfile::tempdir().unwrap();
     let config = laid_out(dir.path());
     let text = std::fs::read_to_string(&config).unwrap();
@@ -114,7 +113,7 @@ async fn somebody_with_a_certificate_of_the_cluster_asks_without_a_token_what_th
 }
 
 #[tokio::test]
-async fn a_node_and_a_console_go_on_after_sighup_and_the_api_shows_a_renewed_certificate() {
+async fn a_node_and_a_console_survive_sighup_and_the_api_serves_a_renewed_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let config = laid_out(dir.path());
     let start = |name: &str, arguments: &[&str]| {
@@ -151,7 +150,7 @@ async fn a_node_and_a_console_go_on_after_sighup_and_the_api_shows_a_renewed_cer
 }
 
 #[test]
-fn no_file_that_others_may_read_holds_the_login_of_a_url() {
+fn no_file_readable_by_others_contains_url_credentials() {
     let dir = tempfile::tempdir().unwrap();
     muster_json(dir.path(), &["cluster", "init", "--dir", "c", "--nats", "nats://nodes:hunter2@127.0.0.1:1"]);
     muster_json(dir.path(), &["cluster", "extend", "--dir", "c", "--host", "n4.example"]);
@@ -161,7 +160,7 @@ fn no_file_that_others_may_read_holds_the_login_of_a_url() {
 }
 
 #[tokio::test]
-async fn a_log_in_json_is_one_document_a_line_from_the_first_to_the_last() {
+async fn json_logging_writes_one_document_per_line_from_first_to_last() {
     let dir = tempfile::tempdir().unwrap();
     let config = laid_out(dir.path());
     let text = std::fs::read_to_string(&config).unwrap();

@@ -15,7 +15,7 @@ fn two_clusters(dir: &Path) -> (String, String) {
 }
 
 #[test]
-fn a_node_with_another_clusters_keyring_refuses_by_name() {
+fn a_node_refuses_another_clusters_keyring_with_a_specific_error() {
     let dir = tempfile::tempdir().unwrap();
     let (one, two) = two_clusters(dir.path());
     std::fs::copy(dir.path().join("two/keyring.json"), dir.path().join("one/keyring.json")).unwrap();
@@ -26,7 +26,7 @@ fn a_node_with_another_clusters_keyring_refuses_by_name() {
 }
 
 #[tokio::test]
-async fn another_clusters_log_is_refused_by_name_by_a_node_a_replay_and_a_verification() {
+async fn node_replay_and_verify_refuse_another_clusters_log_with_a_specific_error() {
     let staged = tests::staged(10).await;
     let data = staged.stage.cluster.data_directory(1).unwrap();
     let dir = tempfile::tempdir().unwrap();

@@ -29,7 +29,7 @@ async fn nothing_is_lost(staged: &mut TemporaryStage) {
 }
 
 #[tokio::test]
-async fn nodes_that_are_restarted_one_after_the_other_lose_nothing() {
+async fn a_rolling_restart_loses_nothing() {
     let mut staged = tests::staged(12).await;
     for node in 1..=3 {
         staged.stage.cluster.stop(node).await.unwrap();

@@ -129,7 +129,7 @@ async fn until_player_hears(socket: &Path, what: &str, holds: impl Fn(&Value) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_plays_with_a_new_code() {
+async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_works_with_a_new_code() {
     let mut staged = tests::staged(10).await;
     let desk =
         CommandLine { dir: staged.dir.path(), context: staged.stage.context_file.display().to_string() };

@@ -7,7 +7,7 @@ use testbed::wait;
 use tests::generated::{GeneratedCluster, answer};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_keeps_a_starting_point_from_which_replays_and_back_tests_begin() {
+async fn a_node_keeps_a_replay_snapshot_from_which_replays_and_back_tests_begin() {
     let (dir, muster, patience) = (tempfile::tempdir().unwrap(), tests::muster(), Duration::from_secs(120));
     let flags = "--devices 200 --heartbeats 60000 --segment-bytes 500000 --begin 6h";
     let configure = |text| text + "\n[raft]\nsnapshot_entries = 3\n";

@@ -42,7 +42,7 @@ fn text(value: &Value) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_people_type_is_read_as_meant_or_refused() {
+async fn typed_input_is_parsed_as_intended_or_refused() {
     let staged = tests::staged(4).await;
     let person = Person(staged.dir.path());
     let are_heard = |devices: &Value| devices.as_array().unwrap().iter().all(|one| one["source"].is_string());

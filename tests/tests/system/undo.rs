@@ -5,7 +5,7 @@ use serde_json::Value;
 use tests::generated::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_is_ordered_at_once() {
+async fn one_command_undoes_automated_actions_on_many_devices_and_a_list_is_applied_in_bulk() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = AttackedCluster::start(dir.path(), 60, 30).await.unwrap();
     let context = cluster.context_file.display().to_string();

@@ -122,7 +122,7 @@ impl RolloutCommands<'_> {
 }
 
 #[tokio::test]
-async fn a_signed_update_reaches_a_terminal_through_a_cut_connection_and_a_bad_one_aborts_its_rollout() {
+async fn a_signed_update_survives_a_dropped_connection_and_a_bad_one_aborts_its_rollout() {
     let mut staged = tests::staged(5).await;
     let dir = staged.dir.path().to_owned();
     let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);

@@ -149,7 +149,7 @@ async fn until_all_nodes_know(dir: &Path) {
 }
 
 #[tokio::test]
-async fn a_rollout_that_ends_in_the_middle_of_its_downloads_is_installed_nowhere_and_the_next_one_is() {
+async fn a_rollout_ended_during_its_downloads_is_installed_nowhere_and_the_next_one_installs() {
     let mut staged = tests::staged(5).await;
     let dir = staged.dir.path().to_owned();
     let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);

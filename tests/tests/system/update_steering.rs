@@ -41,7 +41,7 @@ fn of<'a>(found: &'a Value, device: &str) -> &'a Value {
 }
 
 #[tokio::test]
-async fn a_rollout_begins_with_a_group_shows_failures_with_reasons_and_continues_without_a_new_signature() {
+async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_without_a_new_signature() {
     let mut staged = tests::staged(3).await;
     let dir = staged.dir.path().to_owned();
     let context = ["--context", "context.json"];

@@ -106,7 +106,7 @@ async fn hear(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_over_https_gets_a_signed_event_if_the_configured_authority_signed_its_certificate() {
+async fn an_https_receiver_gets_a_signed_event_if_the_configured_ca_signed_its_certificate() {
     let mut pager = Pager::start().await;
     let ran = pager.test().await;
     assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
@@ -126,7 +126,7 @@ async fn a_receiver_over_https_gets_a_signed_event_if_the_configured_authority_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewed_authority_of_a_receiver_counts_at_the_next_delivery() {
+async fn a_renewed_receiver_ca_takes_effect_at_the_next_delivery() {
     let pager = Pager::start().await;
     pager.write(&pager.read().replacen("../../../ca.pem", "../../../stranger.pem", 1));
     let config = nodes::config::NodeConfig::load(&pager.config()).unwrap();
@@ -184,7 +184,7 @@ async fn proxy() -> (std::net::SocketAddr, mpsc::UnboundedReceiver<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_is_reached_through_its_proxy_whose_login_is_never_shown() {
+async fn a_receiver_is_reached_through_its_proxy_whose_credentials_are_never_shown() {
     let (mut pager, (proxy, mut tunnels)) = (Pager::start().await, proxy().await);
     let direct = pager.read();
     for (url, code, says) in [

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_that_no_spreadsheet_holds_is_cut_and_says_by_how_much() {
+    fn a_cell_too_long_for_spreadsheets_is_truncated_and_says_by_how_much() {
         let codes: Vec<_> = (0..4_000).map(|n| format!("cod_{n:026}")).collect();
         let text = within_a_cell(json!({ "batch": "cba_1", "codes": codes }));
         assert!(text.len() <= CELL_LENGTH_MAX, "{}", text.len());

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_has_one_type_in_all_kinds_of_events() {
+    fn a_field_name_has_one_type_across_all_event_kinds() {
         let mut events = samples();
         // Add a ban that a flag caused, because the samples contain only the other cause.
         let by_flag = events.iter().find_map(|event| match event {

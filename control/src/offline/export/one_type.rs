@@ -42,7 +42,7 @@ fn look_at(value: &Value, name: &str, origin: &str, seen: &mut Seen, wrong: &mut
 
 #[test]
 #[should_panic(expected = "`.a[].b` is a number in one and a text in two")]
-fn a_name_with_two_types_is_found_below_lists() {
+fn a_field_name_with_two_types_is_detected_inside_lists() {
     let value = |b| serde_json::json!({ "a": [{ "b": b }] });
     assert_one_type_for_each_name([("one", value(Value::from(1))), ("two", value(Value::from("x")))]);
 }

@@ -362,7 +362,7 @@ mod tests {
     use projector::view::LicenseMove;
 
     #[test]
-    fn a_name_has_one_type_in_whatever_was_done_to_licenses() {
+    fn a_field_name_has_one_type_across_all_license_changes() {
         let device = DeviceId::from_bytes([1; 16]);
         let done = [
             LicenseMove::Transferred { from: device, to: device },
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_has_one_type_in_whatever_causes_operations() {
+    fn a_field_name_has_one_type_across_all_operation_causes() {
         let causes = [
             Cause::Flag(FlagId::from_bytes([1; 8])),
             Cause::Operator { name: "kim".into(), reason: "asked for".into() },

@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     #[allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-    fn a_program_that_ends_at_once_leaves_what_has_its_name_and_nothing_else() {
+    fn an_immediate_exit_keeps_finished_files_and_removes_temporary_ones() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         WholeFile::beside(&path("whole")).unwrap().appear().unwrap();

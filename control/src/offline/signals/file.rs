@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_wanted_is_read_and_what_is_no_signal_always() {
+    fn only_requested_signal_kinds_are_read_and_other_entries_always_are() {
         let dir = tempfile::tempdir().unwrap();
         let (path, notes) = written(dir.path());
         let file = owner(1).open(&path).unwrap();
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_altered_anywhere_or_is_another_clusters_counts_as_missing() {
+    fn an_altered_file_or_one_from_another_cluster_counts_as_missing() {
         let dir = tempfile::tempdir().unwrap();
         let (path, _) = written(dir.path());
         assert!(owner(2).open(&path).is_none());

@@ -44,7 +44,7 @@ fn each(mut statuses: Vec<Status>, change: impl Fn(&mut Status)) -> Vec<Status> 
 }
 
 #[test]
-fn an_outage_decides_the_exit_code_before_a_failure_and_a_failure_before_a_warning() {
+fn the_exit_code_ranks_outage_above_failure_above_warning() {
     assert_eq!(verdict(three([&[], &[], &[]])), "0");
     assert_eq!(verdict(three([&[&CLOCK_OFF], &[], &[]])), "0 CLOCK_OFF");
     for failure in [&KEYS_LACKING, &ARCHIVE_MIXED, &BREAKER_OPEN, &TERMINALS_SILENT] {
@@ -72,7 +72,7 @@ fn a_cluster_without_terminals_needs_no_nats() {
 }
 
 #[test]
-fn nodes_that_this_program_does_not_reach_are_not_taken_for_a_lost_quorum() {
+fn unreachable_nodes_are_not_mistaken_for_quorum_loss() {
     assert_eq!(verdict(vec![status(1, &[])]), "3 TOO_FEW_ANSWER");
     let reaches = |up_to: u64| {
         move |status: &mut Status| status.members.iter_mut().for_each(|it| it.reachable = it.id <= up_to)
@@ -96,7 +96,7 @@ fn a_node_of_an_earlier_version_is_judged_by_its_status() {
 }
 
 #[test]
-fn the_same_trouble_of_several_nodes_is_one_line_and_a_fact_of_the_log_comes_from_the_newest() {
+fn a_health_issue_shared_by_nodes_is_one_line_and_log_facts_come_from_the_newest_node() {
     let mut statuses = three([&[&NO_ROOM], &[&NO_ROOM, &BREAKER_OPEN], &[]]);
     statuses[1].applied = 3;
     let causes: Vec<_> = survey(statuses).troubles().iter().map(ClusterTrouble::cause).collect();
@@ -104,14 +104,14 @@ fn the_same_trouble_of_several_nodes_is_one_line_and_a_fact_of_the_log_comes_fro
 }
 
 #[test]
-fn nodes_that_would_tell_other_receivers_are_named_by_whom_they_agree_with() {
+fn nodes_with_differing_webhook_receivers_are_grouped_by_configuration() {
     let statuses =
         each(three([&[]; 3]), |status| status.webhook_receivers = Some(7 * (status.node % 2) as u32));
     assert!(survey(statuses).troubles()[0].cause().ends_with("differ between node-2 and node-1, node-3"));
 }
 
 #[test]
-fn digests_differ_at_one_index_of_one_level_and_not_because_none_is_in_common() {
+fn digests_are_compared_only_at_the_same_index_and_feature_level() {
     let at = |level, index, byte| DigestAt { level, index, digest: projector::StateDigest([byte; 32]) };
     assert!(!differ([at(6, 64, 1), at(6, 64, 1), at(6, 128, 2)].iter()));
     assert!(!differ([at(5, 64, 1), at(6, 64, 2)].iter()), "an upgrade is under way");

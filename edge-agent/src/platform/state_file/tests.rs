@@ -94,7 +94,7 @@ fn opened(flash: FragileFlash) -> (StateFile<FragileFlash>, Option<Vec<u8>>) {
 }
 
 #[test]
-fn what_was_saved_is_found_again_and_the_newest_wins() {
+fn saved_state_is_loaded_and_the_newest_copy_wins() {
     let (mut file, none) = opened(FragileFlash::default());
     assert_eq!(none, None);
     for payload in [b"one".as_slice(), b"two", b"three"] {
@@ -141,7 +141,7 @@ fn a_failed_save_poisons_the_file_for_this_process() {
 }
 
 #[test]
-fn a_damaged_copy_is_named_and_the_other_is_used() {
+fn a_damaged_copy_is_reported_and_the_other_is_used() {
     let (mut file, _) = opened(FragileFlash::default());
     file.save(b"older").unwrap();
     file.save(b"newer").unwrap();
@@ -153,7 +153,7 @@ fn a_damaged_copy_is_named_and_the_other_is_used() {
 }
 
 #[test]
-fn a_copy_in_an_unreadable_sector_is_damaged_and_the_next_save_takes_its_place() {
+fn a_copy_in_an_unreadable_sector_counts_as_damaged_and_the_next_save_replaces_it() {
     for errno in [Errno::IO, Errno::UCLEAN, Errno::BADMSG] {
         for (broken, found_then) in [("state.a", "newer"), ("state.b", "older")] {
             let (mut file, _) = opened(FragileFlash::default());
@@ -174,7 +174,7 @@ fn a_copy_in_an_unreadable_sector_is_damaged_and_the_next_save_takes_its_place()
 }
 
 #[test]
-fn a_copy_that_somebody_else_owns_is_no_damage_and_is_not_replaced() {
+fn a_copy_owned_by_another_user_does_not_count_as_damaged_and_is_not_replaced() {
     let (mut file, _) = opened(FragileFlash::default());
     file.save(b"older").unwrap();
     let mut flash = file.flash.clone();

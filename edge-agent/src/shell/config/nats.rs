@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_of_a_region_share_its_terminals_and_other_regions_come_last() {
+    fn terminals_are_balanced_across_servers_of_their_region_and_other_regions_come_last() {
         let orders = |config: NatsConfig| {
             let order = |_| config.shuffled_servers().iter().map(ServerAddr::host).collect::<String>();
             (0..500).map(order).collect::<BTreeSet<_>>()

@@ -144,7 +144,7 @@ async fn fails(servers: &[&Server], failure: UpdateFailure) {
 }
 
 #[tokio::test]
-async fn a_web_firewall_lets_the_agent_through_also_after_a_redirect() {
+async fn the_agent_passes_a_web_firewall_even_after_a_redirect() {
     let bytes = artifact_bytes();
     let firewall = server(vec![Firewall(bytes.clone())]).await;
     let redirect = server(vec![Says(302, format!("Location: {}", firewall.url))]).await;
@@ -154,7 +154,7 @@ async fn a_web_firewall_lets_the_agent_through_also_after_a_redirect() {
 }
 
 #[tokio::test]
-async fn a_download_that_does_not_get_on_names_the_host_the_share_that_came_and_the_cause() {
+async fn a_stalled_download_reports_the_host_the_progress_and_the_cause() {
     let bytes = artifact_bytes();
     for (acts, expected) in [
         (vec![Status(404)], "from 127.0.0.1: the server answered 404"),
@@ -174,13 +174,13 @@ async fn a_download_that_does_not_get_on_names_the_host_the_share_that_came_and_
 
 /// Tests may run as root, which can read every file, so this test injects the kernel's error.
 #[test]
-fn an_artifact_that_an_updater_made_its_own_is_fetched_anew_and_a_disk_that_fails_is_told() {
+fn a_missing_or_inaccessible_artifact_counts_as_lost_and_a_disk_error_does_not() {
     assert!(is_lost(io::ErrorKind::NotFound) && is_lost(io::ErrorKind::PermissionDenied));
     assert!(!is_lost(io::ErrorKind::Other) && !is_lost(io::ErrorKind::OutOfMemory));
 }
 
 #[tokio::test]
-async fn a_connection_that_is_cut_goes_on_where_it_ended() {
+async fn an_interrupted_download_resumes_at_its_offset() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let cut = |after| Cut(artifact_bytes(), after);
     let server = server(vec![cut(100_000), cut(50_000), Serve(bytes.clone())]).await;
@@ -191,7 +191,7 @@ async fn a_connection_that_is_cut_goes_on_where_it_ended() {
 }
 
 #[tokio::test]
-async fn what_an_earlier_start_left_is_continued() {
+async fn a_partial_download_from_an_earlier_run_is_resumed() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..123]).unwrap();
     let server = server(vec![Serve(bytes.clone())]).await;
@@ -200,7 +200,7 @@ async fn what_an_earlier_start_left_is_continued() {
 }
 
 #[tokio::test]
-async fn holes_that_a_power_cut_left_are_found_and_all_of_it_is_fetched_once_more() {
+async fn holes_left_by_a_power_cut_are_detected_and_the_artifact_is_downloaded_again() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), vec![0; 1000]).unwrap();
     let server = server(vec![Serve(bytes.clone())]).await;
@@ -209,7 +209,7 @@ async fn holes_that_a_power_cut_left_are_found_and_all_of_it_is_fetched_once_mor
 }
 
 #[tokio::test]
-async fn a_server_without_ranges_is_read_from_the_start() {
+async fn a_server_without_range_support_is_read_from_the_start() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
     let server = server(vec![Whole(bytes.clone())]).await;
@@ -217,14 +217,14 @@ async fn a_server_without_ranges_is_read_from_the_start() {
 }
 
 #[tokio::test]
-async fn the_next_place_is_tried_when_one_has_nothing() {
+async fn the_next_mirror_is_tried_when_one_lacks_the_artifact() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let (gone, good) = (server(vec![Status(404)]).await, server(vec![Serve(bytes.clone())]).await);
     completes(&folder, &[&gone, &good]).await;
 }
 
 #[tokio::test]
-async fn an_altered_artifact_is_refused_and_nothing_of_it_stays() {
+async fn an_altered_artifact_is_rejected_and_deleted() {
     let bytes = artifact_bytes();
     let mut altered = bytes.clone();
     altered[299_999] ^= 1;
@@ -244,7 +244,7 @@ async fn an_artifact_of_another_size_is_refused_whether_truncated_or_longer() {
 }
 
 #[tokio::test]
-async fn a_page_of_a_portal_costs_a_try_and_neither_the_offer_nor_what_lies_on_flash() {
+async fn a_captive_portal_page_costs_one_attempt_and_keeps_the_offer_and_the_partial_download() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
     let page = b"<html>Accept our terms</html>".to_vec();
@@ -255,13 +255,13 @@ async fn a_page_of_a_portal_costs_a_try_and_neither_the_offer_nor_what_lies_on_f
 }
 
 #[tokio::test]
-async fn a_place_that_has_something_else_and_one_that_is_gone_are_no_verdict_on_the_size() {
+async fn a_mirror_with_other_content_and_an_unreachable_one_do_not_cause_a_size_failure() {
     let (stale, gone) = (server(vec![Whole(b"old".to_vec())]).await, server(vec![Status(404)]).await);
     fails(&[&stale, &gone], UpdateFailure::Download).await;
 }
 
 #[tokio::test]
-async fn what_lies_on_flash_is_not_written_again_by_a_server_that_begins_anew_each_time() {
+async fn stored_bytes_are_not_rewritten_when_a_server_restarts_from_the_beginning_each_time() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let begins_anew = |beyond| WholeCut(artifact_bytes(), beyond);
     let acts = vec![begins_anew(100_000), begins_anew(-90_000), begins_anew(50_000), Serve(bytes.clone())];
@@ -271,7 +271,7 @@ async fn what_lies_on_flash_is_not_written_again_by_a_server_that_begins_anew_ea
 }
 
 #[tokio::test]
-async fn a_server_that_sends_all_of_it_for_a_little_more_each_time_is_given_up() {
+async fn a_server_that_resends_everything_for_little_progress_is_abandoned() {
     let bytes = artifact_bytes();
     let server = server(vec![WholeCut(bytes.clone(), 5_000)]).await;
     fails(&[&server], UpdateFailure::Download).await;
@@ -282,7 +282,7 @@ async fn a_server_that_sends_all_of_it_for_a_little_more_each_time_is_given_up()
 
 /// A pipe replaces the file. It accepts no more than its buffer until somebody reads it.
 #[tokio::test]
-async fn flash_that_takes_its_time_does_not_stop_the_agents_loop() {
+async fn slow_flash_does_not_block_the_agent_loop() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let pipe = artifact(folder.path());
     rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, 0o600.into(), 0).unwrap();
@@ -316,7 +316,7 @@ async fn flash_that_takes_its_time_does_not_stop_the_agents_loop() {
 }
 
 #[tokio::test]
-async fn a_place_that_never_has_it_is_given_up_after_some_tries() {
+async fn a_mirror_that_never_has_the_artifact_is_abandoned_after_several_attempts() {
     let server = server(vec![Status(404)]).await;
     fails(&[&server], UpdateFailure::Download).await;
     assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize);
@@ -324,7 +324,7 @@ async fn a_place_that_never_has_it_is_given_up_after_some_tries() {
 
 /// RFC 9110 15.5.9, 15.6 and RFC 6585 4: the server means "later", not "no".
 #[tokio::test]
-async fn a_server_that_is_overloaded_restarts_or_limits_us_is_waited_for_however_often_it_says_so() {
+async fn an_overloaded_restarting_or_rate_limiting_server_is_retried_indefinitely() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let later = [408, 425, 429, 500, 501, 502, 503, 504, 505].map(Status);
     let mut acts: Vec<ServerAction> = std::iter::repeat_n(later, 4).flatten().collect();
@@ -337,7 +337,7 @@ async fn a_server_that_is_overloaded_restarts_or_limits_us_is_waited_for_however
 
 /// RFC 9110 10.2.3.
 #[tokio::test]
-async fn retry_after_is_heeded_in_seconds_and_as_a_date_of_the_servers_own_clock() {
+async fn retry_after_is_honored_as_seconds_and_as_a_date_on_the_server_clock() {
     let date = "Date: Tue, 15 Nov 1994 08:12:31 GMT\r\nRetry-After: Tue, 15 Nov 1994 08:12:32 GMT";
     for head in ["Retry-After: 1", date] {
         let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
@@ -349,7 +349,7 @@ async fn retry_after_is_heeded_in_seconds_and_as_a_date_of_the_servers_own_clock
 }
 
 #[tokio::test]
-async fn a_place_that_serves_wrong_bytes_hides_no_other() {
+async fn a_mirror_that_serves_wrong_bytes_does_not_block_other_mirrors() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let mut altered = bytes.clone();
     altered[7] ^= 1;
@@ -359,7 +359,7 @@ async fn a_place_that_serves_wrong_bytes_hides_no_other() {
 }
 
 #[tokio::test]
-async fn redirects_are_followed_and_one_that_leads_in_a_circle_is_not_followed_for_ever() {
+async fn redirects_are_followed_and_a_redirect_loop_is_stopped() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let good = server(vec![Serve(bytes.clone())]).await;
     let moved = |status, to: &str| Says(status, format!("Location: {to}"));
@@ -377,7 +377,7 @@ async fn redirects_are_followed_and_one_that_leads_in_a_circle_is_not_followed_f
 
 /// A device that is always full replaces the file, until the test removes it.
 #[tokio::test]
-async fn a_disk_that_is_full_for_a_moment_is_waited_for() {
+async fn a_download_waits_out_a_temporarily_full_disk() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     std::os::unix::fs::symlink("/dev/full", artifact(folder.path())).unwrap();
     let server = server(vec![Serve(bytes.clone())]).await;
@@ -394,7 +394,7 @@ async fn a_disk_that_is_full_for_a_moment_is_waited_for() {
 }
 
 #[tokio::test]
-async fn places_that_nobody_reaches_are_no_verdict_on_the_offer_however_often_they_are_tried() {
+async fn unreachable_mirrors_never_fail_the_offer() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let server = server(vec![Serve(bytes.clone())]).await;
     let mut offer = offer(&[&server], &bytes);
@@ -406,7 +406,7 @@ async fn places_that_nobody_reaches_are_no_verdict_on_the_offer_however_often_th
 }
 
 #[tokio::test]
-async fn an_artifact_that_does_not_fit_is_not_begun() {
+async fn an_artifact_that_does_not_fit_is_not_downloaded() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let server = server(vec![Serve(bytes.clone())]).await;
     let huge = Offer { size: u64::MAX / 4, ..offer(&[&server], &bytes) };
@@ -428,7 +428,7 @@ async fn a_file_that_was_changed_after_it_was_verified_does_not_verify_again() {
 }
 
 #[tokio::test]
-async fn a_place_that_gives_a_byte_a_connection_is_given_up_as_one_that_gives_nothing() {
+async fn a_mirror_that_sends_one_byte_per_connection_is_abandoned_like_one_that_sends_none() {
     let bytes = artifact_bytes();
     let server = server(vec![Cut(bytes.clone(), 1)]).await;
     fails(&[&server], UpdateFailure::Download).await;

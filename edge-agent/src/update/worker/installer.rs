@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_installer_that_outlived_its_agent_is_waited_for_and_one_that_never_ends_is_not() {
+    async fn an_orphaned_installer_is_awaited_but_not_indefinitely() {
         let folder = tempfile::tempdir().unwrap();
         let first = lock_installer(folder.path(), Duration::ZERO).await.unwrap();
         let mut hook = std::process::Command::new("/bin/cat").stdin(first).spawn().unwrap();

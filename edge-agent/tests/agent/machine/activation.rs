@@ -8,7 +8,7 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, Suite};
 
 #[test]
-fn a_burned_terminal_asks_for_a_code_activates_with_it_and_beats() {
+fn a_provisioned_terminal_asks_for_a_code_activates_and_sends_heartbeats() {
     let mut sim = Sim::new(1);
     let terminal = sim.add_terminal();
     sim.boot(terminal);
@@ -93,7 +93,7 @@ fn contains(haystack: &[u8], needle: &[u8]) -> bool {
 }
 
 #[test]
-fn rule_18_an_outage_longer_than_a_ticket_costs_no_second_typing_of_the_code() {
+fn rule_18_an_outage_that_outlasts_a_ticket_does_not_require_retyping_the_code() {
     let mut sim = Sim::new(6);
     let terminal = sim.add_terminal();
     sim.boot(terminal);
@@ -125,7 +125,7 @@ fn a_terminal_without_aes_hardware_may_offer_chacha_only() {
 }
 
 #[test]
-fn an_offer_of_nothing_but_a_retired_suite_is_refused() {
+fn an_offer_of_only_a_retired_suite_is_rejected() {
     let mut sim = Sim::new(8);
     sim.settings.offered = SuiteSet::of(&[Suite::ChaCha20Poly1305]);
     sim.cluster.allowed = vec![Suite::Aes256Gcm];
@@ -138,7 +138,7 @@ fn an_offer_of_nothing_but_a_retired_suite_is_refused() {
 }
 
 #[test]
-fn rule_17_a_grant_with_a_suite_that_was_never_offered_is_not_taken() {
+fn rule_17_a_grant_with_a_suite_that_was_never_offered_is_rejected() {
     let mut sim = Sim::new(9);
     sim.settings.offered = SuiteSet::of(&[Suite::Aes256Gcm]);
     let terminal = sim.add_beating_terminal();

@@ -65,7 +65,7 @@ fn an_agent_reports_at_every_new_session_that_it_answers_challenges() {
 }
 
 #[test]
-fn a_proof_is_one_re_key_with_a_fresh_signature_and_service_goes_on_meanwhile() {
+fn a_proof_is_one_rekey_with_a_fresh_signature_and_does_not_interrupt_service() {
     let mut sim = Sim::new(202);
     let terminal = sim.add_beating_terminal();
     ask(&mut sim, terminal, &SIGNED);
@@ -77,7 +77,7 @@ fn a_proof_is_one_re_key_with_a_fresh_signature_and_service_goes_on_meanwhile() 
 }
 
 #[test]
-fn an_activation_that_waited_for_a_new_ticket_proves_no_fresh_signature_so_the_agent_signs_again() {
+fn the_agent_signs_again_if_its_activation_had_to_wait_for_a_new_ticket() {
     let mut sim = Sim::new(203);
     let terminal = sim.add_beating_terminal();
     ask(&mut sim, terminal, &SIGNED);
@@ -92,7 +92,7 @@ fn an_activation_that_waited_for_a_new_ticket_proves_no_fresh_signature_so_the_a
 }
 
 #[test]
-fn an_agent_whose_answers_change_nothing_answers_less_and_less_often_and_beats_on() {
+fn an_agent_backs_off_when_its_proofs_are_not_accepted_and_keeps_sending_heartbeats() {
     let mut sim = Sim::new(204);
     let terminal = sim.add_beating_terminal();
     let before = sim.terminals[terminal].acknowledged();
@@ -167,7 +167,7 @@ fn a_restricted_terminal_that_is_asked_for_its_code_shows_it_and_is_reinstated_w
 }
 
 #[test]
-fn the_screen_stops_asking_for_the_code_as_soon_as_the_cluster_took_it() {
+fn the_screen_stops_asking_for_the_code_once_the_cluster_accepts_it() {
     let mut sim = Sim::new(209);
     let terminal = sim.add_beating_terminal();
     let code = sim.terminals[terminal].code.take().unwrap();

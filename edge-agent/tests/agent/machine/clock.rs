@@ -30,7 +30,7 @@ fn a_clock_that_is_set_back_is_reported_with_each_heartbeat_until_it_is_right_ag
 }
 
 #[test]
-fn a_clock_that_was_set_back_while_the_terminal_was_off_is_found_by_the_floor_on_flash() {
+fn a_clock_rollback_while_powered_off_is_detected_by_the_stored_time_floor() {
     let mut sim = Sim::new(42);
     let terminal = sim.add_beating_terminal();
     sim.clocks_behind = HOUR;
@@ -41,7 +41,7 @@ fn a_clock_that_was_set_back_while_the_terminal_was_off_is_found_by_the_floor_on
 }
 
 #[test]
-fn the_floor_alone_wears_the_flash_at_most_once_an_hour() {
+fn time_floor_updates_alone_write_to_flash_at_most_once_an_hour() {
     let mut sim = Sim::new(43);
     let terminal = sim.add_beating_terminal();
     sim.run_for(60_000);

@@ -16,7 +16,7 @@ fn with_copy(seed: u64, after: u64) -> (Sim, usize, usize) {
 }
 
 #[test]
-fn two_terminals_from_one_state_diverge_and_are_found_out() {
+fn two_terminals_cloned_from_one_state_diverge_and_are_detected() {
     for seed in 41..47 {
         let (mut sim, honest, _copy) = with_copy(seed, 1_000 * (seed - 40));
         let device = sim.terminals[honest].device;
@@ -25,7 +25,7 @@ fn two_terminals_from_one_state_diverge_and_are_found_out() {
 }
 
 #[test]
-fn two_terminals_from_one_state_that_boot_at_one_instant_are_found_out() {
+fn two_terminals_cloned_from_one_state_that_boot_simultaneously_are_detected() {
     for seed in 51..57 {
         let mut sim = Sim::new(seed);
         let honest = sim.add_beating_terminal();
@@ -66,7 +66,7 @@ fn a_copy_that_never_runs_does_no_harm() {
 }
 
 #[test]
-fn hints_of_a_liar_on_the_wire_make_no_fork_of_an_honest_terminal() {
+fn forged_hints_do_not_cause_a_fork_on_a_legitimate_terminal() {
     let mut sim = Sim::new(59);
     let honest = sim.add_beating_terminal();
     let device = sim.terminals[honest].device;

@@ -34,7 +34,7 @@ fn order(sim: &mut Sim, terminal: usize, directive: Directive) {
 }
 
 #[test]
-fn a_restricted_terminal_serves_nothing_beats_on_and_reports_obedience_over_reboots() {
+fn a_restricted_terminal_stops_service_sends_heartbeats_and_reports_compliance_across_reboots() {
     let mut sim = Sim::new(61);
     let terminal = sim.add_beating_terminal();
     order(&mut sim, terminal, directive(100, OperationKind::Restrict));
@@ -71,7 +71,7 @@ fn an_offered_update_is_reported_with_every_verdict_and_no_other_directive_hides
 }
 
 #[test]
-fn a_failed_update_is_in_the_condition_and_does_not_change_its_flags() {
+fn an_update_failure_is_reported_in_the_condition_without_changing_its_flags() {
     let mut sim = Sim::new(63);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -85,7 +85,7 @@ fn a_failed_update_is_in_the_condition_and_does_not_change_its_flags() {
 }
 
 #[test]
-fn a_restriction_ends_with_the_sealed_legitimacy_even_without_a_directive() {
+fn a_sealed_legitimate_status_ends_a_restriction_even_without_a_directive() {
     let mut sim = Sim::new(67);
     let terminal = sim.add_beating_terminal();
     order(&mut sim, terminal, directive(100, OperationKind::Restrict));
@@ -110,7 +110,7 @@ fn shown_case(sim: &Sim, terminal: usize) -> Option<ShownCase> {
 }
 
 #[test]
-fn a_restricted_terminal_keeps_the_case_for_its_screen_until_it_has_its_rights_back() {
+fn a_restricted_terminal_shows_its_case_until_it_is_reinstated() {
     let mut sim = Sim::new(68);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -132,7 +132,7 @@ fn a_restricted_terminal_keeps_the_case_for_its_screen_until_it_has_its_rights_b
 }
 
 #[test]
-fn the_words_of_a_rule_stay_on_the_screen_for_their_own_case_only() {
+fn the_message_of_a_rule_is_shown_only_for_its_own_case() {
     let mut sim = Sim::new(71);
     let terminal = sim.add_beating_terminal();
     let shows = |sim: &Sim, words: &str| shown_case(sim, terminal).is_some_and(|case| case.reason == words);
@@ -148,7 +148,7 @@ fn the_words_of_a_rule_stay_on_the_screen_for_their_own_case_only() {
 }
 
 #[test]
-fn the_case_of_a_suspended_license_stays_on_the_screen_while_a_directive_has_its_place() {
+fn the_case_of_a_suspended_license_stays_on_screen_while_verdicts_carry_a_directive() {
     let mut sim = Sim::new(69);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -165,7 +165,7 @@ fn the_case_of_a_suspended_license_stays_on_the_screen_while_a_directive_has_its
 }
 
 #[test]
-fn an_order_that_takes_more_changes_the_end_of_the_case_on_the_screen_at_once() {
+fn a_revocation_immediately_clears_the_end_time_of_the_case_on_screen() {
     let mut sim = Sim::new(70);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -180,7 +180,7 @@ fn an_order_that_takes_more_changes_the_end_of_the_case_on_the_screen_at_once() 
 }
 
 #[test]
-fn rule_12_a_directive_that_is_not_higher_than_the_highest_obeyed_is_void() {
+fn rule_12_a_directive_not_above_the_highest_executed_one_is_ignored() {
     let mut sim = Sim::new(62);
     let terminal = sim.add_beating_terminal();
     order(&mut sim, terminal, directive(100, OperationKind::Restrict));
@@ -196,7 +196,7 @@ fn rule_12_a_directive_that_is_not_higher_than_the_highest_obeyed_is_void() {
 }
 
 #[test]
-fn an_expired_directive_is_ignored_by_the_sealed_clock_and_not_by_the_terminals_own() {
+fn directive_expiry_uses_the_sealed_time_and_not_the_terminal_clock() {
     let mut sim = Sim::new(63);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -209,7 +209,7 @@ fn an_expired_directive_is_ignored_by_the_sealed_clock_and_not_by_the_terminals_
 }
 
 #[test]
-fn a_challenge_that_this_version_cannot_answer_is_not_reported_as_obeyed() {
+fn an_unsupported_challenge_is_not_reported_as_executed() {
     let mut sim = Sim::new(64);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -234,7 +234,7 @@ fn an_operation_of_a_later_version_is_reported_and_does_not_stop_heartbeats() {
 }
 
 #[test]
-fn a_directive_to_re_key_leads_to_a_fresh_root_once() {
+fn a_rekey_directive_creates_a_fresh_root_once() {
     let mut sim = Sim::new(65);
     let terminal = sim.add_beating_terminal();
     order(&mut sim, terminal, directive(100, OperationKind::Rekey));
@@ -255,7 +255,7 @@ fn rekeys(sim: &Sim, terminal: usize) -> usize {
 }
 
 #[test]
-fn a_directive_to_re_key_counts_as_obeyed_when_the_new_root_is_granted_and_not_before() {
+fn a_rekey_directive_counts_as_executed_only_when_the_new_root_is_granted() {
     let mut sim = Sim::new(161);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -276,7 +276,7 @@ fn a_directive_to_re_key_counts_as_obeyed_when_the_new_root_is_granted_and_not_b
 }
 
 #[test]
-fn a_sealed_refusal_of_a_demanded_re_key_settles_it_too() {
+fn a_sealed_refusal_of_a_requested_rekey_also_completes_the_directive() {
     let mut sim = Sim::new(162);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -286,7 +286,7 @@ fn a_sealed_refusal_of_a_demanded_re_key_settles_it_too() {
 }
 
 #[test]
-fn a_re_key_that_the_cluster_cannot_open_gives_way_to_the_session_and_is_tried_again_later() {
+fn a_rekey_that_the_cluster_cannot_decrypt_falls_back_to_the_session_and_is_retried_later() {
     let mut sim = Sim::new(163);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -313,7 +313,7 @@ fn seal_of(captured: &Captured) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_sealed_in_a_verdict_on_a_dead_epoch_is_learned_all_the_same() {
+fn a_sealed_verdict_for_a_superseded_epoch_is_still_applied() {
     let mut sim = Sim::new(164);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -334,7 +334,7 @@ fn what_is_sealed_in_a_verdict_on_a_dead_epoch_is_learned_all_the_same() {
 }
 
 #[test]
-fn an_obeyed_directive_is_on_flash_before_it_is_reported() {
+fn an_executed_directive_is_persisted_before_it_is_reported() {
     let mut sim = Sim::new(66);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;

@@ -27,7 +27,7 @@ fn rekeys_after_a_while(sim: &mut Sim, terminal: usize) -> usize {
 }
 
 #[test]
-fn a_part_that_is_exchanged_while_the_terminal_is_off_or_on_causes_one_re_key() {
+fn a_component_replaced_while_the_terminal_is_off_or_on_causes_one_rekey() {
     for is_off in [true, false] {
         let (mut sim, mut unit, terminal) = running(301);
         unit.components[3] = component(ComponentKind::EmmcCid, "another");
@@ -44,7 +44,7 @@ fn a_part_that_is_exchanged_while_the_terminal_is_off_or_on_causes_one_re_key() 
 }
 
 #[test]
-fn a_part_that_cannot_be_read_causes_none_and_no_routine_check_restricts_a_terminal() {
+fn an_unreadable_component_causes_no_rekey_and_periodic_checks_never_restrict_a_terminal() {
     let (mut sim, mut unit, terminal) = running(302);
     let unread = [HardwareSource::Component(ComponentKind::EmmcCid)];
     sim.terminals[terminal].check = sim.factory.check_without(&unit, &unread);

@@ -34,7 +34,7 @@ fn an_app_gets_a_token_that_verifies_and_a_proof_for_its_own_nonce() {
 }
 
 #[test]
-fn a_token_of_a_key_that_is_not_pinned_is_not_kept_and_the_one_held_stays() {
+fn a_token_signed_by_an_unpinned_key_is_discarded_and_the_current_one_is_kept() {
     let mut sim = Sim::new(2);
     let terminal = sim.add_beating_terminal();
     let stranger = SigningKey::generate(&mut SeededRng::new(99));
@@ -51,7 +51,7 @@ fn a_token_of_a_key_that_is_not_pinned_is_not_kept_and_the_one_held_stays() {
 }
 
 #[test]
-fn the_first_token_of_a_stranger_is_never_handed_out() {
+fn a_first_token_from_an_unknown_signer_is_never_given_to_apps() {
     let mut sim = Sim::new(3);
     sim.cluster.license_key = Some(SigningKey::generate(&mut SeededRng::new(98)));
     let terminal = sim.add_beating_terminal();
@@ -61,7 +61,7 @@ fn the_first_token_of_a_stranger_is_never_handed_out() {
 }
 
 #[test]
-fn a_terminal_that_is_cut_off_loses_its_lease_with_the_uptime_whatever_its_clock_is_set_to() {
+fn the_lease_of_an_offline_terminal_expires_by_uptime_regardless_of_its_clock() {
     let mut sim = Sim::new(4);
     let terminal = sim.add_beating_terminal();
     let stamp = sim.cluster.stamp;
@@ -90,7 +90,7 @@ fn a_token_survives_a_reboot_without_network_and_expires_by_floor_and_uptime() {
 }
 
 #[test]
-fn a_lease_ends_also_for_a_terminal_that_is_rebooted_in_time_and_has_no_clock() {
+fn a_lease_expires_even_on_a_repeatedly_rebooted_terminal_without_a_clock() {
     let mut sim = Sim::new(9);
     let terminal = sim.add_beating_terminal();
     sim.outage = true;
@@ -127,7 +127,7 @@ fn a_restricted_terminal_gives_apps_no_token() {
 }
 
 #[test]
-fn a_resume_that_brings_no_token_leaves_the_one_held_and_asks_for_no_other() {
+fn a_resume_without_a_token_keeps_the_current_token_and_requests_no_other() {
     let mut sim = Sim::new(7);
     let terminal = sim.add_beating_terminal();
     sim.cluster.withholds_tokens = true;
@@ -140,7 +140,7 @@ fn a_resume_that_brings_no_token_leaves_the_one_held_and_asks_for_no_other() {
 }
 
 #[test]
-fn a_suspended_license_is_gone_at_once_and_its_token_is_asked_for_again_when_it_is_given_back() {
+fn a_suspension_drops_the_token_at_once_and_the_token_is_requested_again_when_it_ends() {
     use events::envelope::Directive;
     use events::vocabulary::shared::{DirectiveId, OperationKind};
     let mut sim = Sim::new(8);

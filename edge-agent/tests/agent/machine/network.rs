@@ -10,7 +10,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     #[test]
-    fn lost_repeated_and_overtaking_messages_cost_time_and_nothing_else(
+    fn lost_duplicated_and_reordered_messages_only_cause_delay(
         seed: u64, lost in 0_u64..50, duplicated in 0_u64..50, delay_millis_max in 1_u64..3_000,
     ) {
         let mut sim = Sim::new(seed);
@@ -24,7 +24,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_answers_change_nothing(seed: u64, answers in prop::collection::vec(any::<Vec<u8>>(), 1..40)) {
+    fn garbage_replies_change_nothing(seed: u64, answers in prop::collection::vec(any::<Vec<u8>>(), 1..40)) {
         let mut sim = Sim::new(seed);
         let terminal = sim.add_beating_terminal();
         let flash = sim.terminals[terminal].flash.clone();
@@ -39,7 +39,7 @@ proptest! {
 }
 
 #[test]
-fn every_message_of_the_cluster_with_any_byte_changed_is_no_answer() {
+fn a_cluster_message_with_any_byte_changed_is_ignored() {
     let mut sim = Sim::new(21);
     sim.manners = Manners { garbled: 100, delay_millis_max: 5, ..Manners::default() };
     let terminal = sim.add_terminal();
@@ -116,7 +116,7 @@ fn rule_9_unsealed_refusals_never_change_what_is_on_flash() {
 }
 
 #[test]
-fn a_region_that_comes_back_does_not_come_back_at_one_instant() {
+fn terminals_of_a_recovering_region_do_not_reconnect_simultaneously() {
     let mut sim = Sim::new(25);
     for _ in 0..20 {
         sim.add_beating_terminal();
@@ -136,7 +136,7 @@ fn a_region_that_comes_back_does_not_come_back_at_one_instant() {
 }
 
 #[test]
-fn terminals_are_back_soon_after_a_cluster_that_could_not_decide_for_long() {
+fn terminals_recover_soon_after_a_long_cluster_unavailability() {
     let mut sim = Sim::new(30);
     sim.settings.backoff_max = 300_000;
     for _ in 0..20 {
@@ -170,7 +170,7 @@ fn a_whole_lot_that_boots_at_one_instant_sends_its_first_heartbeats_spread_over_
 }
 
 #[test]
-fn rule_1_a_ticket_that_grew_old_on_the_way_is_renewed_and_not_tried() {
+fn rule_1_a_ticket_that_expired_in_transit_is_renewed_and_not_used() {
     let mut sim = Sim::new(27);
     sim.settings.attempts_before_hello = 1_000;
     let terminal = sim.add_beating_terminal();
@@ -189,7 +189,7 @@ fn rule_1_a_ticket_that_grew_old_on_the_way_is_renewed_and_not_tried() {
 }
 
 #[test]
-fn forged_refusals_of_tickets_make_a_terminal_resume_less_and_less_often() {
+fn forged_ticket_refusals_make_resumes_back_off() {
     let mut sim = Sim::new(28);
     sim.settings.backoff_max = 300_000;
     let terminal = sim.add_beating_terminal();

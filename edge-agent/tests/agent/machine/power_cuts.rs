@@ -47,7 +47,7 @@ fn live_through(seed: u64, cuts: &[Cut], manners: Manners) -> bool {
 }
 
 #[test]
-fn after_a_power_cut_at_any_step_a_terminal_comes_back_into_a_proven_session_and_reuses_no_nonce() {
+fn after_a_power_cut_at_any_step_a_terminal_recovers_its_session_and_reuses_no_nonce() {
     let calm = Manners { delay_millis_max: 20, ..Manners::default() };
     let mut reached = 0;
     for step in 0.. {
@@ -65,7 +65,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn many_power_cuts_on_a_bad_network_leave_no_honest_terminal_behind(
+    fn legitimate_terminals_recover_from_many_power_cuts_on_a_bad_network(
         seed: u64,
         cuts in prop::collection::vec((0_u64..14, any::<bool>()), 1..6),
         lost in 0_u64..30, duplicated in 0_u64..30, garbled in 0_u64..10, delay_millis_max in 1_u64..2_500,

@@ -67,7 +67,7 @@ fn with_an_unspoken_epoch(sim: &mut Sim) -> usize {
 }
 
 #[test]
-fn rule_5_a_pending_epoch_that_died_unspoken_costs_one_resume_and_no_re_key() {
+fn rule_5_a_discarded_unused_pending_epoch_costs_one_resume_and_no_rekey() {
     let mut sim = Sim::new(131);
     let terminal = with_an_unspoken_epoch(&mut sim);
     let device = sim.terminals[terminal].device;
@@ -81,7 +81,7 @@ fn rule_5_a_pending_epoch_that_died_unspoken_costs_one_resume_and_no_re_key() {
 }
 
 #[test]
-fn a_root_that_was_granted_beside_a_dead_session_is_resumed_from_at_the_second_try() {
+fn an_unused_epoch_whose_parent_is_gone_is_resumed_without_a_rekey() {
     let mut sim = Sim::new(132);
     let terminal = with_an_unspoken_epoch(&mut sim);
     let device = sim.terminals[terminal].device;
@@ -114,7 +114,7 @@ fn rule_9_unsealed_refusals_do_not_cause_a_quick_re_key() {
 }
 
 #[test]
-fn a_re_key_that_comes_too_early_is_granted_in_the_end_even_if_flash_forgot_the_last_one() {
+fn a_premature_rekey_is_eventually_granted_even_if_flash_lost_the_last_one() {
     let mut sim = Sim::new(134);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -129,7 +129,7 @@ fn a_re_key_that_comes_too_early_is_granted_in_the_end_even_if_flash_forgot_the_
 }
 
 #[test]
-fn the_hour_that_an_agent_rests_after_a_re_key_is_longer_than_what_the_cluster_demands() {
+fn the_rekey_interval_of_the_agent_exceeds_the_cluster_minimum() {
     let agent = edge_agent::machine::Settings::default().rekey_interval;
     // Leave a margin for a message that is in flight for a few ticket lifetimes.
     assert!(agent >= events::limits::REKEY_REST_MILLIS + 10 * events::limits::TICKET_MILLIS_MAX);
@@ -159,7 +159,7 @@ fn flash_that_lost_its_last_writes_recovers_and_does_not_look_like_a_clone() {
 }
 
 #[test]
-fn rule_8_a_grant_whose_memory_flash_lost_is_never_beaten_under_again() {
+fn rule_8_a_grant_whose_state_flash_lost_is_never_used_for_heartbeats_again() {
     let mut sim = Sim::new(39);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -178,7 +178,7 @@ fn rule_8_a_grant_whose_memory_flash_lost_is_never_beaten_under_again() {
 }
 
 #[test]
-fn rule_4_refusals_of_a_liar_do_not_drive_a_terminal_back_to_an_epoch_whose_successor_was_confirmed() {
+fn rule_4_forged_refusals_do_not_revert_a_terminal_to_an_epoch_with_a_confirmed_successor() {
     let mut sim = Sim::new(40);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -206,7 +206,7 @@ fn rule_4_refusals_of_a_liar_do_not_drive_a_terminal_back_to_an_epoch_whose_succ
 }
 
 #[test]
-fn flash_that_forgot_everything_since_the_activation_was_sealed_re_keys_without_the_code() {
+fn a_terminal_that_lost_all_writes_since_sealing_its_activation_rekeys_without_the_code() {
     let mut sim = Sim::new(38);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -265,7 +265,7 @@ fn rule_6_a_terminal_whose_resumes_keep_failing_re_keys_at_most_once_per_interva
 }
 
 #[test]
-fn rule_7_after_a_restore_from_a_backup_the_epoch_before_may_serve_again() {
+fn rule_7_the_previous_epoch_is_usable_again_after_a_restore_from_backup() {
     let mut sim = Sim::new(36);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;
@@ -287,7 +287,7 @@ fn rule_7_after_a_restore_from_a_backup_the_epoch_before_may_serve_again() {
 }
 
 #[test]
-fn rule_14_only_sealed_answers_raise_the_time_floor() {
+fn rule_14_only_sealed_replies_raise_the_time_floor() {
     let mut sim = Sim::new(37);
     let terminal = sim.add_beating_terminal();
     let floor =

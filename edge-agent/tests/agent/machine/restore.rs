@@ -145,7 +145,7 @@ fn a_replayed_notice_causes_no_second_rekey() {
 }
 
 #[test]
-fn forged_refusals_after_a_real_restore_cannot_take_the_activation() {
+fn forged_refusals_after_a_real_restore_cannot_remove_the_activation() {
     let mut sim = with_terminal(5);
     sim.censor = Some(Box::new(|kind| match kind {
         TransmitKind::Activation => Fate::Lie(RejectionReason::NotLicensed),

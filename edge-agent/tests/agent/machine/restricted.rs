@@ -39,7 +39,7 @@ fn a_missing_record_and_a_forged_one_are_reported_differently() {
 }
 
 #[test]
-fn one_optional_component_may_change_and_the_terminal_stays_full() {
+fn the_boot_check_passes_with_one_changed_optional_component() {
     let mut sim = Sim::new(73);
     let mut unit = sim.factory.burn(1, &mut sim.rng);
     unit.components[1] = component(ComponentKind::MacAddress, "02:ff:ff:ff:ff:ff");
@@ -49,7 +49,7 @@ fn one_optional_component_may_change_and_the_terminal_stays_full() {
 }
 
 #[test]
-fn too_many_changed_components_restrict_a_terminal_that_beats_on_under_its_session() {
+fn too_many_changed_components_restrict_a_terminal_but_its_heartbeats_continue() {
     let mut sim = Sim::new(74);
     let mut unit = sim.factory.burn(1, &mut sim.rng);
     sim.cluster.import(&unit.seed);
@@ -126,7 +126,7 @@ fn confirm_without_a_verdict(sim: &mut Sim, terminal: usize) {
 }
 
 #[test]
-fn rule_4_dropped_answers_do_not_make_a_terminal_that_may_not_re_key_look_like_a_clone() {
+fn rule_4_dropped_replies_do_not_make_a_terminal_that_may_not_rekey_look_like_a_clone() {
     for seed in 77..87 {
         let mut sim = Sim::new(seed);
         let terminal = with_a_failed_check(&mut sim);

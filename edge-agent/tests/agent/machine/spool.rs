@@ -73,7 +73,7 @@ fn an_outage_of_a_day_leaves_the_newest_heartbeats_few_writes_and_no_burst() {
 }
 
 #[test]
-fn the_newest_come_first_and_behind_how_the_terminal_is_now() {
+fn spooled_bodies_are_sent_newest_first_after_the_live_heartbeat() {
     let mut sim = Sim::new(2);
     sim.add_beating_terminal();
     outage_of(&mut sim, 3 * HOUR);
@@ -102,7 +102,7 @@ fn an_outage_of_a_year_ends_as_one_of_a_day_does() {
 }
 
 #[test]
-fn three_offline_boots_with_a_full_spool_come_back_honest_and_each_body_counts_once() {
+fn three_offline_boots_with_a_full_spool_raise_no_suspicion_and_each_body_counts_once() {
     let mut sim = Sim::new(4);
     sim.add_beating_terminal();
     sim.outage = true;
@@ -123,7 +123,7 @@ fn three_offline_boots_with_a_full_spool_come_back_honest_and_each_body_counts_o
 }
 
 #[test]
-fn the_first_evidence_of_a_boot_outlives_a_power_cut_within_the_hour_and_wears_the_flash_once() {
+fn the_first_evidence_of_a_boot_survives_a_power_cut_within_the_hour_with_one_flash_write() {
     let mut sim = Sim::new(11);
     sim.add_beating_terminal();
     outage_of(&mut sim, 5 * MINUTE);
@@ -147,7 +147,7 @@ fn the_first_evidence_of_a_boot_outlives_a_power_cut_within_the_hour_and_wears_t
 }
 
 #[test]
-fn what_is_brought_again_because_its_answer_was_lost_counts_once() {
+fn a_body_resent_after_a_lost_reply_counts_once() {
     let mut sim = Sim::new(5);
     sim.add_beating_terminal();
     outage_of(&mut sim, HOUR);
@@ -181,7 +181,7 @@ fn a_cluster_that_fails_over_while_a_terminal_drains_gets_the_rest_afterwards() 
 }
 
 #[test]
-fn a_node_that_does_not_know_spools_or_wants_no_more_of_them_does_not_silence_a_terminal() {
+fn a_node_that_does_not_support_or_accept_spooled_bodies_does_not_block_heartbeats() {
     let mut sim = Sim::new(7);
     sim.add_beating_terminal();
     outage_of(&mut sim, HOUR);
@@ -196,7 +196,7 @@ fn a_node_that_does_not_know_spools_or_wants_no_more_of_them_does_not_silence_a_
 }
 
 #[test]
-fn a_bad_network_loses_and_repeats_and_every_body_counts_once() {
+fn every_body_counts_once_despite_packet_loss_and_duplication() {
     for seed in 0..8 {
         let mut sim = Sim::new(100 + seed);
         sim.add_beating_terminal();
@@ -252,7 +252,7 @@ fn a_terminal_without_a_spool_sends_only_body_1() {
 }
 
 #[test]
-fn an_orderly_stop_keeps_what_has_no_verdict_yet() {
+fn a_graceful_shutdown_keeps_unacknowledged_heartbeats() {
     let mut sim = Sim::new(10);
     sim.add_beating_terminal();
     sim.run_until(MINUTE, |sim| !sim.terminals[0].machine.heartbeat_under_way());

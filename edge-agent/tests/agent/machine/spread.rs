@@ -21,7 +21,7 @@ fn spread_after(sim: &Sim, terminal: usize, millis: u64) -> u32 {
 }
 
 #[test]
-fn the_spread_outlasts_a_power_cut_and_a_grant_without_one() {
+fn the_login_spread_survives_a_power_cut_and_a_grant_without_one() {
     let (mut sim, terminal) = told(1, SPREAD);
     sim.cluster.spread_millis = None;
     sim.power_cycle(terminal);
@@ -38,14 +38,14 @@ fn no_cluster_can_make_a_terminal_wait_longer_than_the_limit() {
 }
 
 #[test]
-fn a_terminal_goes_first_if_its_lease_would_end_before_its_turn() {
+fn a_terminal_skips_the_login_delay_if_its_lease_would_expire_first() {
     let (sim, terminal) = told(3, SPREAD);
     let after = [71 * HOUR, 72 * HOUR - 300_000, 73 * HOUR];
     assert_eq!(after.map(|millis| spread_after(&sim, terminal, millis)), [SPREAD, 0, 0]);
 }
 
 #[test]
-fn a_terminal_goes_first_with_a_code() {
+fn a_terminal_with_an_activation_code_skips_the_login_delay() {
     let (mut sim, terminal) = told(4, SPREAD);
     sim.outage = true;
     let code = sim.cluster.issue_code();
@@ -54,7 +54,7 @@ fn a_terminal_goes_first_with_a_code() {
 }
 
 #[test]
-fn a_restricted_terminal_goes_first() {
+fn a_restricted_terminal_skips_the_login_delay() {
     let (mut sim, terminal) = told(5, SPREAD);
     let device = sim.terminals[terminal].device;
     sim.cluster.device_mut(device).legitimacy = Legitimacy::Restricted;

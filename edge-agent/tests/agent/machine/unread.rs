@@ -37,7 +37,7 @@ fn a_terminal_whose_hardware_cannot_be_read_is_restricted_and_reports_nothing() 
 }
 
 #[test]
-fn what_was_read_and_differs_is_evidence_whatever_else_could_not_be_read() {
+fn a_mismatched_component_is_evidence_even_if_others_are_unreadable() {
     let mut sim = Sim::new(92);
     let unit = sim.factory.burn(1, &mut sim.rng);
     let mut other = unit.clone();
@@ -62,7 +62,7 @@ fn what_was_read_and_differs_is_evidence_whatever_else_could_not_be_read() {
 }
 
 #[test]
-fn a_component_that_the_lot_can_do_without_is_not_waited_for() {
+fn the_boot_check_does_not_wait_for_an_optional_component() {
     let mut sim = Sim::new(93);
     let unit = sim.factory.burn(1, &mut sim.rng);
     let check = sim.factory.check_without(&unit, &unread(&[MacAddress]));

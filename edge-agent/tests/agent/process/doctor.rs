@@ -47,7 +47,7 @@ fn without_place(mut codes: BTreeSet<String>) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_healthy_terminal_has_no_ailment_but_those_of_a_development_machine() {
+async fn a_healthy_terminal_has_only_the_findings_of_a_development_machine() {
     let bus = Bus::start(31).await;
     let terminal = healthy(&bus, 31).await;
     let mut running = terminal.run();
@@ -60,7 +60,7 @@ async fn a_healthy_terminal_has_no_ailment_but_those_of_a_development_machine() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clock_that_is_ahead_ends_no_lease_while_the_agent_hears_the_cluster() {
+async fn a_fast_clock_does_not_expire_a_lease_while_the_cluster_is_reachable() {
     let bus = Bus::start(29).await;
     let now = bus.cluster.lock().unwrap().stamp.as_millis();
     bus.cluster.lock().unwrap().stamp = Timestamp::from_millis(now - 30 * 86_400_000);
@@ -74,7 +74,7 @@ async fn a_clock_that_is_ahead_ends_no_lease_while_the_agent_hears_the_cluster()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_in_a_file_is_right_beside_a_secret_in_the_kernel_and_a_cards_number_is_not() {
+async fn doctor_accepts_a_record_file_with_a_kernel_secret_but_reports_a_fixed_card_number() {
     let bus = Bus::start(30).await;
     let terminal = Terminal::new(&bus, 30);
     let config = std::fs::read_to_string(terminal.path("agent.toml")).unwrap();
@@ -90,7 +90,7 @@ async fn a_record_in_a_file_is_right_beside_a_secret_in_the_kernel_and_a_cards_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn state_of_another_terminal_and_state_that_was_copied_are_found() {
+async fn state_from_another_terminal_and_copied_state_are_detected() {
     let bus = Bus::start(32).await;
     let (one, other) = (healthy(&bus, 32).await, healthy(&bus, 33).await);
     for name in ["state.a", "state.b", "home"] {
@@ -106,7 +106,7 @@ async fn state_of_another_terminal_and_state_that_was_copied_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn foreign_hardware_open_rights_missing_hooks_and_retired_keys_are_found_by_their_codes() {
+async fn foreign_hardware_loose_permissions_missing_hooks_and_retired_keys_have_their_own_codes() {
     let bus = Bus::start(34).await;
     let terminal = healthy(&bus, 34).await;
     let mut newest = bus.cluster.lock().unwrap().keyring.public();
@@ -154,7 +154,7 @@ async fn a_missing_server_and_a_region_without_nodes_give_different_findings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_root_left_in_the_agents_state_is_found_also_by_root_and_the_agents_own_files_are_no_ailment() {
+async fn root_owned_state_files_are_reported_even_when_run_as_root_and_agent_owned_files_are_not() {
     let bus = Bus::start(36).await;
     let terminal = healthy(&bus, 36).await;
     let give_away = |name: &str| std::os::unix::fs::chown(terminal.path(name), Some(54_321), None);
@@ -197,7 +197,7 @@ async fn a_clock_that_differs_from_sealed_answers_and_tickets_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_otp_that_is_blank_or_cannot_be_read_is_found_by_its_own_code() {
+async fn blank_and_unreadable_otp_memory_have_their_own_codes() {
     let bus = Bus::start(39).await;
     let terminal = healthy(&bus, 39).await;
     let burned = std::fs::read(terminal.path("otp.bin")).unwrap();
@@ -212,7 +212,7 @@ async fn an_otp_that_is_blank_or_cannot_be_read_is_found_by_its_own_code() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_torn_copy_of_the_state_is_a_warning_and_two_are_a_loss() {
+async fn one_torn_state_copy_is_a_warning_and_two_are_reported_as_lost_state() {
     let bus = Bus::start(40).await;
     let terminal = healthy(&bus, 40).await;
     for copy in ["state/state.a", "state/state.b"] {
@@ -227,7 +227,7 @@ async fn a_torn_copy_of_the_state_is_a_warning_and_two_are_a_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_file_that_is_none_and_a_license_that_its_keys_do_not_verify_are_found() {
+async fn an_invalid_cluster_file_and_a_license_that_its_keys_do_not_verify_are_reported() {
     let bus = Bus::start(41).await;
     let terminal = healthy(&bus, 41).await;
     let mut other = bus.cluster.lock().unwrap().keyring.public();
@@ -266,7 +266,7 @@ async fn a_refused_login_missing_permissions_and_an_unreadable_password_give_dif
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_server_is_looked_at_and_one_that_is_gone_is_no_problem_while_another_answers() {
+async fn each_server_is_checked_and_an_unreachable_one_is_tolerated_while_another_responds() {
     let bus = Bus::start(43).await;
     let terminal = healthy(&bus, 43).await;
     let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -285,7 +285,7 @@ async fn each_server_is_looked_at_and_one_that_is_gone_is_no_problem_while_anoth
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_agent_writes_for_others_and_where_offers_lie_is_looked_at() {
+async fn doctor_checks_the_output_files_and_the_offer_url() {
     let bus = Bus::start(44).await;
     let terminal = healthy(&bus, 44).await;
     terminal.configure_top("traces_file = \"spans.jsonl\"\nstanding_file = \"not-there/standing.json\"");

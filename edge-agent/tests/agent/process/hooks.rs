@@ -39,7 +39,7 @@ fn standing(file: &Path) -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hooks_and_standing_file_say_what_the_terminal_may_do_and_what_the_cluster_offers() {
+async fn hooks_and_the_standing_file_report_the_terminal_status_and_offered_updates() {
     let bus = Bus::start(23).await;
     let terminal = Terminal::new(&bus, 23);
     with_hooks(&terminal);

@@ -73,7 +73,7 @@ async fn an_app_gets_its_token_with_a_proof_survives_a_restart_offline_and_other
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_oversized_and_hasty_questions_are_refused_by_name_and_the_agent_beats_on() {
+async fn malformed_oversized_and_too_frequent_requests_get_named_errors_and_heartbeats_continue() {
     let bus = Bus::start(22).await;
     let (terminal, socket) = terminal_with_apps(&bus, 22);
     terminal.activate(&bus).await;
@@ -102,7 +102,7 @@ async fn garbage_oversized_and_hasty_questions_are_refused_by_name_and_the_agent
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_socket_whose_folder_is_missing_stops_no_heartbeat_and_comes_when_it_can() {
+async fn a_missing_socket_directory_does_not_stop_heartbeats_and_the_socket_is_created_later() {
     let bus = Bus::start(23).await;
     let (terminal, _) = terminal_with_apps(&bus, 23);
     let config = std::fs::read_to_string(terminal.path("agent.toml")).unwrap();

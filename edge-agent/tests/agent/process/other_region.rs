@@ -20,7 +20,7 @@ async fn server_with_gate() -> StrictServer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_terminal_that_no_node_lets_in_uses_the_next_server_and_does_not_blame_its_manifest() {
+async fn a_terminal_that_no_node_admits_uses_the_next_server_and_does_not_blame_its_manifest() {
     let bus = Bus::start(82).await;
     let terminal = Terminal::new(&bus, 82);
     terminal.activate(&bus).await;
@@ -50,7 +50,7 @@ async fn a_terminal_that_no_node_lets_in_uses_the_next_server_and_does_not_blame
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connected_terminal_that_no_node_hears_moves_only_to_a_server_where_one_does() {
+async fn a_terminal_without_responders_switches_only_to_a_server_that_has_one() {
     let bus = Bus::start(83).await;
     let terminal = Terminal::new(&bus, 83);
     terminal.activate(&bus).await;

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 const ASKED_IN_THE_OUTAGE: u64 = 5_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn update_requests_of_an_outage_neither_hold_up_the_agent_nor_leave_once_it_is_over() {
+async fn update_requests_during_an_outage_neither_block_the_agent_nor_are_sent_afterwards() {
     let mut bus = Bus::start(41).await;
     let terminal = Terminal::new(&bus, 41);
     let config = Config::load(&terminal.path("agent.toml")).unwrap();
@@ -75,7 +75,7 @@ async fn an_agent_that_knows_several_servers_goes_to_the_next_when_the_first_is_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_inside_a_url_is_refused_with_file_line_and_field_and_never_shown() {
+async fn credentials_in_a_url_are_rejected_with_file_line_and_field_and_never_shown() {
     let bus = Bus::start(46).await;
     let terminal = Terminal::new(&bus, 46);
     terminal.with_nats("url = \"nats://shop:hunter2@nats.example.net\"");

@@ -75,7 +75,7 @@ async fn live_through(bus: &Bus, step: u64, loss: Loss) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn power_that_fails_at_any_written_step_costs_no_second_code_and_ends_with_an_active_terminal() {
+async fn a_power_cut_at_any_write_ends_with_an_active_terminal_without_a_second_code() {
     let bus = Bus::start(40).await;
     bus.cluster.lock().unwrap().interval_millis = 50;
     let mut reached = 0;

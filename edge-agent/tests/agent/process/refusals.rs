@@ -45,7 +45,7 @@ fn bus_code(bus: &Bus) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_damaged_copy_of_the_state_costs_nothing_and_two_cost_a_re_key() {
+async fn one_damaged_state_copy_is_harmless_and_two_cause_a_rekey() {
     let bus = Bus::start(5).await;
     let terminal = Terminal::new(&bus, 5);
     let activated = terminal.command(&["activate", "--code", &bus_code(&bus)]).await;

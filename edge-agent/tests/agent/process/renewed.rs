@@ -11,7 +11,7 @@ fn authority() -> CertifiedIssuer<'static, KeyPair> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_renewed_authority_and_a_renewed_password_count_without_a_restart() {
+async fn a_renewed_ca_and_a_renewed_password_take_effect_without_a_restart() {
     let bus = Bus::start(81).await;
     let terminal = Terminal::new(&bus, 81);
     let (old, new, key) = (authority(), authority(), KeyPair::generate().unwrap());

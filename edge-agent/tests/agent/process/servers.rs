@@ -31,7 +31,7 @@ async fn connects(config: &Config, address: Address, clock: &CertificateClock, w
 /// A certificate from 2040 is not yet valid on this machine, just like a current one on a terminal with a dead clock
 /// battery.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time_on_its_flash() {
+async fn a_terminal_with_a_reset_clock_reaches_nats_using_the_stored_time_floor() {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -80,7 +80,7 @@ async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time
 
 /// A clustered server advertises every address of its hosts, including those that terminals cannot reach.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn addresses_that_a_cluster_names_are_not_dialled() {
+async fn addresses_advertised_by_a_cluster_are_not_dialed() {
     let bus = Bus::start(62).await;
     let terminal = Terminal::new(&bus, 62);
     let (server, named) =
@@ -116,7 +116,7 @@ async fn addresses_that_a_cluster_names_are_not_dialled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_code_that_is_handed_over_while_the_agent_starts_is_redeemed() {
+async fn a_code_submitted_while_the_agent_starts_is_redeemed() {
     let bus = Bus::start(63).await;
     for (seed, delay) in [(64, 0), (65, 5), (66, 10), (67, 20), (68, 40), (69, 80)] {
         let terminal = Terminal::new(&bus, seed);
@@ -130,7 +130,7 @@ async fn a_code_that_is_handed_over_while_the_agent_starts_is_redeemed() {
 
 /// A request with no responders does not count as consent: the rollout may have been aborted while the nodes were down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_behind_which_no_node_listens_does_not_consent_to_an_installation() {
+async fn a_server_without_responders_does_not_count_as_consent_to_an_installation() {
     let bus = Bus::start(70).await;
     let terminal = super::update::terminal(&bus, 70, "exit 0", "ask_interval_ms = 200");
     let server = StrictServer::start("").await;

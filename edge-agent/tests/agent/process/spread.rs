@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_terminal_works_while_it_waits_for_its_turn_and_a_code_ends_the_wait() {
+async fn a_terminal_works_during_its_login_delay_and_a_code_ends_the_delay() {
     let bus = Bus::start(91).await;
     bus.cluster.lock().unwrap().spread_millis = Some(SPREAD_MILLIS_MAX);
     let terminal = Terminal::new(&bus, 91);

@@ -54,7 +54,7 @@ async fn a_terminal_boots_activates_sends_heartbeats_survives_kills_and_shows_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_code_is_handed_to_the_agent_that_runs_and_a_second_one_is_locked_out() {
+async fn a_code_is_passed_to_the_running_agent_and_a_second_agent_is_locked_out() {
     let bus = Bus::start(2).await;
     let terminal = Terminal::new(&bus, 2);
     let mut running = terminal.run();

@@ -27,7 +27,7 @@ async fn the_service_manager_is_notified_of_ready_watchdog_and_stopping() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_goes_on_after_sighup_and_names_a_time_zone_that_has_no_file() {
+async fn an_agent_survives_sighup_and_reports_a_time_zone_that_has_no_file() {
     let bus = Bus::start(26).await;
     let terminal = Terminal::new(&bus, 26);
     let zone = [("TZ", "Pacific/Nowhere")];
@@ -48,7 +48,7 @@ async fn an_agent_goes_on_after_sighup_and_names_a_time_zone_that_has_no_file() 
 
 /// An image's health check depends on this distinction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_that_hangs_differs_from_a_running_one_and_from_none() {
+async fn a_hung_agent_is_distinguished_from_a_running_and_a_stopped_one() {
     let bus = Bus::start(25).await;
     let terminal = Terminal::new(&bus, 25);
     assert_eq!(terminal.command(&["status", "--running"]).await.status.code(), Some(3));

@@ -24,7 +24,7 @@ async fn a_component_that_appears_while_the_boot_check_waits_leaves_no_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_component_that_appears_long_after_the_start_ends_the_restriction_without_an_accusation() {
+async fn a_component_that_appears_long_after_startup_ends_the_restriction_without_a_tamper_report() {
     let bus = Bus::start(62).await;
     let terminal = Terminal::new(&bus, 62);
     terminal.activate(&bus).await;

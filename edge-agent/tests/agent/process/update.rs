@@ -91,7 +91,7 @@ fn said(output: &Output) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_offer_is_installed_from_the_text_that_people_hold_and_from_bytes_and_never_twice() {
+async fn an_offer_is_installed_from_text_or_bytes_and_never_twice() {
     let bus = Bus::start(51).await;
     let terminal = terminal(&bus, 51, "exit 0", "");
     let installed = hand_in(&terminal, text(&signed(1, 8))).await;
@@ -106,7 +106,7 @@ async fn an_offer_is_installed_from_the_text_that_people_hold_and_from_bytes_and
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_offer_that_failed_on_this_terminal_is_refused_by_name_and_not_waited_for() {
+async fn an_offer_that_already_failed_on_this_terminal_is_rejected_at_once_with_a_named_error() {
     let bus = Bus::start(52).await;
     let terminal = terminal(&bus, 52, "exit 3", "");
     let failed = hand_in(&terminal, text(&signed(1, 8))).await;
@@ -144,7 +144,7 @@ async fn an_offer_at_a_url_is_installed_while_nats_is_unreachable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn doctor_misses_the_certificates_that_https_needs() {
+async fn doctor_reports_missing_ca_certificates_for_https() {
     let bus = Bus::start(55).await;
     let terminal = terminal(&bus, 55, "exit 0", "");
     terminal.write("none.pem", "");

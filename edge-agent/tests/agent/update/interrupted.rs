@@ -37,7 +37,7 @@ async fn with_a_wrong_clock_an_accepted_update_waits_for_a_sealed_time() {
 }
 
 #[tokio::test]
-async fn a_job_that_only_a_wrong_clock_calls_ended_goes_on_after_a_verdict() {
+async fn a_job_that_expired_only_by_a_wrong_clock_continues_after_a_verdict() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let rollout = bench.offer().rollout;
     let mut updater = bench.start(7);
@@ -54,7 +54,7 @@ async fn a_job_that_only_a_wrong_clock_calls_ended_goes_on_after_a_verdict() {
 }
 
 #[tokio::test]
-async fn an_offer_that_ends_while_its_artifact_comes_is_given_up_and_not_held_against_its_image() {
+async fn an_offer_that_expires_during_download_is_abandoned_without_reporting_a_failure() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let rollout = bench.offer().rollout;
     let mut updater = bench.start(7);
@@ -69,7 +69,7 @@ async fn an_offer_that_ends_while_its_artifact_comes_is_given_up_and_not_held_ag
 }
 
 #[tokio::test]
-async fn a_newer_offer_takes_the_place_of_one_whose_artifact_does_not_come() {
+async fn a_newer_offer_replaces_one_whose_download_is_stalled() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     bench.give(&updater, Offer { urls: vec![silent()], ..bench.offer() });
@@ -83,7 +83,7 @@ async fn a_newer_offer_takes_the_place_of_one_whose_artifact_does_not_come() {
 
 /// An operator aborts a rollout whose URL is dead, and signs the same version again with a working URL.
 #[tokio::test]
-async fn another_rollout_that_the_cluster_offers_takes_the_place_of_one_whose_artifact_never_comes() {
+async fn another_offered_rollout_replaces_one_whose_download_never_completes() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     bench.give(&updater, Offer { urls: vec!["http://127.0.0.1:1/dead".to_owned()], ..bench.offer() });
@@ -97,7 +97,7 @@ async fn another_rollout_that_the_cluster_offers_takes_the_place_of_one_whose_ar
 }
 
 #[tokio::test]
-async fn nodes_that_lag_do_not_send_a_terminal_to_and_fro_between_two_rollouts() {
+async fn lagging_nodes_do_not_make_a_terminal_flap_between_two_rollouts() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     let offers = [10, 11].map(|id| {
@@ -113,7 +113,7 @@ async fn nodes_that_lag_do_not_send_a_terminal_to_and_fro_between_two_rollouts()
 }
 
 #[tokio::test]
-async fn a_rollout_that_was_stopped_while_its_artifact_came_is_not_installed_until_it_is_offered_again() {
+async fn a_rollout_stopped_during_download_is_not_installed_until_it_is_offered_again() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let rollout = bench.offer().rollout;
     let mut updater = bench.start(7);
@@ -138,7 +138,7 @@ async fn a_rollout_that_was_stopped_while_its_artifact_came_is_not_installed_unt
 }
 
 #[tokio::test]
-async fn what_replaces_a_rollout_before_it_is_installed_is_installed_in_its_place() {
+async fn a_rollout_replaced_before_installation_is_skipped_for_its_replacement() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     bench.give(&updater, bench.offer());
@@ -154,7 +154,7 @@ async fn what_replaces_a_rollout_before_it_is_installed_is_installed_in_its_plac
 }
 
 #[tokio::test]
-async fn a_version_whose_hook_failed_at_its_last_line_and_that_boots_all_the_same_raises_the_floor() {
+async fn a_version_that_boots_although_its_hook_failed_at_the_end_raises_the_floor() {
     let bench = Bench::new(&format!("{GOOD_HOOK}\nexit 1"), artifact());
     let rollout = bench.offer().rollout;
     let mut updater = bench.start(7);
@@ -171,7 +171,7 @@ async fn a_version_whose_hook_failed_at_its_last_line_and_that_boots_all_the_sam
 }
 
 #[tokio::test]
-async fn what_is_on_its_way_and_is_handed_in_goes_on_and_is_asked_for_no_more() {
+async fn manually_submitting_a_held_offer_installs_it_without_asking_the_cluster_again() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let rollout = bench.offer().rollout;
     let mut updater = bench.start(7);
@@ -206,7 +206,7 @@ async fn next_told(updater: &mut Updater) -> UpdateEvent {
 }
 
 #[tokio::test]
-async fn silence_installs_only_after_questions_that_left_on_a_connection() {
+async fn only_unanswered_requests_that_were_actually_sent_allow_installation() {
     let mut bench = Bench::new(GOOD_HOOK, artifact());
     bench.config.ask_interval_ms = Some(Millis::try_from(20).unwrap());
     let rollout = bench.offer().rollout;
@@ -261,7 +261,7 @@ async fn a_version_that_fell_back_is_reported_as_failed_and_not_installed_again_
 }
 
 #[tokio::test]
-async fn a_failure_of_one_rollout_is_not_reported_during_another_also_after_a_restart() {
+async fn a_failure_of_one_rollout_is_not_reported_during_another_even_after_a_restart() {
     let bench = Bench::new("exit 3", artifact());
     let mut updater = bench.start(7);
     bench.give(&updater, bench.offer());

@@ -203,7 +203,7 @@ const GOOD_HOOK: &str = "sha384sum < \"$MUSTER_UPDATE_FILE\" >> ran";
 /// The verdict that announces an offer also shows that the cluster is reachable, which normally postpones the next
 /// poll.
 #[tokio::test]
-async fn what_a_verdict_names_is_asked_for_at_once() {
+async fn an_offer_announced_in_a_verdict_is_requested_at_once() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     for index in 1..=20 {
@@ -216,7 +216,7 @@ async fn what_a_verdict_names_is_asked_for_at_once() {
 }
 
 #[tokio::test]
-async fn an_offer_is_fetched_checked_installed_and_settled_by_the_next_start_which_raises_the_floor() {
+async fn an_offer_is_fetched_verified_and_installed_and_the_next_start_raises_the_floor() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     bench.give(&updater, bench.offer());
@@ -239,7 +239,7 @@ async fn an_offer_is_fetched_checked_installed_and_settled_by_the_next_start_whi
 }
 
 #[tokio::test]
-async fn killed_after_any_step_it_goes_on_and_the_hook_sees_nothing_but_the_whole_artifact() {
+async fn an_update_resumes_after_a_kill_at_any_step_and_the_hook_sees_only_the_complete_artifact() {
     for steps in 0..3 {
         let bench = Bench::new(GOOD_HOOK, artifact());
         let mut updater = bench.start(7);
@@ -329,7 +329,7 @@ async fn live_through(step: u64, loss: Loss) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn power_that_fails_at_any_written_step_of_an_update_ends_with_the_new_version_and_its_floor() {
+async fn a_power_cut_at_any_write_of_an_update_ends_with_the_new_version_and_its_floor() {
     let mut reached = 0;
     for step in 0.. {
         let (nothing, unsynced) =
@@ -344,7 +344,7 @@ async fn power_that_fails_at_any_written_step_of_an_update_ends_with_the_new_ver
 }
 
 #[tokio::test]
-async fn what_is_unsigned_altered_old_expired_or_another_lots_is_refused_and_the_terminal_stays_as_it_was() {
+async fn unsigned_altered_old_expired_and_wrong_lot_offers_are_rejected_and_change_nothing() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let mut updater = bench.start(7);
     let good = bench.offer().sign(&bench.key).unwrap().encode();
@@ -441,7 +441,7 @@ impl Flash for WornOut {
 }
 
 #[tokio::test]
-async fn flash_that_does_not_take_the_journal_ends_the_agent_rather_than_its_updates() {
+async fn a_failed_journal_write_stops_the_agent_instead_of_disabling_updates() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let dir = bench.dir.path();
     let flash = Box::new(WornOut(FolderFlash::open(&folder(dir)).unwrap()));

@@ -41,7 +41,7 @@ fn report(bench: &Bench, attempt: u16, result: u8, words: &str) -> UpdateEffect 
 }
 
 #[tokio::test]
-async fn a_failure_is_reported_with_the_hooks_last_output_until_it_is_acknowledged_also_after_a_restart() {
+async fn a_failure_is_reported_with_the_last_hook_output_until_acknowledged_even_after_a_restart() {
     let bench = Bench::new("echo trying; echo 'no space on slot B' >&2; exit 1", artifact());
     let mut updater = bench.start(7);
     bench.give_planned(&updater, 1, &[]);
@@ -73,7 +73,7 @@ async fn a_failure_is_reported_with_the_hooks_last_output_until_it_is_acknowledg
 }
 
 #[tokio::test]
-async fn an_operator_can_retry_a_failed_rollout_and_a_replayed_answer_cannot() {
+async fn an_operator_can_retry_a_failed_rollout_and_a_replayed_reply_cannot() {
     let bench = Bench::new("test -e room", artifact());
     let (rollout, reason) = (bench.offer().rollout, UpdateFailure::HookFailed);
     let mut updater = bench.start(7);
@@ -88,7 +88,7 @@ async fn an_operator_can_retry_a_failed_rollout_and_a_replayed_answer_cannot() {
 }
 
 #[tokio::test]
-async fn an_offer_that_is_named_again_after_the_failure_was_acknowledged_is_asked_for_at_once() {
+async fn an_offer_announced_again_after_an_acknowledged_failure_is_requested_at_once() {
     let bench = Bench::new("exit 1", artifact());
     let mut updater = bench.start(7);
     let id = DirectiveId { generation: 1, index: 7, ordinal: 0 };
@@ -104,7 +104,7 @@ async fn an_offer_that_is_named_again_after_the_failure_was_acknowledged_is_aske
 }
 
 #[tokio::test]
-async fn a_hook_that_says_not_now_is_asked_again_and_neither_fails_nor_installs_meanwhile() {
+async fn a_hook_that_defers_is_retried_and_the_update_neither_fails_nor_installs_meanwhile() {
     let mut bench = Bench::new("test -e idle || { echo recording until 21:00; exit 75; }", artifact());
     bench.config.not_now_ms = Some(Millis::try_from(200).unwrap());
     let rollout = bench.offer().rollout;
@@ -153,7 +153,7 @@ async fn an_artifact_is_fetched_at_any_hour_and_installed_only_while_a_window_is
 }
 
 #[tokio::test]
-async fn the_hook_update_is_told_of_an_offer_only_if_a_pinned_key_signed_it() {
+async fn the_update_hook_is_notified_of_an_offer_only_if_a_pinned_key_signed_it() {
     let mut bench = Bench::new(GOOD_HOOK, artifact());
     bench.config.install.clear();
     let (mut updater, id) = (bench.start(7), DirectiveId { generation: 1, index: 9, ordinal: 0 });
@@ -168,7 +168,7 @@ async fn the_hook_update_is_told_of_an_offer_only_if_a_pinned_key_signed_it() {
 }
 
 #[tokio::test]
-async fn a_hook_that_says_not_now_to_an_offer_from_a_person_rests_until_the_person_asks_again() {
+async fn a_manual_offer_deferred_by_the_hook_waits_until_it_is_submitted_again() {
     let bench = Bench::new("echo >> ran; exit 75", artifact());
     let (mut updater, rollout) = (bench.start(7), bench.offer().rollout);
     let offer = bench.offer().sign(&bench.key).unwrap().encode();

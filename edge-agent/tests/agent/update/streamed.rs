@@ -78,7 +78,7 @@ async fn the_example_gets_the_whole_image_over_broken_connections_and_the_state_
 }
 
 #[test]
-fn the_example_boots_no_slot_that_got_only_a_part() {
+fn the_example_does_not_boot_a_partially_written_slot() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("part"), "12345").unwrap();
     for (slot, size) in [("slot", "6"), ("missing/slot", "5")] {
@@ -128,7 +128,7 @@ async fn a_server_that_changes_the_image_after_the_check_gets_no_byte_of_it_to_t
 }
 
 #[tokio::test]
-async fn a_server_that_is_away_during_the_installation_fails_no_rollout_and_the_check_survives_a_restart() {
+async fn a_server_outage_during_installation_fails_no_rollout_and_verification_survives_a_restart() {
     let whole = Act::Serve(image());
     let (mut bench, offer, requests) = streaming(CARELESS, vec![whole.clone(), Act::Unavailable]);
     bench.config.install_timeout_ms = toml::Value::Integer(1_500).try_into().unwrap();
@@ -159,7 +159,7 @@ async fn a_hook_that_stops_reading_is_judged_by_its_exit_code() {
 
 /// Released agents wrote such a journal, and the new config may stream this kind.
 #[tokio::test]
-async fn an_update_that_was_checked_as_a_file_goes_on_as_a_stream() {
+async fn an_update_verified_as_a_file_continues_as_a_stream() {
     let (mut bench, offer, _) =
         streaming(&format!("test -p update/pipe || exit 75; {CARELESS}"), vec![Act::Serve(image())]);
     let delivery = std::mem::take(&mut bench.config.delivery);

@@ -6,7 +6,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn every_certificate_survives_its_bytes(lot: [u8; 4], quota: u32, until: u64) {
+    fn every_certificate_round_trips(lot: [u8; 4], quota: u32, until: u64) {
         let (lot, until) = (LotId::from_bytes(lot), Timestamp::from_millis(until));
         let issued = StationCertificate::issue(&factory(), station().public(), lot, quota, until);
         let read = StationCertificate::parse(&issued.encode()).unwrap();
@@ -33,7 +33,7 @@ proptest! {
 }
 
 #[test]
-fn rule_21_a_certificate_lies_byte_for_byte_as_specified() {
+fn rule_21_the_certificate_byte_layout_matches_the_specification() {
     let bytes = certificate().encode();
     assert_eq!(bytes[0], 1);
     assert_eq!(bytes[1..5], *lot().as_bytes());
@@ -62,7 +62,7 @@ fn rule_17_the_high_s_twin_of_a_certificates_signature_is_refused() {
 }
 
 #[test]
-fn another_length_or_version_is_refused_by_name() {
+fn a_wrong_length_or_version_is_rejected_with_a_specific_error() {
     let mut bytes = certificate().encode();
     assert_eq!(StationCertificate::parse(&bytes[1..]).unwrap_err(), CertificateError::Length(209));
     bytes[0] = 2;

@@ -13,7 +13,7 @@ fn any_kind() -> impl Strategy<Value = ComponentKind> {
 
 proptest! {
     #[test]
-    fn blanks_around_a_value_change_nothing(value in "[a-z0-9]{1,60}", before in "[ \n\t\0]{0,9}", after in "[ \n\t\0]{0,9}") {
+    fn whitespace_around_a_value_is_ignored(value in "[a-z0-9]{1,60}", before in "[ \n\t\0]{0,9}", after in "[ \n\t\0]{0,9}") {
         let padded = component(SocSerial, format!("{before}{value}{after}").as_bytes());
         prop_assert_eq!(padded, component(SocSerial, value.as_bytes()));
     }
@@ -114,7 +114,7 @@ fn a_policy_that_cannot_protect_or_cannot_be_met_is_refused() {
 }
 
 #[test]
-fn a_policy_survives_its_file_and_an_unknown_field_does_not() {
+fn a_policy_round_trips_through_its_file_and_an_unknown_field_is_rejected() {
     let json = serde_json::to_string(&policy()).unwrap();
     assert_eq!(
         json,

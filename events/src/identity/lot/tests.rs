@@ -24,7 +24,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn every_declaration_survives_its_bytes(lot: [u8; 4], sku in "[A-Za-z0-9 äß]{1,32}", policy in any_policy(), secret: [u8; 32]) {
+    fn every_declaration_round_trips(lot: [u8; 4], sku in "[A-Za-z0-9 äß]{1,32}", policy in any_policy(), secret: [u8; 32]) {
         let (lot, secret) = (LotId::from_bytes(lot), LotSecret::from_bytes(secret));
         let issued = LotDeclaration::issue(&factory(), lot, &sku, policy, &secret).unwrap();
         let read = LotDeclaration::parse(&issued.encode()).unwrap();
@@ -52,7 +52,7 @@ proptest! {
 }
 
 #[test]
-fn a_declaration_has_one_spelling_only() {
+fn a_declaration_has_one_canonical_encoding() {
     // Kinds of the fixture at 22.. (count, SoC, eMMC): the same two in the other order are refused.
     let mut bytes = firmware().declaration.encode();
     assert_eq!(bytes[22..25], [2, 1, 2]);
@@ -80,7 +80,7 @@ fn rule_25_the_tamper_key_differs_by_lot_and_is_not_the_secret() {
 }
 
 #[test]
-fn a_firmware_file_survives_its_text() {
+fn a_firmware_file_round_trips() {
     let read = LotFirmware::from_json(&firmware().to_json()).unwrap();
     assert_eq!(read.declaration, firmware().declaration);
     assert_eq!(read.lot_secret, firmware().lot_secret);

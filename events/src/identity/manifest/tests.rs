@@ -93,7 +93,7 @@ proptest! {
 }
 
 #[test]
-fn rule_22_an_import_learns_the_lot_the_station_and_every_unit() {
+fn rule_22_an_import_yields_the_lot_the_station_and_every_unit() {
     let bodies: Vec<_> = (1..=3).map(body).collect();
     let manifest = export(bodies.iter().map(sealed).collect());
     let bytes = manifest.encode();
@@ -106,7 +106,7 @@ fn rule_22_an_import_learns_the_lot_the_station_and_every_unit() {
 }
 
 #[test]
-fn rule_22_importing_the_same_units_again_says_the_same() {
+fn rule_22_importing_the_same_units_again_gives_the_same_result() {
     let entries = vec![sealed(&body(1)), sealed(&body(2))];
     let (first, second) = (export(entries.clone()).encode(), export(entries).encode());
     assert_ne!(first, second, "the tamper key is sealed anew");
@@ -114,20 +114,20 @@ fn rule_22_importing_the_same_units_again_says_the_same() {
 }
 
 #[test]
-fn rule_22_the_device_id_is_the_digest_of_the_key_and_nothing_that_a_station_says() {
+fn rule_22_the_device_id_is_the_digest_of_the_key_and_is_not_chosen_by_the_station() {
     let opened = import(&export(vec![sealed(&body(1))]).encode()).unwrap();
     assert_eq!(opened.entries[0].device(), seed(1).device_key().public().device_id());
 }
 
 #[test]
-fn rule_22_more_units_than_the_quota_are_refused() {
+fn rule_22_units_beyond_the_quota_are_rejected() {
     let bytes = export((1..=4).map(|unit| sealed(&body(unit))).collect()).encode();
     let quota = ManifestError::Quota { station: station().public().station_id(), quota: QUOTA, got: 4 };
     assert_eq!(import(&bytes).unwrap_err(), quota);
 }
 
 #[test]
-fn rule_22_a_unit_or_a_device_that_comes_twice_is_refused() {
+fn rule_22_a_duplicate_unit_or_device_is_rejected() {
     let twice = export(vec![sealed(&body(1)), sealed(&body(1))]).encode();
     assert_eq!(import(&twice).unwrap_err(), ManifestError::UnitTwice(1));
     let renumbered = EntryBody { unit: 2, ..body(1) };
@@ -153,7 +153,7 @@ fn rule_22_a_sealed_entry_cannot_change_its_unit_station_lot_or_cluster() {
 }
 
 #[test]
-fn a_manifest_for_another_cluster_is_refused_by_name() {
+fn a_manifest_for_another_cluster_is_rejected_with_a_specific_error() {
     let mut manifest = export(vec![]);
     manifest.cluster = ClusterId::from_bytes([6; 16]);
     let refused = import(&signed_again(manifest)).unwrap_err();
@@ -211,7 +211,7 @@ fn rule_17_the_high_s_twin_of_a_manifests_signature_is_refused() {
 }
 
 #[test]
-fn rule_21_a_unit_burned_after_the_stations_term_is_refused() {
+fn rule_21_a_unit_provisioned_after_the_station_certificate_expired_is_rejected() {
     let late = EntryBody { burned_at: UNTIL.plus_millis(1), ..body(1) };
     let refused = import(&export(vec![sealed(&late)]).encode()).unwrap_err();
     let named = ManifestError::Late { unit: 1, burned_at: UNTIL.plus_millis(1), until: UNTIL };
@@ -221,7 +221,7 @@ fn rule_21_a_unit_burned_after_the_stations_term_is_refused() {
 }
 
 #[test]
-fn a_unit_without_the_components_that_its_lot_names_is_refused() {
+fn a_unit_without_the_components_that_its_lot_requires_is_rejected() {
     let bare = fingerprint(&[(ComponentKind::SocSerial, "soc 1")]);
     let body = EntryBody { components: bare.digests(&seed(1)), ..body(1) };
     let refused = import(&export(vec![sealed(&body)]).encode()).unwrap_err();

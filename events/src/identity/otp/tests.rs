@@ -62,7 +62,7 @@ fn signed_again(mut bytes: [u8; RECORD_BYTES]) -> OtpRecord {
 }
 
 #[test]
-fn rule_23_the_record_lies_byte_for_byte_as_specified() {
+fn rule_23_the_record_byte_layout_matches_the_specification() {
     let record = record(9, None);
     let bytes = record.as_bytes();
     assert_eq!(bytes[..4], [1, 1, 1, 4], "version, profile, k, count");
@@ -137,7 +137,7 @@ fn rule_21_a_record_of_a_station_that_is_not_certified_is_refused() {
 }
 
 #[test]
-fn rule_22_a_burn_that_is_tried_again_with_a_new_salt_shares_no_key() {
+fn rule_22_provisioning_retried_with_a_new_salt_shares_no_key() {
     let (first, second) = (record(1, None), record(2, None));
     let mut bytes = *first.as_bytes();
     bytes[16..32].copy_from_slice(&second.as_bytes()[16..32]);
@@ -145,7 +145,7 @@ fn rule_22_a_burn_that_is_tried_again_with_a_new_salt_shares_no_key() {
 }
 
 #[test]
-fn rule_25_a_record_on_another_board_is_required_hardware() {
+fn rule_25_a_record_on_another_board_fails_with_a_required_hardware_mismatch() {
     let record = record(1, None);
     for other in [["soc 2", "emmc 1", "mac 1", "panel 1"], ["soc 1", "emmc 2", "mac 1", "panel 1"]] {
         let refused = open(&record, &board(other)).unwrap_err();
@@ -177,7 +177,7 @@ fn a_slot_of_256_bytes_may_end_in_zeros_or_ones_and_nothing_else() {
 }
 
 #[test]
-fn memory_that_nobody_burned_is_a_missing_record_not_an_invalid_one() {
+fn blank_memory_is_reported_as_a_missing_record_not_an_invalid_one() {
     for blank in [vec![0; 256], vec![0xff; 240], vec![0xff; 512]] {
         let refused = OtpRecord::parse(&blank).unwrap_err();
         assert_eq!(refused, OtpError::Blank);
@@ -187,7 +187,7 @@ fn memory_that_nobody_burned_is_a_missing_record_not_an_invalid_one() {
 }
 
 #[test]
-fn headers_that_this_version_does_not_know_are_refused_by_name() {
+fn unknown_headers_are_rejected_with_specific_errors() {
     let with = |at: usize, value: u8| {
         let mut bytes = *record(1, None).as_bytes();
         bytes[at] = value;
@@ -200,7 +200,7 @@ fn headers_that_this_version_does_not_know_are_refused_by_name() {
 }
 
 #[test]
-fn the_firmware_of_another_lot_refuses_the_record_by_name() {
+fn firmware_of_another_lot_rejects_the_record_with_a_specific_error() {
     let other = LotId::from_bytes(*b"lot2");
     let foreign = super::super::lot::LotFirmware::create(
         &key(1),

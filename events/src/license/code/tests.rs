@@ -20,7 +20,7 @@ fn read(letters: &[char]) -> Result<ActivationCode, CodeError> {
 
 proptest! {
     #[test]
-    fn every_code_survives_its_text_and_its_bytes(code in any_code()) {
+    fn every_code_round_trips(code in any_code()) {
         prop_assert_eq!(code.to_string().parse(), Ok(code.clone()));
         prop_assert_eq!(ActivationCode::from_bytes(&code.to_bytes()[..]), Ok(code));
     }
@@ -46,7 +46,7 @@ proptest! {
     }
 
     #[test]
-    fn any_two_symbols_that_changed_places_are_detected(code in any_code(), a in 0..21usize, b in 0..21usize) {
+    fn any_transposition_of_two_symbols_is_detected(code in any_code(), a in 0..21usize, b in 0..21usize) {
         let mut letters = letters(&code);
         prop_assume!(letters[a] != letters[b]);
         letters.swap(a, b);
@@ -89,7 +89,7 @@ fn fresh_codes_use_every_symbol_and_never_repeat() {
 }
 
 #[test]
-fn a_wrong_code_says_what_is_wrong_without_repeating_it() {
+fn an_invalid_code_error_gives_the_cause_without_echoing_the_code() {
     assert_eq!("12345".parse::<ActivationCode>(), Err(CodeError::Length(5)));
     let special = "0000U-00000-00000-00000-0".parse::<ActivationCode>();
     assert_eq!(special, Err(CodeError::Symbol { position: 5 }));
@@ -98,7 +98,7 @@ fn a_wrong_code_says_what_is_wrong_without_repeating_it() {
 
 proptest! {
     #[test]
-    fn a_code_with_one_typing_error_finds_the_right_one(code in any_code(), at in 0..20usize, symbol in 0..32usize) {
+    fn a_code_with_one_typo_is_corrected(code in any_code(), at in 0..20usize, symbol in 0..32usize) {
         let right = letters(&code);
         let symbol = char::from(ALPHABET[symbol]);
         let (mut wrong, mut swapped, mut short, mut long) = (right.clone(), right.clone(), right.clone(), right);
@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_has_a_meaning_that_panics(text: String) {
+    fn code_correction_never_panics(text: String) {
         let _ = ActivationCode::corrections_of(&text);
     }
 }

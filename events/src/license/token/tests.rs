@@ -42,7 +42,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn every_token_survives_its_text(plan in "\\PC{0,20}", ent in prop::collection::vec("[a-z\"\\\\]{0,9}", 0..6), lease: u64, start in 0..4_000_000_000u64) {
+    fn every_token_round_trips(plan in "\\PC{0,20}", ent in prop::collection::vec("[a-z\"\\\\]{0,9}", 0..6), lease: u64, start in 0..4_000_000_000u64) {
         let (issued_at, expires) = (Timestamp::from_millis(start * 1000), Timestamp::from_millis(start * 1000 + 1000));
         let claims = Claims { plan, entitlements: ent, lease_counter: lease, issued_at, expires, ..claims() };
         let token = issue(&key(1), &claims).unwrap();
@@ -122,7 +122,7 @@ fn rule_17_the_high_s_twin_of_a_tokens_signature_is_refused() {
 }
 
 #[test]
-fn rule_20_a_token_dies_with_its_lease() {
+fn rule_20_a_token_expires_with_its_lease() {
     let (token, expires) = (issue(&key(1), &claims()).unwrap(), claims().expires);
     let last = Timestamp::from_millis(expires.as_millis() - 1);
     assert_eq!(verify(&key(1).public(), &token, last), Ok(claims()));
@@ -130,7 +130,7 @@ fn rule_20_a_token_dies_with_its_lease() {
 }
 
 #[test]
-fn rule_20_a_token_names_the_one_key_that_may_show_it() {
+fn rule_20_a_token_is_bound_to_the_one_key_that_may_present_it() {
     let thumbprint = claims().confirmation;
     assert_eq!(thumbprint, KeyThumbprint::of(&key(2).public()));
     assert_ne!(thumbprint, KeyThumbprint::of(&key(3).public()));
@@ -147,7 +147,7 @@ fn claims_that_are_unknown_missing_or_out_of_range_are_refused() {
 }
 
 #[test]
-fn a_token_that_would_not_fit_into_an_answer_is_not_issued() {
+fn a_token_that_would_not_fit_into_a_reply_is_not_issued() {
     let entitlements = vec!["x".repeat(40); 40];
     let refused = issue(&key(1), &Claims { entitlements, ..claims() });
     assert!(matches!(refused, Err(TokenError::TooLong(_))));
@@ -165,7 +165,7 @@ fn plan_at_the_bound(more: usize) -> Plan {
 }
 
 #[test]
-fn a_plan_fits_if_even_its_longest_token_can_be_issued_and_not_one_letter_more() {
+fn a_plan_name_is_accepted_exactly_if_its_longest_token_can_be_issued() {
     let longest = |plan: Plan| Claims {
         plan: plan.name,
         entitlements: plan.entitlements,

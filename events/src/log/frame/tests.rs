@@ -37,7 +37,7 @@ fn segment(records: &[Record]) -> (Vec<u8>, Vec<u32>) {
 
 proptest! {
     #[test]
-    fn every_record_survives_its_frame(record in record(), offset: u32, counter: u32, durable: u32) {
+    fn every_record_round_trips(record in record(), offset: u32, counter: u32, durable: u32) {
         let place = FramePlace { offset, counter, durable };
         let mut bytes = sealed(&record, place);
         let length = bytes.len() as u32;
@@ -75,7 +75,7 @@ proptest! {
 }
 
 #[test]
-fn a_frame_passes_nowhere_but_where_it_was_written() {
+fn a_frame_is_valid_only_at_the_position_where_it_was_written() {
     let bytes = sealed(&entry(9, b"batch"), PLACE);
     let home = *cipher().identity();
     assert!(Frame::read(&home, PLACE.offset, &bytes).is_ok());
@@ -92,7 +92,7 @@ fn a_frame_passes_nowhere_but_where_it_was_written() {
 }
 
 #[test]
-fn a_forged_frame_with_a_right_checksum_does_not_open() {
+fn a_forged_frame_with_a_valid_checksum_does_not_open() {
     let cipher = cipher();
     for forged in [12, 20, 24, 32, 40] {
         let mut bytes = sealed(&entry(9, b"batch"), PLACE);
@@ -117,7 +117,7 @@ fn a_frame_out_of_order_is_refused() {
 }
 
 #[test]
-fn damage_that_a_later_frame_knew_durable_is_no_torn_tail() {
+fn damage_that_a_later_frame_records_as_durable_is_not_a_torn_tail() {
     let (file, offsets) = segment(&[entry(1, b"one"), entry(2, b"two"), entry(3, b"three")]);
     let identity = *cipher().identity();
     assert!(!is_torn_tail(&identity, &file, offsets[0]));
@@ -149,7 +149,7 @@ fn a_record_beyond_the_limit_is_refused_before_anything_is_written() {
 }
 
 #[test]
-fn the_format_of_a_segment_stays_what_it_was() {
+fn the_segment_format_is_stable() {
     let records = [
         Record::Vote(VoteRecord { term: 6, node: 3, committed: true }),
         entry(91, b"stamp and batch"),

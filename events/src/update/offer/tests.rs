@@ -42,7 +42,7 @@ fn every_changed_bit_of_an_offer_is_refused() {
 }
 
 #[test]
-fn a_signature_under_the_same_key_for_another_purpose_is_no_offer() {
+fn a_signature_by_the_same_key_for_another_purpose_is_not_a_valid_offer() {
     let body = offer().body();
     let other = key(1).sign(&[b"muster v1 lot declaration", &body[..]].concat());
     let bytes = [&body[..], other.as_bytes()].concat();
@@ -50,7 +50,7 @@ fn a_signature_under_the_same_key_for_another_purpose_is_no_offer() {
 }
 
 #[test]
-fn what_is_not_well_formed_is_neither_signed_nor_read() {
+fn a_malformed_offer_is_neither_signed_nor_read() {
     let wrong = [
         (Offer { floor: 9, ..offer() }, OfferError::Floor),
         (Offer { size: 0, ..offer() }, OfferError::Size),
@@ -123,7 +123,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic_the_parser_and_what_it_reads_has_one_spelling(bytes: Vec<u8>) {
+    fn the_parser_never_panics_and_accepts_only_the_canonical_encoding(bytes: Vec<u8>) {
         let bytes = [&[VERSION], &bytes[..]].concat();
         if let Ok(offer) = SignedOffer::parse(&bytes) {
             prop_assert_eq!(offer.encode(), bytes);

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authorizer_gets_less_than_a_megabyte_an_hour_and_a_login_a_bounded_multiple() {
+    fn an_authorizer_logs_under_a_megabyte_an_hour_and_a_login_a_bounded_multiple() {
         for every in [100, 1_000, 30_000] {
             let bytes = logged(every, |_| "one".to_owned());
             assert!((850_000..1_000_000).contains(&bytes), "{bytes} at {every} ms");

@@ -251,7 +251,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_operation_has_its_own_name_and_every_answer_a_description() {
+    fn every_operation_has_a_unique_name_and_every_response_a_description() {
         let document = super::super::openapi();
         let mut names = BTreeSet::new();
         for (path, operations) in document["paths"].as_object().unwrap() {

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_read_however_programs_write_it() {
+    fn a_time_parses_in_common_machine_formats() {
         let same = [
             json!(1_800_000_000_000_u64),
             json!("1800000000000"),
@@ -99,7 +99,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_time_that_an_answer_shows_is_read_back(millis in 0..253_402_300_800_000_u64) {
+        fn every_time_format_in_responses_parses_back(millis in 0..253_402_300_800_000_u64) {
             prop_assert_eq!(renewed(&json!(Timestamp::from_millis(millis).to_string())), Ok(millis));
         }
     }

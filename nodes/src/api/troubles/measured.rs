@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_that_are_silent_every_night_are_no_trouble_and_a_region_that_stays_silent_is() {
+    fn nightly_silent_devices_are_not_a_health_issue_but_a_region_that_stays_silent_is() {
         let judged = |heard, silent| {
             unusually_silent(&FleetCounts {
                 terminals: [

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fleet_is_silent_even_if_a_few_are_heard_and_a_handful_of_terminals_is_no_fleet() {
+    fn fleet_silence_is_reported_despite_a_few_heartbeats_but_not_for_a_tiny_fleet() {
         assert!(are_all_silent(0, 10) && are_all_silent(50, 1_000_000));
         assert!(!are_all_silent(0, 0) && !are_all_silent(0, 9) && !are_all_silent(50_000, 950_000));
     }

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_stands_still_only_if_it_could_move() {
+    fn a_stalled_log_is_reported_only_while_there_is_a_leader() {
         let (trends, at) = (&mut Trends::default(), |applied| Sample { applied, ..Sample::default() });
         assert!(after(trends, 30, |look| at(Some(look / 5))).is_empty());
         assert!(after(trends, 30, |_| at(None)).is_empty(), "there is no leader, which is another trouble");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_refusals_is_no_trouble_while_terminals_are_served_and_is_not_blamed_for_a_later_silence() {
+    fn a_refusal_flood_is_no_health_issue_while_terminals_are_served_nor_blamed_for_later_silence() {
         let trends = &mut Trends::default();
         let at = |heard, count| {
             let refused = [("gate_refused_unproven".to_owned(), count)].into();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_fell_if_fewer_than_half_are_heard_and_a_quiet_hour_is_no_trouble() {
+    fn a_heartbeat_drop_is_reported_below_half_the_rate_but_not_for_a_quiet_hour() {
         let (trends, at) = (&mut Trends::default(), |heard| Sample { heard, ..Sample::default() });
         assert!(after(trends, 4_000, |_| at(600)).is_empty());
         assert!(after(trends, 1_000, |_| at(400)).is_empty());
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn verdicts_are_slow_if_more_than_one_in_a_hundred_is() {
+    fn slow_verdicts_are_reported_above_one_percent() {
         let with = |slow| {
             move |look| Sample { verdicts: 1_000 * look, slow_verdicts: slow * look, ..Sample::default() }
         };

@@ -17,7 +17,7 @@ fn free<R>() -> RateCharge<impl FnOnce() -> bool, impl FnOnce(&R) -> bool> {
 }
 
 #[test]
-fn the_same_bytes_again_are_answered_with_the_first_and_logged_once() {
+fn a_duplicate_message_is_answered_with_the_first_and_logged_once() {
     let mut queue = a_queue();
     assert_eq!(queue.row(row(1, 1, 7), Favour::Favoured, free(), "first"), RowPlace::Placed);
     assert_eq!(queue.row(row(1, 1, 7), Favour::Favoured, free(), "while filling"), RowPlace::Joined);
@@ -40,7 +40,7 @@ fn the_same_bytes_again_are_answered_with_the_first_and_logged_once() {
 }
 
 #[test]
-fn other_content_under_the_same_sequence_does_not_join() {
+fn different_content_with_the_same_sequence_is_not_coalesced() {
     let mut queue = a_queue();
     queue.row(row(1, 1, 7), Favour::Favoured, free(), "first");
     assert_eq!(queue.row(row(1, 1, 8), Favour::Favoured, free(), "other"), RowPlace::Contradicts("other"));
@@ -48,7 +48,7 @@ fn other_content_under_the_same_sequence_does_not_join() {
 }
 
 #[test]
-fn a_batch_that_failed_leaves_nothing_behind() {
+fn a_failed_batch_leaves_no_state_behind() {
     let mut queue = a_queue();
     queue.row(row(1, 1, 7), Favour::Favoured, free(), "first");
     queue.row(row(1, 1, 7), Favour::Favoured, free(), "second");
@@ -92,7 +92,7 @@ fn a_refused_message_costs_no_token() {
 }
 
 #[test]
-fn other_messages_do_not_take_the_places_of_licensed_devices() {
+fn other_messages_do_not_take_the_queue_slots_of_licensed_devices() {
     let mut queue = a_queue();
     let placed = |place| place == RowPlace::Placed;
     let common =
@@ -104,7 +104,7 @@ fn other_messages_do_not_take_the_places_of_licensed_devices() {
 }
 
 #[test]
-fn events_have_their_own_bounds_and_come_back_when_there_is_no_place() {
+fn events_have_their_own_limits_and_are_returned_when_the_queue_is_full() {
     let mut queue = a_queue();
     let tick = Event::from(Tick {});
     assert!(queue.event(&tick, Favour::Common, None, 1).is_ok());
@@ -118,7 +118,7 @@ fn events_have_their_own_bounds_and_come_back_when_there_is_no_place() {
 }
 
 #[test]
-fn a_message_under_way_is_not_put_in_twice() {
+fn a_message_in_flight_is_not_queued_twice() {
     let mut queue = a_queue();
     let (tick, tag) = (Event::from(Tick {}), Some([7; 16]));
     assert!(queue.event(&tick, Favour::Common, tag, 1).is_ok());
@@ -132,7 +132,7 @@ fn a_message_under_way_is_not_put_in_twice() {
 }
 
 #[test]
-fn whatever_fills_the_queue_fits_one_batch() {
+fn a_full_queue_always_fits_one_batch() {
     let mut queue: Queue<(), ()> = Queue::new(QueueLimits::within_batch(usize::MAX));
     for slot in 0..BATCH_HEARTBEATS_MAX as u32 + 9 {
         queue.row(row(slot, 1, 0), Favour::Favoured, free(), ());

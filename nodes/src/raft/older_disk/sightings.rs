@@ -56,7 +56,7 @@ mod tests {
     use crate::storage::disk::OsDisk;
 
     #[test]
-    fn an_older_disk_does_not_change_a_sighting_and_after_a_restart_it_is_not_recent() {
+    fn a_stale_disk_does_not_change_a_sighting_and_a_reloaded_sighting_is_not_recent() {
         let (newer, older) = (OnDisk { term: 3, index: 90 }, OnDisk { term: 3, index: 20 });
         let mut sightings = Sightings::default();
         sightings.see(2, newer);

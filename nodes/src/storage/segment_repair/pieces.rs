@@ -220,7 +220,7 @@ mod tests {
     const AT: LogPosition = LogPosition { term: 2, index: 7 };
 
     #[test]
-    fn every_possible_length_is_filled_with_records_that_change_nothing() {
+    fn every_possible_length_can_be_padded_with_no_op_records() {
         let vote = VoteRecord { term: 2, node: 1, committed: false };
         let standing = Standing { vote: Some(vote), last: Some(AT), committed: Some(AT), floor: None };
         for (bare, cuts, votes) in [(0, 0, 0), (3, 0, 0), (0, 2, 0), (1, 1, 1), (0, 0, 2), (40, 3, 5)] {

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_points_of_a_year_take_less_than_two_percent_and_lie_closer_the_newer_they_are() {
+    fn a_year_of_replay_snapshots_takes_under_two_percent_and_newer_ones_are_denser() {
         let (points, spacing) = after(365);
         assert!(points.len() as u64 * SIZE < 365 * DAY / 50, "{} points", points.len());
         let detour = |age: u64| {
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_thinning_removed_is_not_made_again_but_what_was_lost_is() {
+    fn lost_replay_snapshots_are_rebuilt_but_thinned_ones_are_not() {
         let holes = |points: &[PointFile], spacing: Spacing| {
             let previous = std::iter::once(Position(0)).chain(points.iter().map(|point| point.name.position));
             previous.zip(points).filter(|(previous, next)| spacing.lacks(*previous, next, false)).count()

@@ -34,7 +34,7 @@ fn indices(view: &LogView) -> Vec<u64> {
 }
 
 #[test]
-fn entries_that_do_not_follow_are_refused_completely() {
+fn non_contiguous_entries_are_refused_entirely() {
     let mut view = view_of(&[entry(1, 0)]);
     assert!(view.append(&[entry(1, 1), entry(1, 3)]).is_err());
     assert_eq!(indices(&view), [0]);
@@ -63,7 +63,7 @@ fn a_truncation_to_an_entry_of_another_term_is_refused() {
 }
 
 #[test]
-fn a_purge_within_the_log_keeps_its_history_whole() {
+fn a_purge_within_the_log_keeps_its_history_complete() {
     let mut view = view_of(&[entry(1, 0), entry(1, 1), entry(1, 2)]);
     let purge = view.purge(at(1, 1)).unwrap().unwrap();
     assert_eq!(purge.history_through, Some(1));
@@ -72,7 +72,7 @@ fn a_purge_within_the_log_keeps_its_history_whole() {
 }
 
 #[test]
-fn a_snapshot_past_the_log_ends_history_at_what_was_committed() {
+fn a_snapshot_past_the_log_ends_history_at_the_commit_index() {
     let mut view = view_of(&[entry(1, 0), entry(1, 1), entry(1, 2)]);
     view.commit(at(1, 1)).unwrap();
     let purge = view.purge(at(5, 50)).unwrap().unwrap();
@@ -93,7 +93,7 @@ fn a_purge_that_contradicts_the_log_is_refused() {
 }
 
 #[test]
-fn committed_only_rises() {
+fn the_commit_index_only_increases() {
     let mut view = view_of(&[entry(1, 0), entry(1, 1)]);
     assert!(view.commit(at(1, 1)).unwrap());
     assert!(!view.commit(at(1, 0)).unwrap());
@@ -161,7 +161,7 @@ fn a_late_report_about_a_truncated_entry_does_not_affect_its_replacement() {
 }
 
 #[test]
-fn bodies_beyond_the_cache_are_forgotten_oldest_first_and_only_once_they_are_placed() {
+fn bodies_beyond_the_cache_size_are_evicted_oldest_first_and_only_once_written() {
     let mut view = LogView::new(Standing::default(), 400);
     let ticket = view.append(&(0..5).map(|index| entry(1, index)).collect::<Vec<_>>()).unwrap();
     let cached = |view: &LogView| {

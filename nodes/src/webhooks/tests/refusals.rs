@@ -76,7 +76,7 @@ async fn pass(time: Duration) {
 }
 
 #[tokio::test]
-async fn a_receiver_hears_the_types_that_it_knows_in_order_and_once_also_if_its_first_events_are_refused() {
+async fn a_receiver_gets_known_event_types_once_and_in_order_even_if_it_refuses_the_first_events() {
     let mut scene = Scene::new(strict).await;
     scene.send(&[Legitimate, Legitimate, Suspect]).await;
     assert_eq!(scene.stands(), (vec![], 0, 0), "its secret may be wrong");
@@ -106,7 +106,7 @@ async fn a_receiver_that_answers_400_to_everything_for_a_while_loses_nothing() {
 }
 
 #[tokio::test]
-async fn one_refused_event_of_a_known_type_holds_up_no_other() {
+async fn one_refused_event_of_a_known_type_blocks_no_other() {
     let mut scene = Scene::new(|kind, index| if index % 2 == 1 { 400 } else { strict(kind, index) }).await;
     scene.send(&[Restricted, Restricted]).await;
     for _ in 0..12 {
@@ -118,14 +118,14 @@ async fn one_refused_event_of_a_known_type_holds_up_no_other() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_takes_test_events_has_its_refusals_counted_at_once() {
+async fn a_receiver_that_accepts_test_events_has_its_refusals_counted_immediately() {
     let mut scene = Scene::new(|kind, _| if kind == "device.suspect" { 400 } else { 204 }).await;
     scene.send(&[Suspect, Restricted, Suspect]).await;
     assert_eq!(scene.stands(), (vec![2], 2, 3));
 }
 
 #[tokio::test]
-async fn a_receiver_that_is_gone_is_asked_once_a_day_and_then_hears_what_it_missed() {
+async fn a_gone_receiver_is_retried_daily_and_then_gets_the_events_it_missed() {
     const HOUR: Duration = Duration::from_secs(3600);
     let mut scene = Scene::new(|_, _| 410).await;
     let (counters, answers) = (scene.to.counters.clone(), scene.answers.clone());

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_a_repair_wrote_anew_is_archived_in_the_place_of_what_it_replaced() {
+fn a_repaired_segment_replaces_its_old_copy_in_the_archive() {
     let disk = long_log();
     let (history, _) = history_in(&disk, LOG_DIR).unwrap();
     let before = retention(&disk).archive().unwrap();
@@ -60,7 +60,7 @@ fn the_list_of_retired_segments_is_written_again_when_the_archive_has_them() {
 }
 
 #[test]
-fn whichever_read_of_a_disk_fails_peers_are_given_what_lies_before_it_or_what_another_folder_holds() {
+fn after_any_read_failure_peers_get_the_entries_before_it_or_those_from_another_folder() {
     let whole = long_log();
     let (history, _) = history_in(&whole, LOG_DIR).unwrap();
     retention(&whole).archive().unwrap();
@@ -77,7 +77,7 @@ fn whichever_read_of_a_disk_fails_peers_are_given_what_lies_before_it_or_what_an
 }
 
 #[test]
-fn a_copy_that_is_not_what_was_read_is_no_copy_and_gets_no_line() {
+fn an_archive_copy_that_fails_verification_is_not_added_to_the_manifest() {
     // The archive's disk gives back another byte than it was given.
     let disk = long_log();
     let liar = Liar { honest: disk.as_disk(), file: "copy.tmp" };
@@ -88,7 +88,7 @@ fn a_copy_that_is_not_what_was_read_is_no_copy_and_gets_no_line() {
 }
 
 #[test]
-fn a_segment_whose_copy_is_gone_cut_or_altered_stays_and_one_that_is_gone_is_copied_again() {
+fn a_segment_with_a_missing_truncated_or_altered_copy_is_kept_and_a_missing_copy_is_redone() {
     let whole = long_log();
     let through = last_shelved(&retention(&whole).archive().unwrap());
     let spoil: [fn(&MemDisk); 3] = [
@@ -111,7 +111,7 @@ fn a_segment_whose_copy_is_gone_cut_or_altered_stays_and_one_that_is_gone_is_cop
 }
 
 #[test]
-fn a_reader_refuses_an_archive_whose_file_is_not_the_one_that_its_line_names() {
+fn a_reader_refuses_an_archive_file_that_does_not_match_its_manifest_line() {
     let disk = long_log();
     retention(&disk).archive().unwrap();
     let (before, _) = history_in(&disk, ARCHIVE_DIR).unwrap();
@@ -128,7 +128,7 @@ fn a_reader_refuses_an_archive_whose_file_is_not_the_one_that_its_line_names() {
 }
 
 #[test]
-fn no_flip_in_a_manifest_is_believed() {
+fn any_bit_flip_in_a_manifest_is_detected() {
     let disk = long_log();
     retention(&disk).archive().unwrap();
     let manifest = Path::new(ARCHIVE_DIR).join(MANIFEST_FILE);

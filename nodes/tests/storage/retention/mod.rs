@@ -99,7 +99,7 @@ fn last_shelved(holdings: &Holdings) -> u64 {
 }
 
 #[test]
-fn every_closed_segment_is_copied_with_a_line_about_its_contents() {
+fn every_closed_segment_is_archived_with_a_manifest_line() {
     let disk = long_log();
     let (history, _) = history_in(&disk, LOG_DIR).unwrap();
     let holdings = retention(&disk).archive().unwrap();
@@ -130,7 +130,7 @@ fn every_closed_segment_is_copied_with_a_line_about_its_contents() {
 }
 
 #[test]
-fn what_was_retired_is_a_gap_in_the_log_is_read_from_the_archive_and_the_node_goes_on() {
+fn retired_segments_are_a_gap_in_the_log_and_are_read_from_the_archive() {
     let disk = long_log();
     let (history, _) = history_in(&disk, LOG_DIR).unwrap();
     let before = all(&open_with(&disk.as_disk(), small()).unwrap());
@@ -163,7 +163,7 @@ fn what_was_retired_is_a_gap_in_the_log_is_read_from_the_archive_and_the_node_go
 }
 
 #[test]
-fn nothing_is_retired_that_is_not_archived_or_that_an_open_would_read() {
+fn only_archived_segments_that_an_open_does_not_need_are_retired() {
     let disk = long_log();
     let files = disk.files();
     retention(&disk).retire(u64::MAX).unwrap();
@@ -198,7 +198,7 @@ fn archive_and_retire(disk: &MemDisk) -> Result<(), StorageError> {
 }
 
 #[test]
-fn whenever_the_power_goes_or_the_disk_fails_history_is_whole_and_the_next_attempt_ends_it() {
+fn history_stays_complete_after_any_power_cut_or_disk_failure_and_the_next_attempt_finishes() {
     let whole = long_log();
     let (history, _) = history_in(&whole, LOG_DIR).unwrap();
     let held = all(&open_with(&whole.copy().as_disk(), small()).unwrap());
@@ -226,7 +226,7 @@ fn whenever_the_power_goes_or_the_disk_fails_history_is_whole_and_the_next_attem
 
 /// As an archiver that removes a segment before its copy is on the disk would leave things.
 #[test]
-fn the_check_above_catches_a_copy_that_is_not_synced() {
+fn the_crash_check_catches_an_unsynced_copy() {
     let whole = long_log();
     let (history, _) = history_in(&whole, LOG_DIR).unwrap();
     let disk =
@@ -239,7 +239,7 @@ fn the_check_above_catches_a_copy_that_is_not_synced() {
 }
 
 #[test]
-fn a_full_archive_is_named_and_leaves_nothing_half_written() {
+fn a_full_archive_is_reported_and_leaves_no_partial_files() {
     let disk = long_log();
     let used = disk.used();
     let full = disk.copy_with(Faults { capacity: Some(used + 300), ..Faults::default() });
@@ -256,7 +256,7 @@ fn a_full_archive_is_named_and_leaves_nothing_half_written() {
 }
 
 #[test]
-fn no_copy_is_made_of_what_the_log_of_the_same_disk_needs() {
+fn archiving_on_the_same_disk_leaves_the_free_space_that_the_log_needs() {
     let disk = long_log();
     let capacity = disk.used() + 5_000;
     let disk = disk.copy_with(Faults { capacity: Some(capacity), ..Faults::default() });
@@ -272,7 +272,7 @@ fn no_copy_is_made_of_what_the_log_of_the_same_disk_needs() {
 }
 
 #[test]
-fn what_lies_before_damage_is_archived_and_retired_and_the_damage_is_named() {
+fn segments_before_damage_are_archived_and_retired_and_the_damage_is_reported() {
     let whole = long_log();
     let (history, _) = history_in(&whole, LOG_DIR).unwrap();
     let removable = last_shelved(&retention(&whole.copy()).archive().unwrap());
@@ -306,7 +306,7 @@ fn what_lies_before_damage_is_archived_and_retired_and_the_damage_is_named() {
 }
 
 #[test]
-fn a_reader_beside_the_node_goes_on_where_segments_are_removed_under_it() {
+fn a_concurrent_reader_continues_when_segments_are_removed() {
     let disk = long_log();
     let (history, _) = history_in(&disk, LOG_DIR).unwrap();
     let through = last_shelved(&retention(&disk).archive().unwrap());
@@ -333,7 +333,7 @@ fn a_reader_beside_the_node_goes_on_where_segments_are_removed_under_it() {
 }
 
 #[test]
-fn a_log_whose_beginning_was_retired_and_whose_rest_is_gone_or_damaged_is_refused_and_repaired_from_a_peer() {
+fn a_partly_retired_log_whose_rest_is_missing_or_damaged_is_refused_and_repaired_from_a_peer() {
     let whole = long_log();
     let (history, _) = history_in(&whole, LOG_DIR).unwrap();
     let through = last_shelved(&retention(&whole).archive().unwrap());
@@ -376,7 +376,7 @@ fn a_log_whose_beginning_was_retired_and_whose_rest_is_gone_or_damaged_is_refuse
 }
 
 #[test]
-fn another_nodes_archive_is_refused_and_a_manifest_that_a_crash_cut_short_goes_on() {
+fn another_nodes_archive_is_refused_and_a_manifest_truncated_by_a_crash_is_continued() {
     let disk = long_log();
     retention(&disk).archive().unwrap();
     let dirs = (PathBuf::from(LOG_DIR), PathBuf::from(ARCHIVE_DIR));

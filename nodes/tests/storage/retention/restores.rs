@@ -58,7 +58,7 @@ fn first_life() -> (MemDisk, Backup) {
 }
 
 #[test]
-fn after_each_restore_both_histories_are_whole_and_apart() {
+fn after_each_restore_both_histories_are_complete_and_separate() {
     let (disk, early) = first_life();
     let (first, late) = (entries_in(&disk, ARCHIVE_DIR), backup(&disk));
     let mut archived = Vec::new();
@@ -83,7 +83,7 @@ fn after_each_restore_both_histories_are_whole_and_apart() {
 }
 
 #[test]
-fn the_newer_history_leaves_the_archive_before_anything_is_written_also_if_the_manifest_is_lost() {
+fn the_newer_history_is_moved_out_of_the_archive_before_any_write_even_without_a_manifest() {
     for loses_manifest in [false, true] {
         let (disk, copy) = first_life();
         let first = entries_in(&disk, ARCHIVE_DIR);
@@ -100,7 +100,7 @@ fn the_newer_history_leaves_the_archive_before_anything_is_written_also_if_the_m
 }
 
 #[test]
-fn whenever_the_power_goes_while_histories_are_parted_the_next_attempt_ends_it() {
+fn separating_histories_is_finished_by_the_next_attempt_after_any_power_cut() {
     let (whole, copy) = first_life();
     let first = entries_in(&whole, ARCHIVE_DIR);
     restore(&whole, &copy);
@@ -123,7 +123,7 @@ fn whenever_the_power_goes_while_histories_are_parted_the_next_attempt_ends_it()
 }
 
 #[test]
-fn fetched_entries_of_the_newer_history_go_with_it() {
+fn fetched_entries_of_the_newer_history_are_moved_with_it() {
     let (disk, copy) = first_life();
     let (fetched, beside) = (Path::new(ARCHIVE_DIR).join("backfill"), long_log());
     retention(&beside).archive().unwrap();
@@ -140,7 +140,7 @@ fn fetched_entries_of_the_newer_history_go_with_it() {
 }
 
 #[test]
-fn an_archive_that_an_earlier_version_mixed_is_named_until_the_older_part_is_moved_away() {
+fn an_archive_mixed_by_an_earlier_version_is_reported_until_the_older_part_is_moved_away() {
     let (disk, copy) = first_life();
     // That version took the first life's segments for the second one's, and archived only those with higher numbers.
     let second = disk.copy();
@@ -169,7 +169,7 @@ fn an_archive_that_an_earlier_version_mixed_is_named_until_the_older_part_is_mov
 }
 
 #[test]
-fn another_clusters_segments_are_not_touched_also_without_their_manifest() {
+fn another_clusters_segments_are_untouched_even_without_their_manifest() {
     let (disk, _) = first_life();
     disk.lose(&Path::new(ARCHIVE_DIR).join(MANIFEST_FILE));
     restore(&disk, &Backup::new());
@@ -182,7 +182,7 @@ fn another_clusters_segments_are_not_touched_also_without_their_manifest() {
 }
 
 #[test]
-fn a_damaged_copy_is_made_again_and_named_if_it_is_the_only_one() {
+fn a_damaged_copy_is_recreated_or_reported_if_it_is_the_only_one() {
     let disk = long_log();
     let (history, retention) = (history_in(&disk, LOG_DIR).unwrap().0, retention(&disk));
     let through = last_shelved(&retention.archive().unwrap());
@@ -197,7 +197,7 @@ fn a_damaged_copy_is_made_again_and_named_if_it_is_the_only_one() {
 }
 
 #[test]
-fn whoever_reads_history_is_told_which_segments_are_in_cold_storage() {
+fn history_readers_are_told_which_segments_are_in_cold_storage() {
     for (moved, says) in [(1..=2, "1.log and the segment after it"), (3..=3, "3.log")] {
         let (disk, _) = first_life();
         moved.for_each(|number| disk.lose(&archived(number)));

@@ -33,7 +33,7 @@ fn a_reader_begins_shortly_before_an_index_or_a_time() {
 }
 
 #[test]
-fn one_segment_back_from_cold_storage_gives_all_its_entries_and_a_span_names_its_files() {
+fn one_segment_restored_from_cold_storage_is_fully_readable_and_a_range_lists_its_files() {
     let disk = long_log();
     let last = last_shelved(&retention(&disk).archive().unwrap());
     retention(&disk).retire(last).unwrap();

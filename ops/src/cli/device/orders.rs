@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_for_many_is_summed_up_and_a_long_list_of_refusals_is_cut() {
+    fn a_bulk_command_is_summarized_and_a_long_list_of_refusals_is_truncated() {
         let device = DeviceId::from_bytes([7; 16]);
         let answer = |duplicate| Ok(OrderAnswer { index: 9, directive: None, duplicate });
         let mut totals = OrderTotals::default();

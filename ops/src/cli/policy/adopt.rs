@@ -291,7 +291,7 @@ mod tests {
         "[policy.noise]\nwhen = { flag = [\"flood\", \"replay\"] }\nladder = [{ notify = true }]\n";
 
     #[test]
-    fn a_plan_names_the_steps_that_differ_and_the_findings_that_nothing_answers_any_more() {
+    fn a_plan_lists_changed_steps_and_flags_that_no_policy_handles_any_more() {
         let before = policy::read(&[CLONE, NOISE].concat()).unwrap();
         let now = policy::read(&CLONE.replace("24h", "48h")).unwrap();
         let text = human_plan(&planned(&before, now, &ScenarioSet::default(), AdoptionPreview::default()));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_for_one_scenario_answers_no_other_finding_and_nothing_at_all_while_that_one_is_on_trial() {
+    fn a_policy_for_one_scenario_handles_no_other_flag_and_none_while_the_scenario_is_experimental() {
         let rule = "on = \"fork\"\ngroup_by = \"device\"\ncapacity = 5\nleak_every = \"2h\"\nraises = \"simulator\"\n";
         let rules = format!("[scenario.tried]\n{rule}[scenario.armed]\nstatus = \"stable\"\n{rule}");
         let rules = ScenarioSet::read(&rules).unwrap();

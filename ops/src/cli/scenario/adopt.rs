@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_is_needed_only_for_a_stable_scenario_that_nobody_tried_before() {
+    fn a_back_test_is_required_only_for_an_untried_stable_scenario() {
         let before = set(&[("a", "stable"), ("b", "experimental")]);
         for (what, rules, needed) in [
             ("a rule is removed", &[("b", "experimental")][..], None),
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_demotes_a_noisy_rule_reads_that_its_open_flags_still_lead_to_reactions() {
+    fn demoting_a_noisy_rule_warns_that_its_open_flags_still_trigger_actions() {
         let (before, now) = (set(&[("a", "stable"), ("b", "stable")]), set(&[("a", "experimental")]));
         let standing = |name: &str| ScenarioStanding {
             name: name.into(),

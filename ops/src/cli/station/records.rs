@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn no_serial_number_names_a_file_outside_of_the_folder() {
+    fn a_serial_number_cannot_name_a_file_outside_the_folder() {
         assert_eq!(file_name("02:00-a_1"), "02:00-a_1.record");
         assert_eq!(file_name("../7%"), "%2E%2E%2F7%25.record");
     }

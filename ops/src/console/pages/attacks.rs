@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attack_says_whom_it_hits_what_muster_did_and_what_waits_for_people() {
+    fn an_attack_shows_affected_devices_actions_taken_and_pending_decisions() {
         let said = one(&clones(30, 1), Timestamp::from_millis(61_000)).into_string();
         for part in [
             "Copied devices",
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_people_comes_first_and_trials_come_last() {
+    fn attacks_that_await_a_decision_come_first_and_trials_come_last() {
         let mut attacks = [Attack { is_on_trial: true, ..clones(9, 9) }, clones(0, 9), clones(1, 1)];
         attacks.sort_by_key(Attack::weight);
         assert_eq!(attacks.each_ref().map(|attack| attack.held), [1, 0, 9]);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_found_days_ago_and_needs_nobody_is_only_named() {
+    fn an_old_attack_that_needs_no_action_is_shown_without_details() {
         let (mut old, days_later) = (clones(0, 0), Timestamp::from_millis(3 * DAY_MILLIS));
         old.taken.clear();
         let said = |now| list(std::slice::from_ref(&old), now).into_string();
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restricted_copy_is_no_restricted_customer() {
+    fn a_restricted_copy_is_not_reported_as_a_restricted_customer() {
         let copies = Attack { taken: [((OperationKind::Restrict, true), 2)].into(), ..clones(0, 0) };
         let said = one(&copies, Timestamp::ZERO).into_string();
         assert!(said.contains("restricted 2 copies"), "{said}");

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_has_words_for_who_cannot_see_it_and_names_its_parts() {
+    fn a_chart_has_a_text_alternative_and_names_its_parts() {
         let drawn = chart(&series([0, 4, 2])).into_string();
         assert!(drawn.contains("Flags a day: 4 today, peak 8"), "{drawn}");
         assert!(drawn.contains("11 Feb: 8 flags (clone 4, replay 4)"), "{drawn}");
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn no_number_is_too_large_and_no_value_is_unseen() {
+    fn a_chart_handles_huge_values_and_keeps_small_ones_visible() {
         for highest in [0, 1, 9, 11, 12_345, u64::MAX / 4] {
             let top = ceiling(highest);
             assert!(top >= highest.max(2) && top.is_multiple_of(2), "{highest}: {top}");
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_as_short_as_its_step_allows() {
+    fn a_time_label_is_as_short_as_its_step_allows() {
         let at = Timestamp::from_millis(1_790_000_000_123);
         assert_eq!(moment(at, DAY_MILLIS), "21 Sep");
         assert_eq!(moment(at, HOUR_MILLIS), "21 Sep, 14:13");

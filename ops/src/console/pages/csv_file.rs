@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_people_is_no_formula_and_stays_in_its_cell() {
+    fn user_text_cannot_become_a_formula_or_escape_its_cell() {
         let columns: &[Column<&str>] = &[("name", |name| (*name).to_owned())];
         let bytes = encode(&["=1+1", "Müller, \"Süd\""], columns).unwrap();
         assert_eq!(String::from_utf8(bytes).unwrap(), "\u{feff}name\n'=1+1\n\"Müller, \"\"Süd\"\"\"\n");

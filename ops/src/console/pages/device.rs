@@ -302,7 +302,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_case_says_what_was_taken_until_when_and_what_its_buttons_do() {
+    fn a_case_shows_what_is_restricted_until_when_and_what_its_buttons_do() {
         let device = DeviceId::from_bytes([1; 16]);
         let forms = Forms::example(&[Right::Assist], "");
         let shown = |forms: &Forms, kind: &str| {

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_says_what_muster_did_and_does_next_and_asks_whether_it_is_right() {
+    fn a_flag_shows_past_and_next_actions_and_asks_for_confirmation() {
         let shown = screen(
             &Forms::example(&[Right::Detect], ""),
             &detail(json!({ "lot": LotId::from_bytes([1; 4]) }), json!(null)),

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_in_a_sentence_stand_out_and_text_of_people_stays_text() {
+    fn commands_in_a_sentence_are_highlighted_and_user_text_stays_plain() {
         let said = sentence("ask <b>him</b>, then `muster device list`").into_string();
         let at = Timestamp::from_millis(1_790_000_000_123);
         let heard = with_times(&format!("heard {at}, und größer als Zehn")).into_string();

@@ -53,7 +53,7 @@ mod tests {
     use projector::policy::{SHIPPED, read};
 
     #[test]
-    fn a_policy_says_which_flags_it_answers() {
+    fn a_policy_says_which_flags_it_handles() {
         let shipped = read(SHIPPED).expect("the shipped policies");
         let clone = shipped.iter().find(|policy| policy.name == "clone").expect("one for clones");
         assert_eq!(answers(clone), "clone");

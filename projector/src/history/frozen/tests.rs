@@ -94,7 +94,7 @@ fn send_heartbeats(projector: &mut Projector, devices: u32) {
 }
 
 #[test]
-fn a_frozen_state_does_not_change_while_the_fold_continues() {
+fn a_frozen_state_does_not_change_while_the_projector_continues() {
     let mut projector = fleet(500);
     let (before, frozen) = (projector.to_snapshot(), projector.freeze());
     send_heartbeats(&mut projector, 500);

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_for_a_scenario_or_a_lot_that_does_not_exist_is_refused_with_the_one_that_was_meant() {
+    fn a_policy_for_an_unknown_scenario_or_lot_is_rejected_with_a_suggestion() {
         let lot = LotId::from_bytes([1, 2, 3, 4]);
         for right in [
             "flag = \"clone\"".to_owned(),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_whose_steps_apply_to_nobody_whom_its_findings_are_about_is_refused() {
+    fn a_policy_whose_steps_cannot_apply_to_the_subjects_of_its_flags_is_rejected() {
         let set = "[scenario.SCENARIO]\non = \"resumed\"\ngroup_by = \"GROUP\"\ncapacity = 99\nleak_every = \"1h\"\n\
                    raises = \"simulator\"\n";
         let set = ["address", "device", "source"]
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn every_policy_that_selects_nothing_is_named_at_once() {
+    fn all_policies_that_select_nothing_are_reported_together() {
         let policy = |name: &str| {
             format!("[policy.{name}]\nwhen = {{ scenario = \"{name}\" }}\nladder = [{{ notify = true }}]\n")
         };

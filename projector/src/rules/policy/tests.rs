@@ -8,7 +8,7 @@ fn refused(text: &str) -> (usize, String) {
 }
 
 #[test]
-fn the_shipped_policies_are_sound_and_revoke_nobody_by_themselves() {
+fn the_shipped_policies_are_valid_and_never_revoke_automatically() {
     let policies = read(SHIPPED).unwrap();
     let clone = policies.iter().find(|policy| policy.name == "clone").unwrap();
     let kinds: Vec<_> = clone.ladder.iter().map(|rung| rung.kind).collect();
@@ -20,7 +20,7 @@ fn the_shipped_policies_are_sound_and_revoke_nobody_by_themselves() {
 }
 
 #[test]
-fn a_step_that_is_repeated_doubles_up_to_its_most() {
+fn a_repeated_step_doubles_up_to_its_maximum() {
     let text = format!("{CLONE}ladder = [{{ restrict = \"24h\", again = \"double\", most = \"3d\" }}]");
     let rung = read(&text).unwrap().remove(0).ladder.remove(0);
     let days = [0, 1, 2, 3, 200].map(|repeats| rung.lasts_at(repeats) / 86_400_000);
@@ -29,7 +29,7 @@ fn a_step_that_is_repeated_doubles_up_to_its_most() {
 }
 
 #[test]
-fn what_is_wrong_names_its_line_and_what_is_allowed() {
+fn an_error_names_its_line_and_the_allowed_values() {
     let (line, what) = refused(&format!("\n{CLONE}ladder = [\n  {{ restrct = \"24h\" }},\n]"));
     assert_eq!(line, 5);
     assert!(
@@ -85,7 +85,7 @@ fn a_text_that_was_adopted_stays_readable_beyond_later_limits() {
 }
 
 #[test]
-fn an_empty_selection_selects_nothing_and_all_is_a_word_of_its_own() {
+fn an_empty_selection_selects_nothing_and_all_is_an_explicit_keyword() {
     let ladder = "ladder = [{ notify = true }]";
     for when in ["{}", "{ flag = [] }", "{ flag = \"clone\", lot = [] }"] {
         let (line, what) = refused(&format!("[policy.p]\nwhen = {when}\n{ladder}"));
@@ -98,7 +98,7 @@ fn an_empty_selection_selects_nothing_and_all_is_a_word_of_its_own() {
 }
 
 #[test]
-fn policies_that_contradict_each_other_are_refused_and_a_simulation_beside_one_is_not() {
+fn conflicting_policies_are_rejected_unless_one_is_simulated() {
     let one = format!("{CLONE}ladder = [{{ restrict = \"24h\" }}]\n");
     let other = "[policy.other]\nwhen = { flag = [\"tamper\", \"clone\"] }\nladder = [{ notify = true }]\n";
     let (line, what) = refused(&format!("{one}{other}"));
@@ -124,7 +124,7 @@ fn policies_that_contradict_each_other_are_refused_and_a_simulation_beside_one_i
 }
 
 #[test]
-fn a_policy_for_one_scenario_stands_beside_the_one_for_all_its_kind() {
+fn a_policy_for_one_scenario_coexists_with_the_policy_for_its_flag_kind() {
     let general = "[policy.factory]\nwhen = { flag = \"simulator\" }\nladder = [{ notify = true }]\n";
     let own = |name: &str| {
         format!(
@@ -148,7 +148,7 @@ fn a_policy_for_one_scenario_stands_beside_the_one_for_all_its_kind() {
 }
 
 #[test]
-fn a_file_that_is_too_long_is_refused_at_the_line_from_which_on_it_is() {
+fn an_oversized_file_is_rejected_at_the_line_that_exceeds_the_limit() {
     let of = |count: usize| {
         let one = |at| {
             format!("[policy.p{at}]\nwhen = {{ scenario = \"s{at}\" }}\nladder = [{{ notify = true }}]\n")

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_that_finds_no_more_than_before_is_eased_and_any_other_one_is_untried() {
+    fn a_change_that_cannot_raise_more_flags_is_classified_as_eased_and_any_other_as_untried() {
         let before = scenario(RULE);
         let now = |from: &str, to: &str| {
             assert!(RULE.contains(from), "{from}");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_on_trial_is_armed_and_what_is_gone_is_removed() {
+    fn a_promoted_experimental_scenario_is_classified_as_armed_and_a_deleted_one_as_removed() {
         let (stable, trial) = (scenario(RULE), scenario(&RULE.replace("stable", "experimental")));
         assert_eq!(Alteration::between(Some(&trial), Some(&stable)), Some(Alteration::Armed));
         assert_eq!(Alteration::between(None, Some(&stable)), Some(Alteration::New));

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_report_and_accuses_nobody_honest() {
+    fn a_seed_gives_the_same_report_with_no_false_positives() {
         let measure = || measure(3, 3, |_| ()).unwrap();
         let report = measure();
         assert_eq!(report, measure());

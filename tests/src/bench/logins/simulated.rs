@@ -151,7 +151,7 @@ mod tests {
     };
 
     #[test]
-    fn a_million_come_back_nearly_as_soon_as_if_they_were_perfectly_paced() {
+    fn a_million_terminals_reconnect_nearly_as_fast_as_with_perfect_pacing() {
         for outage_seconds in [0, 200, OUTAGE_SECONDS] {
             let back = simulate(Case { outage_seconds, ..MILLION }, COSTS);
             assert!(back.seconds.is_some_and(|seconds| seconds < 1.3 * 500.0), "{back:?}");
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn released_agents_need_a_server_that_sheds() {
+    fn released_agents_need_a_server_that_sheds_load() {
         let region = Case { terminals: 19_500, servers: 1, pacing: Pacing::ReleasedAgents, ..MILLION };
         let seconds = |logins_per_second| {
             simulate(Case { logins_per_second, ..region }, COSTS).seconds.unwrap_or(f64::INFINITY)

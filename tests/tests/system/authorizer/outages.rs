@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_serves_through_an_outage_and_its_own_restart_and_catches_up_afterwards() {
+async fn the_authorizer_serves_through_an_outage_and_its_own_restart_and_then_catches_up() {
     let mut site = Protected::start(3).await;
     let (mut playing, revoked, later) = (site.player(0).await, site.player(1).await, site.player(2).await);
     site.staged.stage.cluster.kill(1).unwrap();

@@ -25,7 +25,7 @@ async fn ban(world: &World, source: &SourceId) -> Done {
 }
 
 #[tokio::test]
-async fn a_banned_terminal_is_cut_within_a_second_and_refused_until_the_ban_is_lifted() {
+async fn a_banned_terminal_is_disconnected_within_a_second_and_refused_until_the_ban_is_lifted() {
     let world = World::new(2).await;
     let (banned, neighbour) = (world.terminal(0), world.terminal(1));
     let mut connection = world.enter(&banned).await;
@@ -50,7 +50,7 @@ async fn a_banned_terminal_is_cut_within_a_second_and_refused_until_the_ban_is_l
 }
 
 #[tokio::test]
-async fn a_banned_gateway_is_cut_with_all_its_connections() {
+async fn a_banned_gateway_loses_all_its_connections() {
     let world = World::new(1).await;
     let passwords = SourcePasswords::new(world.keyring.gate_secret(GateSecret::Passwords));
     let gateway = crowd_by_gate(&passwords, &"home".parse().unwrap(), &"gateway".parse().unwrap(), "many");
@@ -64,7 +64,7 @@ async fn a_banned_gateway_is_cut_with_all_its_connections() {
 }
 
 #[tokio::test]
-async fn policy_cuts_off_a_gateway_that_floods_and_no_terminal_beside_it() {
+async fn a_policy_disconnects_a_flooding_gateway_and_no_other_terminal() {
     let world = World::new(1).await;
     let mut beside = world.enter(&world.terminal(0)).await;
     let text = "[policy.floods]\nwhen = { flag = \"flood\" }\nladder = [{ ban_source = \"1h\" }]\n";

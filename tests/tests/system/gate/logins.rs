@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use tokio::time::timeout;
 
 #[tokio::test]
-async fn a_terminal_logs_in_with_its_burned_key_and_may_use_only_its_own_subjects() {
+async fn a_terminal_logs_in_with_its_provisioned_key_and_may_use_only_its_own_subjects() {
     let world = World::new(2).await;
     let (own, other) = (world.terminal(0), world.terminal(1));
     let mut terminal = world.enter(&own).await;

@@ -5,7 +5,7 @@ use async_nats::ConnectOptions;
 use std::time::Instant;
 
 #[tokio::test]
-async fn while_no_node_can_commit_nobody_new_is_admitted_and_whoever_is_connected_stays() {
+async fn while_no_node_can_commit_new_logins_are_refused_and_existing_connections_stay() {
     let mut world = World::with_nodes(3, 1).await;
     let terminal = world.terminal(0);
     let login = || by_key(&terminal.device.to_string(), &terminal.key);

@@ -11,7 +11,7 @@ use testbed::cluster::sources::crowd_by_gate;
 use tokio::time::timeout;
 
 #[tokio::test]
-async fn static_users_and_new_gateways_work_beside_terminals_and_no_terminal_is_cut_for_them() {
+async fn static_users_and_new_gateways_work_alongside_terminals_without_disconnecting_any() {
     let world = World::new(1).await;
     let terminal = world.terminal(0);
     let mut inside = world.enter(&terminal).await;

@@ -10,7 +10,7 @@ use testbed::cluster::sources;
 use tests::bench::logins::{LoginsPlan, run_in};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn terminals_that_come_back_at_once_are_all_admitted_and_others_get_verdicts_meanwhile() {
+async fn terminals_that_reconnect_at_once_are_all_admitted_and_others_get_verdicts_meanwhile() {
     let dir = tempfile::tempdir().unwrap();
     let plan = LoginsPlan {
         muster: tests::muster(),
@@ -28,7 +28,7 @@ async fn terminals_that_come_back_at_once_are_all_admitted_and_others_get_verdic
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_keeps_the_spread_that_a_node_tells_it() {
+async fn an_agent_stores_the_login_spread_that_a_node_sends() {
     let world = World::new(1).await;
     let plan = AgentPlan {
         binary: tests::programs().agent,

@@ -57,7 +57,7 @@ async fn a_revoked_terminal_may_connect_and_works_again_once_it_is_reinstated() 
 }
 
 #[tokio::test]
-async fn the_log_tells_from_which_network_a_terminal_activated_and_resumed() {
+async fn the_log_records_from_which_network_a_terminal_activated_and_resumed() {
     let mut world = World::new(1).await;
     let codes = issue_codes(&world.cluster.api, world.dir(), 1).await.unwrap();
     boot(&world, codes.first(), HOME).await;

@@ -20,7 +20,7 @@ fn insert_after(file: &Path, after: &str, line: &str) {
 }
 
 #[tokio::test]
-async fn terminals_activate_and_beat_over_an_encrypted_websocket_through_the_gate_and_as_static_users() {
+async fn terminals_activate_and_send_heartbeats_over_wss_with_auth_callout_and_as_static_users() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
     let stage = GateStage::set_up(&tests::muster(), &tests::nats_server(), dir, 1, 2).await.unwrap();

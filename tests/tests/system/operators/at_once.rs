@@ -10,7 +10,7 @@ use std::process::Command;
 use tests::wait::block_until;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operators_lose_no_change_and_take_no_old_state_for_new() {
+async fn concurrent_operators_lose_no_change_and_never_mistake_stale_state_for_current() {
     let mut office = CuttableCluster::open().await;
     let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
     renewals_add_up(&kim, &lee);
@@ -135,7 +135,7 @@ fn terminal() -> (File, File) {
 }
 
 #[test]
-fn commands_that_change_one_file_at_once_keep_each_others_changes() {
+fn commands_that_change_one_file_concurrently_keep_each_others_changes() {
     let dir = tempfile::tempdir().unwrap();
     let done = |line: &str| muster_json(dir.path(), &line.split(' ').collect::<Vec<_>>());
     let all_done = |lines: Vec<String>| at_once(lines.into_iter().map(|line| move || done(&line)));

@@ -46,7 +46,7 @@ fn setting(name: &str, usual: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_killed() {
+async fn each_confirmed_change_applies_once_while_nodes_are_partitioned_and_killed() {
     let seed = setting("MUSTER_OPERATORS_SEED", 1);
     let mut office = CuttableCluster::open().await;
     let auditor = office.operator("auditor", &NODES);

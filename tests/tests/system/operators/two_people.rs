@@ -53,7 +53,7 @@ fn answer(browser: &Browser, path: &str, page: &str, typed: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_from_the_first_screen() {
+async fn a_fleet_ban_needs_its_count_and_a_second_approver_and_is_undone_from_the_first_screen() {
     let mut staged = tests::staged(DEVICES).await;
     let [kim, ali, sam] =
         people(&mut staged, [("kim", "operator"), ("ali", "operator"), ("sam", "support")]).await;
@@ -122,7 +122,7 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn support_cannot_lift_a_ban_of_many_and_an_allowance_says_that_it_stays() {
+async fn support_cannot_lift_a_bulk_ban_and_an_exception_says_that_the_ban_stays() {
     let mut staged = tests::staged(30).await;
     let [sam] = people(&mut staged, [("sam", "support")]).await;
     let program = Operator { context: staged.stage.context_file.display().to_string(), ..sam.clone() };

@@ -65,7 +65,7 @@ async fn an_archive_that_is_not_mounted_is_not_written_and_fails_the_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flipped_bit_is_repaired_in_all_backups_and_root_leaves_no_files_of_its_own() {
+async fn a_flipped_bit_is_repaired_in_all_backups_and_no_root_owned_files_are_left() {
     let staged = tests::staged_on(1, &tests::programs(), 3).await;
     let mut cluster = Cluster { staged, ordered: Vec::new() };
     // Restarting the node closes its first segment.
@@ -101,7 +101,7 @@ async fn a_flipped_bit_is_repaired_in_all_backups_and_root_leaves_no_files_of_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_write_is_confirmed_into_a_deleted_segment() {
+async fn no_write_to_a_deleted_segment_is_acknowledged() {
     let mut cluster = Cluster::start(&tests::programs()).await;
     for node in 1..=3 {
         fs::remove_file(cluster.data(node).join("log").join(FIRST)).unwrap();

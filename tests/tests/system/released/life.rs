@@ -198,7 +198,7 @@ impl Life {
 }
 
 #[tokio::test]
-async fn after_a_life_in_random_order_all_that_was_acknowledged_is_replayed_and_proven() {
+async fn after_a_random_sequence_of_actions_all_acknowledged_writes_are_replayed_and_proven() {
     use Step::*;
     let seed = std::env::var("MUSTER_LIFE_SEED").map_or(1, |seed| seed.parse().unwrap());
     let steps = [KillLeader, Retention, ColdStorage, Backup, Restore, KeyRotation, LostDisk, Upgrade];

@@ -84,7 +84,7 @@ fn every_released_command_takes_its_flags_and_needs_no_new_one() {
 
 /// Other tests compare these pages with the code.
 #[test]
-fn every_setting_metric_and_type_of_webhook_that_a_release_documented_is_still_there() {
+fn every_setting_metric_and_webhook_type_that_a_release_documented_still_exists() {
     for release in releases_with("documented.txt") {
         let is_gone = |line: &&str| {
             let (page, name) = line.split_once(' ').unwrap();

@@ -48,7 +48,7 @@ async fn start_proxy(stored: &Arc<RestartedNode>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kinds_of_a_newer_node_are_shown_by_name_beside_all_that_is_known() {
+async fn unknown_kinds_from_a_newer_node_are_shown_by_name_alongside_known_ones() {
     let stored = Arc::new(RestartedNode::start(&release_named("8917827")).await);
     start_proxy(&stored).await;
     let run = |line: &str| stored.run(&tests::muster(), &line.split(' ').collect::<Vec<_>>(), "");

@@ -152,7 +152,7 @@ fn released(release: &std::path::Path) -> Value {
 }
 
 #[test]
-fn the_document_keeps_all_that_a_released_one_promised() {
+fn the_openapi_document_is_backward_compatible_with_released_ones() {
     let today = nodes::api::openapi::openapi();
     for release in releases_with("openapi.json") {
         assert_kept(&release, differences(&released(&release), &today));
@@ -160,7 +160,7 @@ fn the_document_keeps_all_that_a_released_one_promised() {
 }
 
 #[test]
-fn each_kind_of_break_is_seen_and_an_addition_is_none() {
+fn each_kind_of_breaking_change_is_detected_and_an_addition_is_not_one() {
     let was = released(&releases_with("openapi.json")[0]);
     let after = |change: fn(&mut Value)| {
         let mut is = was.clone();

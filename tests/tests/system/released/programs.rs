@@ -243,7 +243,7 @@ impl Cluster {
 }
 
 #[tokio::test]
-async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_until_its_last_node() {
+async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_roll_back_until_its_last_node() {
     let Some(released) = released() else { return };
     let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
     cluster.shorten_history(&released).await;
@@ -273,7 +273,7 @@ async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_un
 }
 
 #[tokio::test]
-async fn a_member_that_was_away_catches_up_by_the_snapshot_of_a_leader_of_the_other_version() {
+async fn a_member_that_was_down_catches_up_by_snapshot_from_a_leader_of_the_other_version() {
     let Some(released) = released() else { return };
     let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
     cluster.shorten_history(&released).await;

@@ -146,7 +146,7 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
 
 /// The requests are those of `operation list` and `flag list --all` in the source of that release.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_line_of_be4b88a_gets_all_flags_and_operations_and_other_clients_the_closed_ones() {
+async fn the_cli_of_be4b88a_gets_all_flags_and_operations_and_other_clients_the_closed_ones() {
     let stored = RestartedNode::start(&release_named("8917827")).await;
     let items = async |list: &str, request: reqwest::RequestBuilder| {
         request.send().await.unwrap().json::<Value>().await.unwrap()[list].as_array().unwrap().len()

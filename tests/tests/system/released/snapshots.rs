@@ -11,7 +11,7 @@ use projector::Projector;
 use std::sync::Arc;
 
 #[test]
-fn the_snapshot_of_a_release_has_the_bytes_and_the_digest_that_its_log_gives_today() {
+fn a_released_snapshot_has_the_bytes_and_digest_that_replaying_its_log_gives_today() {
     for release in releases_with("files") {
         let data = release.join("files/cluster/nodes/1/data");
         let keyring = Keyring::from_json(&text_of(release.join("files/cluster/keyring.json"))).unwrap();

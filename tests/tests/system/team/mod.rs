@@ -85,7 +85,7 @@ async fn two_people_work_at_once_and_the_log_tells_them_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_login_ends_with_its_streams_and_stays_ended_after_a_restart() {
+async fn a_revoked_login_ends_with_its_streams_and_stays_revoked_after_a_restart() {
     let (mut console, cluster, _dir) = team("").await;
     let (mut kim, mut at_home) =
         (console.logged_in("kim").await.unwrap(), console.logged_in("kim").await.unwrap());
@@ -111,7 +111,7 @@ async fn a_revoked_login_ends_with_its_streams_and_stays_ended_after_a_restart()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_needs_a_login_from_the_own_site_and_ends_by_log_out_idleness_and_age() {
+async fn a_session_needs_a_same_site_login_and_ends_on_logout_idle_timeout_or_maximum_age() {
     let (mut console, _cluster, _dir) = team("").await;
     let mut stranger = console.visitor().unwrap();
     assert_eq!(stranger.get("/device?lot=x").await.unwrap().location(), "/login?next=%2Fdevice%3Flot%3Dx");

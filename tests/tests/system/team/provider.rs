@@ -213,7 +213,7 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ways_of_common_providers_are_understood() {
+async fn the_variations_of_common_oidc_providers_are_supported() {
     let (mut console, _cluster, _dir) = team("").await;
     let provider = Provider::start(&console).await;
     console.start(&provider.settings()).await.unwrap();
@@ -313,7 +313,7 @@ async fn the_ways_of_common_providers_are_understood() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_that_hangs_is_asked_for_each_login_at_once() {
+async fn logins_contact_a_hanging_provider_concurrently() {
     let (mut console, _cluster, _dir) = team("").await;
     let address = testbed::ports::free(1).unwrap()[0];
     console

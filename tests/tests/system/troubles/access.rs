@@ -10,7 +10,7 @@ use nodes::troubles::{
 use testbed::cluster::{LocalCluster, LocalPlan};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_context_is_not_blamed_on_the_quorum_and_a_lost_quorum_is() {
+async fn quorum_loss_is_reported_for_a_lost_quorum_and_not_for_a_wrong_context() {
     let (dir, programs) = (tempfile::tempdir().unwrap(), tests::programs());
     let plan = LocalPlan::new(&programs.muster, &programs.nats_server, dir.path(), 3);
     let LocalCluster { nodes: mut cluster, nats, public, .. } = LocalCluster::start(plan).await.unwrap();

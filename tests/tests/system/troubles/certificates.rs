@@ -29,7 +29,7 @@ fn shorten(dir: &Path, file: &str, hosts: &[&str], (authority, name): (&str, &st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_certificate_is_named_a_month_and_a_week_before_its_end_until_it_is_renewed() {
+async fn each_certificate_is_reported_a_month_and_a_week_before_expiry_until_it_is_renewed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     control::files::close_dir(dir).unwrap();

@@ -58,7 +58,7 @@ impl Drop for Frozen {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_disks_and_hanging_disks_are_named_everywhere() {
+async fn full_and_hanging_disks_are_reported_everywhere() {
     let mut staged = tests::staged(6).await;
     let cluster = &mut staged.stage.cluster;
     let mut disks = Vec::new();

@@ -160,7 +160,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_is_gone_expired_or_foreign_is_named_everywhere() {
+async fn a_missing_expired_or_foreign_nats_server_is_reported_everywhere() {
     let mut site = Site::start().await;
     let mut observer = Observer::of(&site.cluster).await;
 
@@ -188,7 +188,7 @@ async fn a_server_that_is_gone_expired_or_foreign_is_named_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_settings_of_terminals_and_of_the_server_are_named_everywhere() {
+async fn wrong_terminal_and_server_settings_are_reported_everywhere() {
     let mut site = Site::start().await;
     let mut observer = Observer::of(&site.cluster).await;
 
@@ -221,7 +221,7 @@ async fn wrong_settings_of_terminals_and_of_the_server_are_named_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_at_its_connection_limit_is_named_everywhere() {
+async fn a_server_at_its_connection_limit_is_reported_everywhere() {
     let mut site = Site::start().await;
     let mut observer = Observer::of(&site.cluster).await;
     site.restart_server(&[("tls { cert_file", "max_connections: 30\ntls { cert_file")]);

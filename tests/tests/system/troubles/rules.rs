@@ -66,7 +66,7 @@ fn rule(trouble: &Trouble) -> Option<String> {
 }
 
 #[test]
-fn the_alert_rules_are_those_of_the_list_and_keep_the_released_names() {
+fn the_alert_rules_match_the_health_issue_list_and_keep_the_released_names() {
     let unready: Vec<_> =
         ALL.iter().filter(|trouble| trouble.unready.is_some()).map(|trouble| trouble.code).collect();
     let rules = HEAD.replace("UNREADY", &unready.join("|"))
@@ -91,7 +91,7 @@ fn the_alert_rules_are_those_of_the_list_and_keep_the_released_names() {
 }
 
 #[test]
-fn the_guide_has_a_section_for_each_trouble_and_for_no_other() {
+fn the_guide_has_a_section_for_each_health_issue_and_no_others() {
     let guide = std::fs::read_to_string(tests::root().join("docs/troubles.md")).unwrap();
     let is_code = |heading: &&str| heading.chars().all(|sign| sign.is_ascii_uppercase() || sign == '_');
     let mut sections: Vec<_> =
@@ -155,7 +155,7 @@ pub fn firing(series: &[(String, String)]) -> Option<Vec<(String, String)>> {
 }
 
 #[test]
-fn each_alert_fires_while_its_trouble_lasts_and_then_resolves() {
+fn each_alert_fires_while_its_health_issue_lasts_and_then_resolves() {
     let case = |trouble: &&Trouble| {
         let name = trouble.alert.filter(|_| expression(trouble).contains(trouble.code))?.name;
         let expr = format!("count(ALERTS{{alertname=\"{name}\", alertstate=\"firing\"}}) or vector(0)");

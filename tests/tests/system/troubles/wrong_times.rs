@@ -35,7 +35,7 @@ async fn status_until(cluster: &DevCluster, what: &str, holds: impl Fn(&Status) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_disk_is_named_everywhere_while_it_waits_and_no_heartbeat_is_lost() {
+async fn a_stale_disk_is_reported_everywhere_while_its_node_waits_and_no_heartbeat_is_lost() {
     let mut staged = tests::staged(6).await;
     let stage = &mut staged.stage;
     let mut observer = Observer::of(&stage.cluster).await;
@@ -102,7 +102,7 @@ fn seconds_ahead(status: &Status) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_named_everywhere() {
+async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_reported_everywhere() {
     let mut staged = tests::staged(6).await;
     let stage = &mut staged.stage;
     let Some(clocks) = Clocks::of(&mut stage.cluster, staged.dir.path()) else {

@@ -126,7 +126,7 @@ async fn the_c_library_follows_a_terminal_from_its_first_start_to_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_gets_what_it_is_listed_for_and_a_refusal_otherwise() {
+async fn a_user_gets_only_its_configured_permissions() {
     let bus = Bus::start(63).await;
     let (stranger, player) = (terminal(&bus, 63, uid() + 1, uid() + 1), terminal(&bus, 64, uid(), uid() + 1));
     let mut running = [stranger.run(), player.run()];
@@ -145,7 +145,7 @@ async fn a_user_gets_what_it_is_listed_for_and_a_refusal_otherwise() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_that_hangs_or_sends_nonsense_is_told_so_and_another_of_its_user_is_served() {
+async fn a_hanging_or_malformed_client_gets_an_error_and_another_client_of_its_user_is_served() {
     let bus = Bus::start(65).await;
     let terminal = terminal(&bus, 65, uid(), uid());
     let other = Middleware::new(Language::C, terminal.path("license.sock"));
