@@ -45,11 +45,7 @@ pub fn run(wanted: &AccessTokenArgs, config_file: &Path, output: Output) -> Resu
 }
 
 fn check_ca_file(file: &Path) -> Result<(), Failure> {
-    let why = match authorities::read(Some(file)) {
-        Ok(roots) if !roots.is_empty() => return Ok(()),
-        Ok(_) => "it contains no PEM certificate".to_owned(),
-        Err(error) => error.to_string(),
-    };
+    let Err(why) = authorities::read_required(file) else { return Ok(()) };
     Err(Failure::new(USAGE, format!("cannot use --ca-file `{}`: {why}", file.display())))
 }
 

@@ -28,6 +28,12 @@ pub fn read(file: Option<&Path>) -> io::Result<RootCertStore> {
     Ok(roots)
 }
 
+/// Like [`read`], but a file without a usable certificate is an error.
+pub fn read_required(file: &Path) -> io::Result<RootCertStore> {
+    let roots = read(Some(file))?;
+    if roots.is_empty() { Err(io::Error::other("it contains no PEM certificate")) } else { Ok(roots) }
+}
+
 /// A TLS configuration that calls [`read`] for each connection, and checks validity periods against `clock`.
 pub fn client_config(file: Option<&Path>, clock: &CertificateClock) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -59,8 +65,12 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let roots = read(self.file.as_deref())
-            .map_err(|error| Error::General(format!("cannot read the certificates of `ca_file`: {error}")))?;
+        let roots = match &self.file {
+            Some(file) => read_required(file)
+                .map_err(|error| format!("cannot use `ca_file` `{}`: {error}", file.display())),
+            None => read(None).map_err(|error| error.to_string()),
+        };
+        let roots = roots.map_err(Error::General)?;
         let certificate = ParsedCertificate::try_from(certificate)?;
         verify_server_cert_signed_by_trust_anchor(
             &certificate,

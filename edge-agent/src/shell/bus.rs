@@ -15,6 +15,7 @@ use super::server_order::ServerOrder;
 use super::spans::Spans;
 use super::traceparent::{self, TraceContext};
 use crate::machine::{RequestId, Transmit, TransmitKind};
+use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
 use async_nats::connection::State;
@@ -95,6 +96,12 @@ impl Bus {
         let refused = |why: String| BusError::Connect { servers: servers.to_string(), why };
         let connected = Arc::new(Notify::new());
         let connector = Connector::new(&config.nats, clock, login)?;
+        // This is not fatal: the file is read again for each connection, and the agent must serve its license offline.
+        if let Some(file) = &config.nats.ca_file
+            && let Err(error) = authorities::read_required(file)
+        {
+            tracing::warn!(file = %file.display(), %error, "cannot connect until `ca_file` is fixed");
+        }
         let order = Arc::new(ServerOrder::new(config.nats.user.is_none(), spread_millis));
         let (asked, unheard) = (order.clone(), Arc::<AtomicBool>::default());
         let shuffled = config.nats.shuffled_servers();

@@ -23,12 +23,15 @@ async fn a_renewed_ca_and_a_renewed_password_take_effect_without_a_restart() {
         "tls {{ cert_file: {certificate:?}, key_file: {key:?} }}\nauthorization {{ user: shop, password: \"n3w-word\" }}"
     );
     let server = StrictServer::start(&config).await;
-    terminal.write("ca.pem", &old.pem());
     terminal.write("password", "0ld-word\n");
     let files = "user = \"shop\"\npassword_file = \"password\"\nca_file = \"ca.pem\"";
     terminal.with_nats(&format!("url = \"{}\"\n{files}", server.url));
 
     let running = terminal.run_logging(&[]);
+    terminal.logged("cannot connect until `ca_file` is fixed").await;
+    terminal.write("ca.pem", "no certificate\n");
+    terminal.logged("ca.pem`: it contains no PEM certificate").await;
+    terminal.write("ca.pem", &old.pem());
     terminal.logged("invalid peer certificate").await;
     terminal.write("ca.pem", &new.pem());
     terminal.logged("authorization violation").await;
