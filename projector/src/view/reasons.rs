@@ -126,10 +126,10 @@ impl Projector {
         Some(format!(" by {}: {}", done.by, done.reason))
     }
 
-    /// Describes a pause or a top-up, which the stored history records as a plain suspension or renewal.
+    /// Describes a pause, a top-up or an undo, which the stored history records as a plain suspension or renewal.
     fn describe_operation(&self, license: LicenseId, index: LogIndex, what: LicenseMove) -> Option<String> {
         let change = LicenseMoveView::from(self.changes_at(license, index).find(|done| done.what == what)?);
-        change.operation.map(|_| change.summary())
+        (change.operation.is_some() || change.undoes.is_some()).then(|| change.summary())
     }
 
     fn changes_at(&self, license: LicenseId, index: LogIndex) -> impl Iterator<Item = &LicenseChange> {

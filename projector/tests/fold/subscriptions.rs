@@ -160,6 +160,16 @@ fn the_device_history_shows_a_pause_as_a_pause() {
 }
 
 #[test]
+fn the_device_history_does_not_show_an_undone_renewal_as_a_renewal() {
+    let (mut world, terminal) = customer();
+    let end = license(&world).expires;
+    world.accept(signed!(LicenseRenewed { license: id(), expires: end.plus_millis(DAY) }));
+    assert_eq!(undo(&mut world), Outcome::Accepted);
+    let last = world.fold.story(&terminal.id).pop().unwrap().what;
+    assert!(last.starts_with(&format!("license {}: undo: ends {end} by ", id())), "{last}");
+}
+
+#[test]
 fn a_pause_cannot_end_a_suspension() {
     let (mut world, _) = customer();
     world.accept(signed!(LicenseSuspended { license: id() }));
