@@ -33,9 +33,9 @@ pub fn steps_in_words(tested: &BackTestReport) -> String {
         (*held_most > 0).then(|| format!("the circuit breaker holds up to {}", counted(*held_most, "step"))),
     );
     match more.is_empty() {
-        true => "backtest: no additional devices would have been affected".to_owned(),
+        true => "back-test: no additional devices would have been affected".to_owned(),
         false => format!(
-            "backtest: {}; {} more licensed devices would have been affected",
+            "back-test: {}; {} more licensed devices would have been affected",
             joined(more, ", "),
             paying.more
         ),

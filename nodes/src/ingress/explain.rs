@@ -14,7 +14,7 @@ use events::ids::DeviceId;
 use events::vocabulary::rejection::RejectionReason;
 use serde_json::json;
 
-/// The log target, which can be switched on alone: `MUSTER_LOG=muster::refused=debug`.
+/// The log target, which can be switched on alone: `RUST_LOG=muster::refused=debug`.
 const TARGET: &str = "muster::refused";
 
 /// The rule that decided, and what it found.

@@ -1,7 +1,7 @@
 //! Formats a back-test report for terminal output.
 
 use super::time_text::when;
-use control::output::Table;
+use control::output::{Table, counted};
 use control::views::month_report::lasted;
 use events::time::Timestamp;
 use projector::policy::takes;
@@ -13,11 +13,11 @@ const LISTED: usize = 20;
 
 pub(crate) fn human_report(report: &BackTestReport) -> String {
     let mut text = format!(
-        "tested on {} to {}: {}, {} signals, up to log index {}\n\n",
+        "tested on {} to {}: {}, {}, up to log index {}\n\n",
         when(report.from),
         when(report.until),
         lasted(report.until.millis_since(report.from)),
-        report.signals,
+        counted(report.signals, "signal"),
         report.through
     );
     let mut table = Table::with_head(&["", "", "actual", "would be", "more", "fewer"]);

@@ -13,7 +13,7 @@ use anyhow::Result;
 use clap::Subcommand;
 use control::exit::{CHECK_FAILED, answered, coded, usage};
 use control::offline::Moment;
-use control::output::joined;
+use control::output::{counted, joined};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Policies, PolicyText};
 use projector::PartView;
@@ -125,7 +125,7 @@ fn human_list(policies: &Policies) -> String {
                 text.push_str(&human_policy(policy));
                 text.push('\n');
                 for (kind, count) in adopted.simulated.get(&policy.name).into_iter().flatten() {
-                    text.push_str(&format!("    would have issued `{kind}` {count} times\n"));
+                    text.push_str(&format!("    would have issued `{kind}` {}\n", counted(*count, "time")));
                 }
             }
             text

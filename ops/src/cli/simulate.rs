@@ -7,7 +7,7 @@ use crate::honest_fleet::HonestFleet;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::exit;
-use control::output::Table;
+use control::output::{Table, counted};
 use projector::policy::PolicyTargets;
 use simulation::{Fault, Report, Rules};
 use std::fmt::Write as _;
@@ -76,7 +76,7 @@ pub(super) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
     let cause = if is_shipped { "this is a bug in muster" } else { "these rules are too strict" };
     Err(exit::answered(
         exit::CHECK_FAILED,
-        format!("legitimate terminals were affected {harmed} times: {cause}"),
+        format!("legitimate terminals were affected {}: {cause}", counted(harmed, "time")),
     ))
 }
 

@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use control::api::Api;
 use control::exit::{CHECK_FAILED, answered, in_words};
-use control::output::{Format, joined, line};
+use control::output::{Format, counted, joined, line};
 use control::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -234,7 +234,8 @@ fn human_plan(planned: &PolicyPlan) -> String {
     }
     if let Some(tested @ BackTestReport { from, signals, .. }) = &planned.back_test {
         text.push_str(&format!(
-            "tested on history since {from}, which has {signals} signals\n{}\n",
+            "tested on history since {from}, which has {}\n{}\n",
+            counted(*signals, "signal"),
             steps_in_words(tested)
         ));
     }

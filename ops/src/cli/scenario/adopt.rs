@@ -14,7 +14,7 @@ use clap::Args;
 use control::api::Api;
 use control::exit::{REFUSED, code_of, in_words, refusal_of, refused};
 use control::offline::{Moment, Span};
-use control::output::{Format, line};
+use control::output::{Format, counted, line};
 use control::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use nodes::api::shapes::{
@@ -221,7 +221,7 @@ fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) 
     if let Some(tested @ BackTestReport { from, until, .. }) = back_test {
         let steps = steps_in_words(tested);
         text.push_str(&format!(
-            "tested on history from {from} to {until}; --dry-run shows the full report\n{steps}\n"
+            "tested on history from {from} to {until} (--dry-run adds the full report)\n{steps}\n"
         ));
     }
     if let Some(why) = not_tested {
@@ -248,7 +248,7 @@ fn human_change(
     if let Some(now) = now {
         let answered = said.report.answered_by.get(name).filter(|policies| !policies.is_empty());
         let follows = match answered {
-            Some(policies) => format!("handled by {}", policies.join(", ")),
+            Some(policies) => format!("matches policy {}", policies.join(", ")),
             None => "no policy responds".to_owned(),
         };
         text.push_str(&format!(": {}, raises {}, {follows}", now.status.as_str(), now.raises));
@@ -262,7 +262,11 @@ fn human_change(
         more(match hits.counted.signals {
             0 => "on history     no flags: no matching signals".to_owned(),
             signals => {
-                format!("on history     no flags: {signals} signals; fullest bucket {}", fullest(hits))
+                format!(
+                    "on history     no flags: {}; fullest bucket {}",
+                    counted(signals, "signal"),
+                    fullest(hits)
+                )
             }
         });
     }
