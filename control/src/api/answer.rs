@@ -16,7 +16,7 @@ pub(super) enum NodeResponse {
     Unreached(String),
     /// This node cannot answer now, but another may.
     Unavailable(String, Option<RefusalCode>),
-    /// Every node would give the same answer.
+    /// Every node would give the same answer. Holds the complete message for the user.
     Refused(String, Option<RefusalCode>),
     /// Like `Refused`, with an error code that this version does not know.
     UnknownRefusal(AnyRefusal),
@@ -41,14 +41,14 @@ impl NodeResponse {
                 code,
             ),
             StatusCode::UNPROCESSABLE_ENTITY if why.contains("unknown field") => NodeResponse::Refused(
-                format!("{why}. This node may run an older version, which does not support one of the options; upgrade all members"),
+                format!("the cluster refused: {why}. This node may run an older version, which does not support one of the options; upgrade all members"),
                 code,
             ),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => NodeResponse::Unavailable(why, code),
             _ if status.is_server_error() => NodeResponse::Unavailable(why, code),
             _ => match refusal {
                 Ok(refusal) if code.is_none() => NodeResponse::UnknownRefusal(refusal),
-                _ => NodeResponse::Refused(why, code),
+                _ => NodeResponse::Refused(format!("the cluster refused: {why}"), code),
             },
         }
     }
@@ -68,9 +68,7 @@ impl NodeResponse {
             NodeResponse::Old(_, answer) => answer.into_result(),
             NodeResponse::Unreached(why) => Err(anyhow!(why)),
             NodeResponse::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
-            NodeResponse::Refused(why, code) => {
-                Err(refused(REFUSED, code, format!("the cluster refused: {why}")))
-            }
+            NodeResponse::Refused(why, code) => Err(refused(REFUSED, code, why)),
             NodeResponse::UnknownRefusal(refusal) => Err(refusal.into_error()),
         }
     }

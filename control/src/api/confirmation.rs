@@ -125,12 +125,14 @@ pub(super) fn read_answer(status: StatusCode, body: Bytes) -> NodeResponse {
     if status.is_success() {
         return NodeResponse::Value(body);
     }
-    if let Ok(Refusal { impact, large_change, .. }) = serde_json::from_slice(&body) {
-        large_change
-            .map(Stop::Waits)
-            .or(impact.map(|impact| Stop::NeedsNumber(*impact)))
-            .into_iter()
-            .for_each(note);
+    match serde_json::from_slice(&body) {
+        // The API reports a pending change as a refusal, but the cluster has stored it for approval.
+        Ok(Refusal { large_change: Some(change), code, message, what_to_do, .. }) => {
+            note(Stop::Waits(change));
+            return NodeResponse::Refused(format!("{message}; {what_to_do}"), Some(code));
+        }
+        Ok(Refusal { impact: Some(impact), .. }) => note(Stop::NeedsNumber(*impact)),
+        _ => {}
     }
     NodeResponse::of_failure(status, &body)
 }

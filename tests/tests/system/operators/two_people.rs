@@ -79,6 +79,13 @@ async fn a_fleet_ban_needs_its_count_and_a_second_approver_and_is_undone_from_th
     let path = between(&asked, "location: ", '\r');
     let id = path.strip_prefix("/large-change/").unwrap();
     assert!(!at_kims.get(path).contains("value=\"confirm\""), "she has no button for her own");
+    // The CLI reports a pending change with the status and code of a refusal, but does not call it one.
+    let same_ban = format!("source ban {SOURCE} --reason <b>flood --yes");
+    let pending = kim.run(&same_ban);
+    assert_eq!(pending.code, 4);
+    assert!(pending.stderr.starts_with("muster: the change is waiting for a second"), "{}", pending.stderr);
+    assert!(pending.stderr.contains(&format!("large-change confirm {id} ")), "{}", pending.stderr);
+    assert!(kim.run(&format!("{same_ban} --json")).stdout.contains(r#""code":"DECLINED""#));
     for not_a_second in [&kim, &sam, &program] {
         assert_eq!(not_a_second.run(&format!("large-change confirm {id} --reason ok --yes")).code, 4);
     }
