@@ -404,7 +404,7 @@ fn human_license(license: &LicenseView) -> String {
         license.device,
         when(license.created_at),
         license.created,
-        counted(license.leases, "lease"),
+        counted(license.leases, "license token"),
         when(license.expires),
     );
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));

@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::exit::{CHECK_FAILED, answered, usage};
 use control::files::{create_dir, write_public};
-use control::output::{Table, or_dash};
+use control::output::{Table, counted, or_dash};
 use control::times;
 use nodes::api::shapes::{AllowSubject, Done, ScenarioStanding, ScenariosInForce};
 use projector::scenario::CaseResult;
@@ -235,8 +235,8 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
                 format!("; no case triggers {} (cases are in NAME.cases.toml)", tested.not_shown.join(", "))
             }
         };
-        let cases = if tested.cases.len() == 1 { "case" } else { "cases" };
-        format!("{lines}{} {cases}{not_shown}", tested.cases.len())
+        let failed = tested.cases.iter().filter(|case| !case.tried.passed).count();
+        format!("{lines}{}, {failed} failed{not_shown}", counted(tested.cases.len(), "case"))
     })?;
     if tested.ok { Ok(()) } else { Err(answered(CHECK_FAILED, "some cases failed")) }
 }

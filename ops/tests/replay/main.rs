@@ -18,6 +18,7 @@ mod log_commands;
 mod make;
 mod moments;
 mod progress;
+mod rule_cases;
 mod starting_points;
 mod story;
 mod unknown_kinds;

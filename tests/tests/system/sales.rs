@@ -217,7 +217,8 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert_eq!(days(change("undo", &[])), 40);
     // The pause had moved the end date later.
     assert_eq!(days(change("renew", &["--days", "5"])), 45);
-    assert!(desk.ran(&["license", "show", id]).stdout.contains("entitlements  football"));
+    let shown = desk.ran(&["license", "show", id]).stdout;
+    assert!(shown.contains("entitlements  football") && shown.contains(" license token"), "{shown}");
 
     desk.done(&["code", "void", "--batch", batch, "--reason", "lost in the mail"]);
     assert_eq!(desk.done(&["code", "restore", "--id", spare, "--reason", "it came"])["duplicate"], false);

@@ -127,7 +127,7 @@ async fn show_and_adopt(
         if let Some(report) = said.back_test.as_ref().filter(|_| how.dry_run) {
             line(&human_report(report))?;
         }
-        line(&human_plan(&said, known, set))?;
+        line(&human_plan(&said, known, set, how))?;
     }
     if how.dry_run || !(how.yes || how.blind || is_json || said.changes.is_empty() || confirmed()?) {
         return Ok(Some(said));
@@ -203,7 +203,12 @@ fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
 }
 
 /// Everything that an operator needs to decide whether to adopt the set.
-fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) -> String {
+fn human_plan(
+    said: &ScenarioPlan,
+    known: &ScenariosInForce,
+    set: &ScenarioSet,
+    how: &AdoptionArguments,
+) -> String {
     let ScenarioPlan { back_test, not_tested, honest_fleet, changes, report, .. } = said;
     let mut text = String::new();
     for change in changes {
@@ -220,9 +225,8 @@ fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) 
     }
     if let Some(tested @ BackTestReport { from, until, .. }) = back_test {
         let steps = steps_in_words(tested);
-        text.push_str(&format!(
-            "tested on history from {from} to {until} (--dry-run adds the full report)\n{steps}\n"
-        ));
+        let hint = if how.dry_run { "" } else { " (--dry-run adds the full report)" };
+        text.push_str(&format!("tested on history from {from} to {until}{hint}\n{steps}\n"));
     }
     if let Some(why) = not_tested {
         text.push_str(&format!("not tested on history: {why}\n"));
@@ -385,7 +389,7 @@ mod tests {
             report,
             adopted: None,
         };
-        let text = human_plan(&said, &known, &now);
+        let text = human_plan(&said, &known, &now, &how());
         for says in [
             "changed  a: experimental, raises code_bruteforce, no policy responds\n",
             "         status \"stable\" → \"experimental\"\n",

@@ -89,6 +89,8 @@ fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
     for name in ["his", "old"] {
         kim.json(&format!("scenario add {} --blind", kim.scenario_file(name)));
     }
+    let preview = lee.run(&format!("scenario add {} --dry-run", lee.scenario_file("hers"))).stdout;
+    assert!(preview.contains("tested on history from") && !preview.contains("--dry-run"), "{preview}");
     let hers = format!("scenario add {} --blind", lee.scenario_file("hers"));
     answer_twice(kim, "scenario remove old", "yes", || {
         lee.json(&hers);

@@ -1,0 +1,25 @@
+//! Tests `muster scenario test`, which runs the test cases of detection rules.
+
+use crate::{muster, path};
+
+const RULE: &str = "[scenario.forks]\non = \"fork\"\ngroup_by = \"device\"\ncapacity = 2\nleak_every = \"2h\"\n\
+                    raises = \"simulator\"\n";
+
+#[test]
+fn the_summary_counts_the_failed_cases() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("forks.toml"), RULE).unwrap();
+    let case = |forks: u32| {
+        format!(
+            "[[case]]\nname = \"{forks} forks\"\nraises = \"simulator\"\n\
+             signals = [{{ signal = \"fork\", times = {forks}, every = \"1m\", device = \"box\" }}]\n"
+        )
+    };
+    for (cases, code, summary) in
+        [(case(5), 0, "1 case, 0 failed"), (case(5) + &case(1), 5, "2 cases, 1 failed")]
+    {
+        std::fs::write(dir.path().join("forks.cases.toml"), cases).unwrap();
+        let ran = muster(&["scenario", "test", path(dir.path())]);
+        assert_eq!((ran.code, ran.stdout.lines().last()), (code, Some(summary)), "{}", ran.stderr);
+    }
+}
