@@ -91,11 +91,11 @@ pub(super) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> R
         return Ok(());
     }
     let what_to_do = format!(
-        "nothing was changed; retry with the header `Muster-Confirmed: {}`, or run the command with --yes",
+        "nothing was changed; run the command with --yes, or send the API header `Muster-Confirmed: {}`",
         impact.count
     );
-    let message =
-        [impact.says.as_str()].into_iter().chain(impact.irreversible()).collect::<Vec<_>>().join("; ");
+    let effects: Vec<_> = [impact.says.as_str()].into_iter().chain(impact.irreversible()).collect();
+    let message = format!("this change needs confirmation: {}", effects.join("; "));
     let Refused(refusal) = Refused::conflict("needs_number", message, what_to_do);
     Err(Refused(Refusal { impact: Some(Box::new(impact.clone())), ..refusal }))
 }

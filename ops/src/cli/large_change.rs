@@ -82,8 +82,12 @@ fn in_lines(change: &LargeChangeView) -> String {
     let step = |name: &str, LargeChangeStep { by, reason, at }: &LargeChangeStep| {
         format!("{name} at {at} by {by}: {reason}")
     };
-    let until = if change.standing == LargeChangeStanding::Undone { ", until it was undone" } else { "" };
-    let mut lines = vec![format!("bulk change {id}, {standing}: {what}"), format!("{}{until}", impact.says)];
+    let undone = if change.standing == LargeChangeStanding::Undone {
+        "; the change has since been undone"
+    } else {
+        ""
+    };
+    let mut lines = vec![format!("bulk change {id}, {standing}: {what}"), format!("{}{undone}", impact.says)];
     lines.extend(change.impact_now.iter().map(|now| format!("if it is confirmed now: {}", now.says)));
     lines.extend(change.changed_since.iter().map(|what| format!("since the request: {what}")));
     lines.extend(change.steps.iter().map(|step| format!("  {step}")));

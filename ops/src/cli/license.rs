@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 use control::api::Api;
 use control::exit::{REFUSED, coded, refusal_of, usage};
 use control::listing::{Listing, pages};
-use control::output::{Column, counted};
+use control::output::Column;
 use control::times::{self, Unit};
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::{CodeBatchId, DeviceId, LicenseId};
@@ -393,7 +393,7 @@ fn human_license(license: &LicenseView) -> String {
          plan          {}, sold by {} in {}\n\
          entitlements  {}\n\
          device        {}\n\
-         created       {} at log index {}; {} issued\n\
+         created       {} at log index {}; license token sequence number {}\n\
          ends          {}\n",
         license.license,
         license_status(license),
@@ -404,7 +404,7 @@ fn human_license(license: &LicenseView) -> String {
         license.device,
         when(license.created_at),
         license.created,
-        counted(license.leases, "license token"),
+        license.leases,
         when(license.expires),
     );
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));

@@ -25,7 +25,8 @@ const LONG_ROWS: usize = 1_000;
 
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Consent {
-    /// Skip the confirmation prompt for a bulk or harmful change; there is no prompt without a TTY
+    /// Confirm a bulk or harmful change. Without a TTY there is no prompt, and only a bulk change with a personal
+    /// token needs this flag
     #[arg(long)]
     yes: bool,
     /// Show which devices would be affected, and change nothing

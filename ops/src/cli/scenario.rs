@@ -231,9 +231,10 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
         let lines: String = tested.cases.iter().map(line).collect();
         let not_shown = match tested.not_shown.is_empty() {
             true => String::new(),
-            false => {
-                format!("; no case triggers {} (cases are in NAME.cases.toml)", tested.not_shown.join(", "))
+            false if tested.cases.is_empty() => {
+                "; the cases for a file NAME.toml go in NAME.cases.toml".to_owned()
             }
+            false => format!("; no case triggers {}", tested.not_shown.join(", ")),
         };
         let failed = tested.cases.iter().filter(|case| !case.tried.passed).count();
         format!("{lines}{}, {failed} failed{not_shown}", counted(tested.cases.len(), "case"))

@@ -15,9 +15,11 @@ fn the_summary_counts_the_failed_cases() {
              signals = [{{ signal = \"fork\", times = {forks}, every = \"1m\", device = \"box\" }}]\n"
         )
     };
-    for (cases, code, summary) in
-        [(case(5), 0, "1 case, 0 failed"), (case(5) + &case(1), 5, "2 cases, 1 failed")]
-    {
+    for (cases, code, summary) in [
+        (case(5), 0, "1 case, 0 failed"),
+        (case(1), 5, "1 case, 1 failed; no case triggers forks"),
+        (case(5) + &case(1), 5, "2 cases, 1 failed"),
+    ] {
         std::fs::write(dir.path().join("forks.cases.toml"), cases).unwrap();
         let ran = muster(&["scenario", "test", path(dir.path())]);
         assert_eq!((ran.code, ran.stdout.lines().last()), (code, Some(summary)), "{}", ran.stderr);

@@ -153,7 +153,9 @@ pub enum Decline {
         HELD_EVENTS_MAX
     )]
     TooManyWaiting,
-    #[error("a different user must confirm it; an API client's token cannot confirm a user's change")]
+    #[error(
+        "a different user must confirm it: you cannot confirm your own change, nor can an API client confirm a user's"
+    )]
     SamePerson,
     #[error("this change is not waiting for a second approver")]
     DoesNotWait,

@@ -12,6 +12,7 @@ use crate::vocabulary::LicenseMove;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_notice;
 use events::ids::{DeviceId, LicenseId, LogIndex};
+use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
 /// Implements the same texts for the stored flag, which nodes use, and for its view, which clients use.
@@ -118,7 +119,11 @@ impl Projector {
     fn cause_of(&self, device: &DeviceId, index: LogIndex, kind: OperationKind) -> Option<String> {
         let mut orders = self.operations_of(device).map(|order| (&order.directive, &order.cause));
         let (_, cause) = orders.find(|(order, _)| order.id.index == index && order.kind == kind)?;
-        Some(format!(", {cause}"))
+        Some(match cause {
+            // The line already says that an operator ordered it.
+            Cause::Operator { name, reason } => format!(" ({name}): {reason}"),
+            Cause::Flag(_) => format!(", {cause}"),
+        })
     }
 
     fn who_changed(&self, license: LicenseId, index: LogIndex) -> Option<String> {

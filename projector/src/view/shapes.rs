@@ -134,7 +134,7 @@ pub struct LicenseView {
     pub created_at: Timestamp,
     /// When the license expires; zero means never.
     pub expires: Timestamp,
-    /// The number of leases granted so far.
+    /// The sequence number of the latest license token. A restore or a transfer can skip numbers.
     pub leases: u32,
     /// The changes made to the license, in order.
     pub moves: Vec<LicenseMoveView>,

@@ -46,6 +46,11 @@ fn the_old_device_learns_from_its_next_verdict_that_its_token_is_void() {
     let order = world.fold.operations_of(&old.id).next_back().unwrap();
     assert_eq!(order.settled.as_ref().unwrap().settlement, Settlement::Obeyed);
     assert_eq!(world.tell(recall(license, old.id)), Outcome::Duplicate);
+    let history = Vec::from_iter(world.fold.story(&old.id).into_iter().map(|line| line.what));
+    assert!(
+        history.contains(&"suspend-license ordered by an operator (kim): broken board".into()),
+        "{history:?}"
+    );
 }
 
 #[test]

@@ -218,7 +218,7 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     // The pause had moved the end date later.
     assert_eq!(days(change("renew", &["--days", "5"])), 45);
     let shown = desk.ran(&["license", "show", id]).stdout;
-    assert!(shown.contains("entitlements  football") && shown.contains(" license token"), "{shown}");
+    assert!(shown.contains("entitlements  football") && shown.contains("token sequence number"), "{shown}");
 
     desk.done(&["code", "void", "--batch", batch, "--reason", "lost in the mail"]);
     assert_eq!(desk.done(&["code", "restore", "--id", spare, "--reason", "it came"])["duplicate"], false);

@@ -67,7 +67,8 @@ async fn a_fleet_ban_needs_its_count_and_a_second_approver_and_is_undone_from_th
     let tried = dry_run();
     assert_eq!((text(&tried["says"]).as_str(), &tried["needs_second_person"]), (SAYS, &true.into()));
     let unasked = kim.run(&ban);
-    assert!(unasked.code == 4 && unasked.stderr.contains(SAYS), "{}", unasked.stderr);
+    let needs_confirmation = format!("this change needs confirmation: {SAYS}");
+    assert!(unasked.code == 4 && unasked.stderr.contains(&needs_confirmation), "{}", unasked.stderr);
 
     let at_kims = Browser::behind_a_forwarded_port(&kim).await;
     let question =
