@@ -13,6 +13,7 @@
 //! - [`hooks`] runs the vendor's programs when the terminal's service mode changes.
 //! - [`update`] installs software updates, which is all that a restricted terminal may do.
 //! - [`access`] obtains a player's access token from an authorizer.
+//! - [`local_proxy`] adds that token to the requests of an unmodified player.
 //!
 //! In this crate, *sealed* means encrypted and authenticated, and to *open* is to decrypt and verify.
 //! A terminal's *standing* is its service mode: full or restricted.
@@ -25,6 +26,7 @@ pub mod doctor;
 pub mod hardware_key;
 pub mod hooks;
 pub mod license;
+pub mod local_proxy;
 pub mod machine;
 pub mod platform;
 pub mod shell;

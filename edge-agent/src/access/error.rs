@@ -39,7 +39,7 @@ pub struct Refusal {
 
 impl AccessError {
     /// Whether a retry with a new nonce may succeed.
-    pub(super) fn is_about_nonce(&self) -> bool {
+    pub(crate) fn is_about_nonce(&self) -> bool {
         matches!(self, AccessError::Refused(refusal)
             if matches!(refusal.reason.as_str(), "invalid_nonce" | "nonce_expired" | "nonce_used"))
     }
@@ -47,10 +47,6 @@ impl AccessError {
     /// Whether the server's certificate was rejected.
     #[must_use]
     pub fn is_about_certificate(&self) -> bool {
-        let AccessError::Http { source: HttpError::Connect(error), .. } = self else { return false };
-        matches!(
-            error.get_ref().and_then(|inner| inner.downcast_ref()),
-            Some(rustls::Error::InvalidCertificate(_))
-        )
+        matches!(self, AccessError::Http { source, .. } if source.is_about_certificate())
     }
 }

@@ -48,6 +48,7 @@ pub struct Grant {
 }
 
 /// The client of one site for one app. It keeps no session; [`super::TokenFile`] does.
+#[derive(Clone)]
 pub struct Exchange {
     pub site: Site,
     pub app: AppName,
@@ -76,15 +77,19 @@ impl Exchange {
                 // The terminal's clock may be unset. The agent knows the cluster's time.
                 Err(error) if may_ask_time && error.is_about_certificate() => {
                     may_ask_time = false;
-                    let mut nonce = [0; NONCE_BYTES];
-                    Entropy.fill_bytes(&mut nonce);
-                    let Ok(answer) = self.ask_agent(Nonce(nonce)).await else { return Err(error) };
-                    clock.learn(answer.license.at);
+                    clock.learn(self.agent_time().await.ok_or(error)?);
                 }
                 Err(error) if may_retry_nonce && error.is_about_nonce() => may_retry_nonce = false,
                 result => return result,
             }
         }
+    }
+
+    /// The cluster's time, if the agent runs and has a license.
+    pub(crate) async fn agent_time(&self) -> Option<Timestamp> {
+        let mut nonce = [0; NONCE_BYTES];
+        Entropy.fill_bytes(&mut nonce);
+        Some(self.ask_agent(Nonce(nonce)).await.ok()?.license.at)
     }
 
     async fn attempt(&self, http: &HttpClient, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {

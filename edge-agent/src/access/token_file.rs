@@ -4,7 +4,7 @@
 //! while it renews, so that simultaneous first calls open only one session.
 
 use super::session::Session;
-use super::{AccessError, Exchange, Grant};
+use super::{AccessError, AccessToken, Exchange, Grant};
 use crate::platform::boot_clock::{BootTime, UPTIME_FILE};
 use data_encoding::HEXLOWER;
 use fileio::atomic_file;
@@ -96,6 +96,12 @@ impl TokenFile {
                 }
             }
         }
+    }
+
+    /// The stored token if it is valid, without a renewal.
+    pub(crate) fn stored(&self) -> Option<AccessToken> {
+        let (session, now) = self.load().ok()?;
+        Some(session.valid_grant(now)?.access_token.clone())
     }
 
     /// Makes the next call renew the token, which stays in use until then.

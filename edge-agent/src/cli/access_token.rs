@@ -2,51 +2,29 @@
 
 use super::args::AccessTokenArgs;
 use super::exit::{FAILED, Failure, REFUSED, UNREACHABLE, USAGE};
-use super::license::{exit_code, socket_of};
+use super::license::exit_code;
 use super::output::Output;
-use crate::access::{AccessError, Current, Exchange, Grant, TokenFile};
+use super::site;
+use crate::access::{AccessError, Current, Grant, TokenFile};
 use crate::license::client::Client;
-use crate::platform::authorities;
-use crate::update::ProxySetting;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
 
 /// Timers stop during suspend, so `--watch` checks the boot clock at least this often.
 const WATCH_INTERVAL_MAX: Duration = Duration::from_secs(2);
 const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub fn run(wanted: &AccessTokenArgs, config_file: &Path, output: Output) -> Result<(), Failure> {
-    if let Some(file) = &wanted.ca_file {
-        check_ca_file(file)?;
-    }
-    let exchange = Exchange {
-        site: wanted.url.clone(),
-        app: wanted.app.clone(),
-        socket: wanted.socket.clone().unwrap_or_else(|| socket_of(config_file)),
-        ca_file: wanted.ca_file.clone(),
-        proxy: wanted.proxy_file.clone().map(ProxySetting::File),
-        time_limit: Duration::from_secs(wanted.timeout),
-    };
+    let exchange = site::exchange(&wanted.site, config_file, Duration::from_secs(wanted.timeout))?;
     let socket = exchange.socket.clone();
     let file = TokenFile::new(exchange, wanted.file.clone())?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::new(FAILED, error))?;
-    let result = runtime.block_on(async {
+    site::block_on(async {
         match wanted.watch {
-            true => watch_until_stopped(&file, &socket, wanted.renew, output).await,
+            true => site::until_stopped(watch(&file, &socket, wanted.renew, output)).await,
             false => print(&file, wanted.renew, output).await,
         }
-    });
-    // A name lookup that hangs must not delay the exit.
-    runtime.shutdown_background();
-    result
-}
-
-fn check_ca_file(file: &Path) -> Result<(), Failure> {
-    let Err(why) = authorities::read_required(file) else { return Ok(()) };
-    Err(Failure::new(USAGE, format!("cannot use --ca-file `{}`: {why}", file.display())))
+    })
 }
 
 async fn print(file: &TokenFile, renew: bool, output: Output) -> Result<(), Failure> {
@@ -58,21 +36,6 @@ async fn print(file: &TokenFile, renew: bool, output: Output) -> Result<(), Fail
     answer["access_token"] = grant.access_token.as_str().into();
     output.answer(&answer, || grant.access_token.as_str().to_owned());
     Ok(())
-}
-
-async fn watch_until_stopped(
-    file: &TokenFile,
-    socket: &Path,
-    renew: bool,
-    output: Output,
-) -> Result<(), Failure> {
-    let listen = |kind| signal(kind).map_err(|error| Failure::new(FAILED, error));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    tokio::select! {
-        result = watch(file, socket, renew, output) => result,
-        _ = terminate.recv() => Ok(()),
-        _ = interrupt.recv() => Ok(()),
-    }
 }
 
 /// Returns only if the files cannot be used. It prints no token, because a service's output goes to a log.

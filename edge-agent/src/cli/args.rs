@@ -2,9 +2,11 @@
 
 use crate::access::Site;
 use crate::license::wire::Nonce;
+use crate::local_proxy::Origin;
 use clap::{Parser, Subcommand};
 use events::ids::AppName;
 use events::span::{self, Unit};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
@@ -93,6 +95,15 @@ pub enum Verb {
     #[command(after_help = "Examples:\n  muster-agent access-token --url https://tv.example\n  \
                             muster-agent access-token --url https://tv.example --watch --file /run/player/token")]
     AccessToken(AccessTokenArgs),
+    /// Run a local proxy that adds the access token to a player's requests, until SIGTERM.
+    ///
+    /// The player uses the URL in --url-file in place of the site's URL. The proxy renews the token, and retries
+    /// requests during short outages. Run this command as the app's user, which the agent's config must list.
+    #[command(
+        after_help = "Example:\n  muster-agent proxy --url https://tv.example --url-file /run/player/url &\n  \
+                            mpv \"$(cat /run/player/url)/film/master.m3u8\""
+    )]
+    Proxy(ProxyArgs),
     /// Show the terminal's stored state: device, epoch, boot check result and license.
     ///
     /// The command is read-only, so it is safe to use while an agent is running.
@@ -186,7 +197,7 @@ pub struct LicenseArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct AccessTokenArgs {
+pub struct SiteArgs {
     /// The site's URL, such as `https://tv.example`. The authorizer's routes are under URL/muster/.
     #[arg(long)]
     pub url: Site,
@@ -202,6 +213,37 @@ pub struct AccessTokenArgs {
     /// A file that contains the URL of an HTTP proxy. No proxy is used while it is missing or empty.
     #[arg(long)]
     pub proxy_file: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct ProxyArgs {
+    #[command(flatten)]
+    pub site: SiteArgs,
+    /// Another origin that playlists and redirects may lead to, such as `https://cdn.example`. It also receives the
+    /// access token. Can be repeated.
+    #[arg(long, value_name = "URL")]
+    pub origin: Vec<Origin>,
+    /// The loopback address to listen on. Port 0 selects a free port.
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7610", value_parser = loopback)]
+    pub listen: SocketAddr,
+    /// Where to write the proxy's URL, which contains its secret. The secret and the session are stored next to it
+    /// [default: in a private directory below $XDG_RUNTIME_DIR or /tmp].
+    #[arg(long, value_name = "FILE")]
+    pub url_file: Option<PathBuf>,
+    /// How long to retry a request while the site is unavailable, in seconds or as a duration such as 2min.
+    #[arg(long, value_name = "SPAN", default_value_t = 30, value_parser = timeout)]
+    pub retry_for: u64,
+}
+
+fn loopback(text: &str) -> Result<SocketAddr, &'static str> {
+    let address = text.parse().ok().filter(|address: &SocketAddr| address.ip().is_loopback());
+    address.ok_or("expected a loopback address and a port, such as 127.0.0.1:7610")
+}
+
+#[derive(Debug, clap::Args)]
+pub struct AccessTokenArgs {
+    #[command(flatten)]
+    pub site: SiteArgs,
     /// Where to store the token. FILE.session and FILE.lock are created next to it [default: in a private directory
     /// below $XDG_RUNTIME_DIR or /tmp].
     #[arg(long)]

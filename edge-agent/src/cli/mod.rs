@@ -7,6 +7,8 @@ mod hardware_key;
 mod license;
 mod log;
 mod output;
+mod proxy;
+mod site;
 mod status;
 mod update;
 
@@ -66,6 +68,7 @@ fn dispatch(args: &Args) -> Result<(), Failure> {
         },
         Verb::Doctor(wanted) => block_on(examine(&args.config, wanted, output)),
         Verb::AccessToken(wanted) => access_token::run(wanted, &args.config, output),
+        Verb::Proxy(wanted) => proxy::run(wanted, &args.config, output),
         Verb::HardwareKey(wanted) => block_on(hardware_key::run(wanted, &args.config, output)),
         Verb::License(wanted) => license::show(wanted, &args.config, output),
     }

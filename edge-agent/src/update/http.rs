@@ -1,11 +1,13 @@
 //! The HTTP(S) client for updates: a GET request, perhaps for a range, with a streamed body. It has no cookies and no
 //! compression. The caller checks the body against a signed offer, so it need not trust the server; TLS only hides
 //! what the terminal fetches. It follows a few redirects (`redirect.rs`), and may use a proxy (`proxy.rs`).
-//! `http/post.rs` adds the POST request for access tokens.
+//! `http/post.rs` adds the POST request for access tokens, and `http/transport.rs` opens the connections.
 
 mod post;
+mod transport;
 
 pub use post::PostResponse;
+pub(crate) use transport::Transport;
 
 use super::proxy::{Proxy, ProxySetting, refusal};
 use super::redirect::{Reach, place_beside};
@@ -29,7 +31,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
@@ -72,6 +73,17 @@ pub enum HttpError {
     Redirects,
     #[error("the server sends another range than was requested")]
     OtherRange,
+}
+
+impl HttpError {
+    /// Whether the server's certificate was rejected.
+    pub(crate) fn is_about_certificate(&self) -> bool {
+        let HttpError::Connect(error) = self else { return false };
+        matches!(
+            error.get_ref().and_then(|inner| inner.downcast_ref()),
+            Some(rustls::Error::InvalidCertificate(_))
+        )
+    }
 }
 
 #[derive(Clone)]
@@ -161,22 +173,8 @@ impl HttpClient {
         request: Builder,
         body: Bytes,
     ) -> Result<(Sent, Reach), HttpError> {
-        let named = Reach::of_name(&place.host);
-        // A proxy cannot reach a server on this terminal.
-        let proxy = if named == Reach::Link { None } else { self.proxy()? };
-        let (stream, reached) = match &proxy {
-            None => connect_within(place, reach).await?,
-            Some(_) if reach.is_some_and(|reach| named > reach) => {
-                return Err(HttpError::Redirect(place.uri.to_string()));
-            }
-            Some(proxy) => (connect_through(proxy, place).await.map_err(|why| of_proxy(proxy, why))?, named),
-        };
-        let Some(name) = place.tls.clone() else {
-            return Ok((exchange(stream, &place.uri, request, body, proxy).await?, reached));
-        };
-        let connector = self.connector()?;
-        let stream = within(connector.connect(name, stream)).await?.map_err(HttpError::Connect)?;
-        Ok((exchange(stream, &place.uri, request, body, None).await?, reached))
+        let (transport, reached) = self.open(place, reach, |_| Ok(())).await?;
+        Ok((exchange(transport, &place.uri, request, body).await?, reached))
     }
 
     /// Interprets the response to a GET request for the bytes from `from` on.
@@ -214,7 +212,7 @@ impl HttpClient {
 
     /// The header has seconds or a date. The date is compared with the server's own, because this terminal's clock
     /// may be wrong.
-    fn retry_after(&self, headers: &HeaderMap) -> Option<Duration> {
+    pub(crate) fn retry_after(&self, headers: &HeaderMap) -> Option<Duration> {
         let after = text(headers, RETRY_AFTER)?.trim();
         if let Ok(seconds) = after.parse() {
             return Some(Duration::from_secs(seconds));
@@ -263,17 +261,8 @@ impl Response {
     }
 }
 
-/// `proxy` is the proxy that reads the request, if it does not go straight to the server.
-async fn exchange<S>(
-    stream: S,
-    uri: &Uri,
-    request: Builder,
-    body: Bytes,
-    proxy: Option<Proxy>,
-) -> Result<Sent, HttpError>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+async fn exchange(transport: Transport, uri: &Uri, request: Builder, body: Bytes) -> Result<Sent, HttpError> {
+    let Transport { stream, proxy } = transport;
     let (mut sender, connection) = within(http1::handshake(TokioIo::new(stream))).await?.map_err(broke)?;
     let connection = Connection(tokio::spawn(async move {
         if let Err(error) = connection.await {

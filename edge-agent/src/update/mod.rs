@@ -46,6 +46,7 @@ pub use crate::machine::UpdateEvent;
 pub use config::{Delivery, OfferUrl, UpdateConfig};
 pub use download::{Download, DownloadOutcome};
 pub use free_space::free_space_for_state;
+pub(crate) use http::Transport;
 pub use http::{HttpClient, HttpError, PostResponse};
 pub use job::{Job, Source, StartOutcome, Step};
 pub use journal::{

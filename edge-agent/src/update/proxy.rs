@@ -23,7 +23,7 @@ pub struct Proxy {
     pub(super) host: String,
     pub(super) port: u16,
     /// The value of `Proxy-Authorization`.
-    pub(super) login: Option<Zeroizing<String>>,
+    pub(crate) login: Option<Zeroizing<String>>,
     /// The proxy URL including its credentials, for a hook that downloads the artifact itself.
     pub(super) url: Zeroizing<String>,
 }

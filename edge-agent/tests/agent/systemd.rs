@@ -172,12 +172,22 @@ fn systemd_verifies_the_unit() {
         return;
     }
     // The binary has a different path here than on a terminal.
-    let unit =
-        text("muster-agent.service").replace("/usr/bin/muster-agent", env!("CARGO_BIN_EXE_muster-agent"));
     let folder = tempfile::tempdir().unwrap();
-    let copy = folder.path().join("muster-agent.service");
-    std::fs::write(&copy, unit).unwrap();
-    let units = [copy, file("muster-restart.path"), file("muster-restart.service")];
+    let copy = |name: &str| {
+        let path = folder.path().join(name);
+        std::fs::write(
+            &path,
+            text(name).replace("/usr/bin/muster-agent", env!("CARGO_BIN_EXE_muster-agent")),
+        )
+        .unwrap();
+        path
+    };
+    let units = [
+        copy("muster-agent.service"),
+        copy("muster-proxy@.service"),
+        file("muster-restart.path"),
+        file("muster-restart.service"),
+    ];
     let verified = Command::new("systemd-analyze").args(["verify", "--man=no"]).args(units).output().unwrap();
     let said = String::from_utf8_lossy(&verified.stderr).into_owned();
     let about_us: Vec<_> = said.lines().filter(|line| line.contains("muster-")).collect();

@@ -8,7 +8,7 @@
 MUSTER_AGENT_SITE = $(BR2_EXTERNAL_MUSTER_PATH)/../../..
 MUSTER_AGENT_SITE_METHOD = local
 MUSTER_AGENT_LICENSE = Apache-2.0, MIT, ISC, BSD-3-Clause, Unicode-3.0
-MUSTER_AGENT_LICENSE_FILES = share/doc/muster-agent/copyright
+MUSTER_AGENT_LICENSE_FILES = share/doc/muster-agent/copyright.gz
 # The binary is prebuilt and statically linked.
 MUSTER_AGENT_ADD_TOOLCHAIN_DEPENDENCY = NO
 
@@ -29,6 +29,7 @@ endef
 
 define MUSTER_AGENT_INSTALL_INIT_SYSV
 	$(INSTALL) -D -m 0755 $(@D)/share/muster-agent/S80muster-agent $(TARGET_DIR)/etc/init.d/S80muster-agent
+	$(INSTALL) -D -m 0755 $(@D)/share/muster-agent/S81muster-proxy $(TARGET_DIR)/etc/init.d/S81muster-proxy
 endef
 
 define MUSTER_AGENT_INSTALL_INIT_SYSTEMD

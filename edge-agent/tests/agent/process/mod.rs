@@ -6,6 +6,7 @@ mod bus;
 mod doctor;
 mod hooks;
 mod license;
+mod local_proxy;
 mod middleware;
 mod other_region;
 mod outage;

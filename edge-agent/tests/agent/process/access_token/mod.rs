@@ -1,8 +1,8 @@
 //! `muster-agent access-token` and `muster_get_access_token`, with the real agent and a mock authorizer.
 
-mod authorizer;
+pub mod authorizer;
 mod command;
-mod player;
+pub mod player;
 
 use authorizer::{Authorizer, HANG, refusal, response};
 use player::{Kind, Setup, compile_with_curl};
@@ -21,7 +21,7 @@ fn error(name: &str) -> Result<String, String> {
     Err(name.to_owned())
 }
 
-fn eventually<T>(mut check: impl FnMut() -> Option<T>) -> T {
+pub fn eventually<T>(mut check: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         if let Some(found) = check() {
@@ -122,7 +122,7 @@ async fn common_cases(kind: Kind, seed: u64) {
 }
 
 /// A server whose certificate is valid from `not_before` on, and its CA certificate.
-fn https_server(not_before: SystemTime) -> (Authorizer, String) {
+pub fn https_server(not_before: SystemTime) -> (Authorizer, String) {
     let (authority, key) = (crate::https::authority(), KeyPair::generate().unwrap());
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.not_before = not_before.into();

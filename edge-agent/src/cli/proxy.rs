@@ -1,0 +1,42 @@
+//! `muster-agent proxy`: runs the local proxy. It never prints the secret, because a service's output goes to a log.
+
+use super::args::ProxyArgs;
+use super::exit::{FAILED, Failure, LOCKED, USAGE};
+use super::output::Output;
+use super::site;
+use crate::local_proxy::{LocalProxy, Settings, StartError};
+use crate::shell::supervisor::Supervisor;
+use serde_json::json;
+use std::path::Path;
+use std::time::Duration;
+
+/// A renewal has two requests, and a reverse proxy may wait 10 s for a frozen authorizer in each.
+const RENEWAL_TIME_LIMIT: Duration = Duration::from_secs(25);
+
+pub fn run(wanted: &ProxyArgs, config_file: &Path, output: Output) -> Result<(), Failure> {
+    let settings = Settings {
+        exchange: site::exchange(&wanted.site, config_file, RENEWAL_TIME_LIMIT)?,
+        origins: wanted.origin.clone(),
+        listen: wanted.listen,
+        url_file: wanted.url_file.clone(),
+        retry_for: Duration::from_secs(wanted.retry_for),
+    };
+    site::block_on(site::until_stopped(async {
+        let proxy = LocalProxy::bind(settings).map_err(failure)?;
+        let (address, file) = (proxy.address(), proxy.url_file().to_string_lossy());
+        output.answer(&json!({"listen": address.to_string(), "url_file": file}), || {
+            format!("listening on {address}; the URL for players is in {file}")
+        });
+        Supervisor::from_environment().ready();
+        match proxy.serve().await {}
+    }))
+}
+
+fn failure(error: StartError) -> Failure {
+    let code = match error {
+        StartError::Site(_) | StartError::File(_) => USAGE,
+        StartError::Locked(_) => LOCKED,
+        StartError::Listen { .. } => FAILED,
+    };
+    Failure::new(code, error)
+}

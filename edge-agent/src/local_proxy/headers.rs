@@ -1,0 +1,139 @@
+//! Translates the headers of requests and responses. Pure.
+
+use super::routes::Links;
+use crate::access::AccessToken;
+use hyper::header::{self, AsHeaderName, HeaderMap, HeaderName, HeaderValue};
+use url::Position;
+
+const MUSTER_TOKEN: HeaderName = HeaderName::from_static("muster-token");
+const TOKEN_COOKIE: &str = "muster_token=";
+const HOP_BY_HOP: [&str; 9] = [
+    "connection",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+pub fn text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
+}
+
+fn set(headers: &mut HeaderMap, name: HeaderName, value: impl AsRef<[u8]>) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_ref()) {
+        headers.insert(name, value);
+    }
+}
+
+pub fn is_websocket(headers: &HeaderMap) -> bool {
+    text(headers, header::UPGRADE).is_some_and(|protocol| protocol.eq_ignore_ascii_case("websocket"))
+}
+
+/// Removes the headers that apply to one connection only, except for a WebSocket upgrade.
+fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    let is_websocket = is_websocket(headers);
+    if headers.contains_key(header::TRANSFER_ENCODING) {
+        headers.remove(header::CONTENT_LENGTH);
+    }
+    let lists: Vec<_> = headers.get_all(header::CONNECTION).iter().cloned().collect();
+    let listed = lists.iter().filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(','));
+    for name in listed.map(str::trim).chain(HOP_BY_HOP) {
+        headers.remove(name);
+    }
+    if is_websocket {
+        set(headers, header::CONNECTION, "Upgrade");
+        set(headers, header::UPGRADE, "websocket");
+    }
+}
+
+pub fn for_site(headers: &mut HeaderMap, links: &Links) {
+    remove_hop_by_hop(headers);
+    headers.remove(header::EXPECT);
+    headers.remove(MUSTER_TOKEN);
+    // The secret is usually in `Referer`.
+    let leaks = headers.iter().filter(|(_, value)| links.contains_secret(value.as_bytes()));
+    for name in leaks.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+    set(headers, header::HOST, &links.base[Position::BeforeHost..Position::AfterPort]);
+    // Any response may turn out to be a playlist, which the proxy has to read.
+    set(headers, header::ACCEPT_ENCODING, "identity");
+}
+
+/// `Authorization` belongs to the player. The cookie is for authorizers and reverse proxy configurations of 0.2.0,
+/// which do not know `Muster-Token`.
+pub fn add_token(headers: &mut HeaderMap, token: &AccessToken) {
+    let own = [TOKEN_COOKIE, token.as_str()].concat();
+    let lines = headers.get_all(header::COOKIE).iter();
+    let cookies = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii);
+    let others = cookies.filter(|cookie| !cookie.is_empty() && !cookie.starts_with(TOKEN_COOKIE.as_bytes()));
+    let line = others.chain([own.as_bytes()]).collect::<Vec<_>>().join(&b"; "[..]);
+    set(headers, header::COOKIE, line);
+    set(headers, MUSTER_TOKEN, token.as_str());
+}
+
+pub fn for_player(headers: &mut HeaderMap, links: &Links, is_browser: bool) {
+    remove_hop_by_hop(headers);
+    for name in [MUSTER_TOKEN, header::ALT_SVC, header::STRICT_TRANSPORT_SECURITY] {
+        headers.remove(name);
+    }
+    for name in [header::LOCATION, header::CONTENT_LOCATION] {
+        let reference = headers.get(&name).and_then(|value| str::from_utf8(value.as_bytes()).ok());
+        if let Some(local) = reference.and_then(|reference| links.rewrite(reference)) {
+            set(headers, name, local);
+        }
+    }
+    let cookies = headers.get_all(header::SET_COOKIE).iter();
+    let cookies: Vec<_> = cookies.filter_map(|cookie| local_cookie(cookie, links, is_browser)).collect();
+    headers.remove(header::SET_COOKIE);
+    for cookie in cookies {
+        headers.append(header::SET_COOKIE, cookie);
+    }
+    set(headers, header::REFERRER_POLICY, "no-referrer");
+}
+
+/// Confines a cookie to the local path of its origin.
+fn local_cookie(cookie: &HeaderValue, links: &Links, is_browser: bool) -> Option<HeaderValue> {
+    let mut parts = str::from_utf8(cookie.as_bytes()).ok()?.split(';').map(str::trim);
+    let mut kept = vec![parts.next().filter(|pair| !pair.starts_with(TOKEN_COOKIE))?.to_owned()];
+    for attribute in parts {
+        let (name, value) = attribute.split_once('=').unwrap_or((attribute, ""));
+        match name.trim().to_ascii_lowercase().as_str() {
+            "domain" => {}
+            // Only browsers treat plain HTTP on loopback as secure.
+            "secure" if !is_browser => {}
+            "path" => kept.extend(links.cookie_path(value.trim()).map(|path| format!("Path={path}"))),
+            _ => kept.push(attribute.to_owned()),
+        }
+    }
+    HeaderValue::from_bytes(kept.join("; ").as_bytes()).ok()
+}
+
+/// The response headers for an OPTIONS request, if it is a CORS preflight.
+pub fn preflight(request: &HeaderMap) -> Option<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    set(
+        &mut headers,
+        header::ACCESS_CONTROL_ALLOW_METHODS,
+        request.get(header::ACCESS_CONTROL_REQUEST_METHOD)?,
+    );
+    if let Some(names) = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
+        set(&mut headers, header::ACCESS_CONTROL_ALLOW_HEADERS, names);
+    }
+    set(&mut headers, HeaderName::from_static("access-control-allow-private-network"), "true");
+    set(&mut headers, header::ACCESS_CONTROL_MAX_AGE, "600");
+    Some(headers)
+}
+
+/// Lets a web page that has the secret read the response.
+pub fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue) {
+    let names = headers.keys().map(HeaderName::as_str).collect::<Vec<_>>().join(", ");
+    set(headers, header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
+    set(headers, header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true");
+    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    headers.append(header::VARY, HeaderValue::from_static("Origin"));
+}

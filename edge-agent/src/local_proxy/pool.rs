@@ -1,0 +1,207 @@
+//! Sends one request to an origin, over a connection that is kept for later requests.
+
+use super::body::{Body, Upload};
+use super::headers::add_token;
+use super::problem::Problem;
+use crate::access::{AccessToken, Exchange};
+use crate::platform::certificate_clock::CertificateClock;
+use crate::update::{HttpClient, HttpError, Proxy, Transport};
+use bytes::Bytes;
+use events::time::Timestamp;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header::{HeaderMap, PROXY_AUTHORIZATION};
+use hyper::{Method, Request, Response, Uri};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use socket2::{SockRef, TcpKeepalive};
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Leaves time for long polls and blocking playlist reloads.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// A connection fails if its peer has acknowledged nothing for this long.
+const DEAD_PEER_TIMEOUT: Duration = Duration::from_secs(20);
+const IDLE_MAX: usize = 32;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A request that cannot be repeated avoids a connection that the server may be about to close.
+const IDLE_TIMEOUT_UNREPEATABLE: Duration = Duration::from_millis(900);
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// A request to the site, without the token.
+pub struct Outgoing {
+    pub method: Method,
+    pub origin: String,
+    /// The path and the query.
+    pub target: Uri,
+    pub headers: HeaderMap,
+    pub body: Upload,
+}
+
+impl Outgoing {
+    /// Whether the request may be repeated even if the service has received it.
+    pub fn is_safe_to_repeat(&self) -> bool {
+        self.method.is_safe() && matches!(self.body, Upload::Buffered(_))
+    }
+}
+
+struct Connection {
+    origin: String,
+    sender: SendRequest<Body>,
+    proxy: Option<Proxy>,
+}
+
+/// Connections, and since when they are idle.
+type Idle = Arc<Mutex<Vec<(Connection, Instant)>>>;
+
+pub struct Pool {
+    pub http: HttpClient,
+    clock: CertificateClock,
+    exchange: Exchange,
+    idle: Idle,
+}
+
+impl Pool {
+    pub fn new(exchange: Exchange) -> Self {
+        let clock = CertificateClock::knowing(Timestamp::ZERO);
+        let http =
+            HttpClient::new(exchange.ca_file.as_deref(), clock.clone()).through(exchange.proxy.clone());
+        Pool { http, clock, exchange, idle: Idle::default() }
+    }
+
+    pub async fn send(
+        &self,
+        outgoing: &mut Outgoing,
+        token: Option<&AccessToken>,
+    ) -> Result<Response<SiteBody>, Problem> {
+        let mut connection = match self.take_idle(outgoing) {
+            Some(connection) => connection,
+            None => {
+                let connected = timeout(CONNECT_TIMEOUT, Box::pin(self.connect(&outgoing.origin))).await;
+                connected.map_err(|_| unreachable(&outgoing.origin, "the connection timed out"))??
+            }
+        };
+        let (body, upload_ended) = outgoing.body.take();
+        let request = build(outgoing, body, token, connection.proxy.as_ref()).map_err(Problem::malformed)?;
+        let timed_out = async {
+            if let Some(ended) = upload_ended {
+                let _ = ended.await;
+            }
+            sleep(RESPONSE_TIMEOUT).await;
+        };
+        let result = tokio::select! {
+            result = connection.sender.try_send_request(request) => result,
+            () = timed_out => return Err(Problem::upstream_timeout()),
+        };
+        let response = result.map_err(|mut error| {
+            // After a network change, the other connections are dead too.
+            self.idle.lock().retain(|(idle, _)| idle.origin != outgoing.origin);
+            match error.take_message() {
+                Some(_unsent) => unreachable(&outgoing.origin, error.into_error()),
+                None => Problem::upstream_failed(error.into_error()),
+            }
+        })?;
+        Ok(response.map(|body| SiteBody { body, connection: Some(connection), idle: self.idle.clone() }))
+    }
+
+    fn take_idle(&self, request: &Outgoing) -> Option<Connection> {
+        let limit = if request.is_safe_to_repeat() { IDLE_TIMEOUT } else { IDLE_TIMEOUT_UNREPEATABLE };
+        let mut idle = self.idle.lock();
+        let newest = idle.iter().rposition(|(connection, since)| {
+            connection.origin == request.origin && connection.sender.is_ready() && since.elapsed() < limit
+        })?;
+        Some(idle.remove(newest).0)
+    }
+
+    pub async fn close_idle(&self) -> Infallible {
+        loop {
+            sleep(IDLE_TIMEOUT).await;
+            self.idle.lock().retain(|(_, since)| since.elapsed() < IDLE_TIMEOUT);
+        }
+    }
+
+    async fn connect(&self, origin: &str) -> Result<Connection, Problem> {
+        let mut result = self.http.connect(origin, set_options).await;
+        // The terminal's clock may be unset.
+        if result.as_ref().is_err_and(HttpError::is_about_certificate)
+            && let Some(now) = self.exchange.agent_time().await
+        {
+            self.clock.learn(now);
+            result = self.http.connect(origin, set_options).await;
+        }
+        let Transport { stream, proxy } = result.map_err(|error| match error.is_about_certificate() {
+            true => Problem::bad_gateway("invalid_certificate", format!("{origin}: {error}")),
+            false => unreachable(origin, error),
+        })?;
+        let handshake = http1::Builder::new()
+            .max_buf_size(BUFFER_BYTES)
+            .title_case_headers(true)
+            .handshake(TokioIo::new(stream));
+        let (sender, driver) = handshake.await.map_err(|error| unreachable(origin, error))?;
+        tokio::spawn(driver.with_upgrades());
+        Ok(Connection { origin: origin.to_owned(), sender, proxy })
+    }
+}
+
+fn build(
+    outgoing: &Outgoing,
+    body: Body,
+    token: Option<&AccessToken>,
+    proxy: Option<&Proxy>,
+) -> hyper::http::Result<Request<Body>> {
+    let mut request = Request::builder().method(&outgoing.method).uri(&outgoing.target).body(body)?;
+    *request.headers_mut() = outgoing.headers.clone();
+    if let Some(token) = token {
+        add_token(request.headers_mut(), token);
+    }
+    if let Some(proxy) = proxy {
+        *request.uri_mut() = format!("{}{}", outgoing.origin, outgoing.target).parse()?;
+        if let Some(login) = &proxy.login {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, login.parse()?);
+        }
+    }
+    Ok(request)
+}
+
+fn set_options(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let socket = SockRef::from(stream);
+    let probes = TcpKeepalive::new().with_time(DEAD_PEER_TIMEOUT / 2).with_interval(DEAD_PEER_TIMEOUT / 10);
+    socket.set_tcp_keepalive(&probes)?;
+    socket.set_tcp_user_timeout(Some(DEAD_PEER_TIMEOUT))
+}
+
+fn unreachable(origin: &str, why: impl std::fmt::Display) -> Problem {
+    Problem::unavailable("site_unreachable", format!("{origin}: {why}"))
+}
+
+/// A response body. Dropping it returns its connection to the pool; hyper closes one whose body is unfinished.
+pub struct SiteBody {
+    body: Incoming,
+    connection: Option<Connection>,
+    idle: Idle,
+}
+
+impl SiteBody {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
+        let frame = self.body.frame().await.transpose().map_err(Problem::upstream_failed)?;
+        Ok(frame.and_then(|frame| frame.into_data().ok()))
+    }
+}
+
+impl Drop for SiteBody {
+    fn drop(&mut self) {
+        let mut idle = self.idle.lock();
+        idle.extend(self.connection.take().map(|connection| (connection, Instant::now())));
+        idle.retain(|(connection, _)| !connection.sender.is_closed());
+        if idle.len() > IDLE_MAX {
+            idle.remove(0);
+        }
+    }
+}

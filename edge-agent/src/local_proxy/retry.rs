@@ -1,0 +1,93 @@
+//! Decides whether and when a request is sent again.
+
+use super::body::Upload;
+use super::headers::text;
+use super::pool::{Outgoing, Pool, SiteBody};
+use super::problem::{MUSTER_REASON, Problem};
+use super::throttle::Throttle;
+use super::tokens::Tokens;
+use crate::access::Exchange;
+use crate::platform::entropy::jitter;
+use hyper::{Response, StatusCode};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+const BACKOFF_FIRST: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// During a key rotation, one authorizer may reject the token that another has just issued.
+const RENEWALS_MAX: usize = 2;
+
+pub struct Upstream {
+    pub pool: Pool,
+    pub tokens: Arc<Tokens>,
+    throttle: Throttle,
+    retry_for: Duration,
+}
+
+enum Next {
+    Finish,
+    RenewToken,
+    /// The device has reached a limit, so all requests wait.
+    Throttle,
+    Wait,
+}
+
+impl Upstream {
+    pub fn new(exchange: Exchange, tokens: Arc<Tokens>, retry_for: Duration) -> Self {
+        Upstream { pool: Pool::new(exchange), tokens, throttle: Throttle::default(), retry_for }
+    }
+
+    /// Returns the first final result, or the last one when the time for retries is over.
+    pub async fn send(&self, request: &mut Outgoing) -> Result<Response<SiteBody>, Problem> {
+        let deadline = Instant::now() + self.retry_for;
+        let (mut backoff, mut renewals) = (BACKOFF_FIRST, 0);
+        loop {
+            timeout_at(deadline, self.throttle.wait()).await.map_err(|_| {
+                Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", "the device has reached a limit")
+            })?;
+            let token = self.tokens.current().await;
+            let result = self.pool.send(request, token.as_ref()).await;
+            let is_spent = matches!(request.body, Upload::Spent);
+            let retry_after =
+                result.as_ref().ok().and_then(|response| self.pool.http.retry_after(response.headers()));
+            match next(&result, request.is_safe_to_repeat(), token.is_some()) {
+                Next::RenewToken if renewals < RENEWALS_MAX => {
+                    renewals += 1;
+                    self.tokens.replace(token.as_ref(), deadline).await?;
+                    if is_spent {
+                        return result;
+                    }
+                    continue;
+                }
+                Next::Finish | Next::RenewToken => return result,
+                Next::Throttle => self.throttle.refused(retry_after),
+                Next::Wait => {}
+            }
+            let pause = retry_after.unwrap_or_default().max(backoff / 2).saturating_add(jitter(backoff / 2));
+            if is_spent || pause >= deadline.saturating_duration_since(Instant::now()) {
+                return result;
+            }
+            drop(result);
+            sleep(pause).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+}
+
+/// A 401, 429 or 503 with `Muster-Reason` did not reach the service. Any other response may have.
+fn next(result: &Result<Response<SiteBody>, Problem>, is_safe: bool, has_token: bool) -> Next {
+    match result {
+        Err(problem) if problem.is_transient() || (is_safe && problem.is_interruption()) => Next::Wait,
+        Err(_) => Next::Finish,
+        Ok(response) => match (response.status().as_u16(), text(response.headers(), MUSTER_REASON)) {
+            // Something removes the token on its way, so a new one would not help.
+            (401, Some("no_token")) if has_token => Next::Finish,
+            (401, Some(_)) => Next::RenewToken,
+            (429, Some("rate_limited" | "too_many_sessions")) => Next::Throttle,
+            (429 | 503, Some(_)) => Next::Wait,
+            (429 | 502..=504, _) if is_safe => Next::Wait,
+            _ => Next::Finish,
+        },
+    }
+}

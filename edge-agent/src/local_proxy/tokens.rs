@@ -1,0 +1,133 @@
+//! The access token in memory, shared between the requests and the task that renews it (`renewal.rs`).
+
+use super::problem::Problem;
+use crate::access::AccessToken;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+/// How long the first requests after an idle period wait for a token before they are sent without one.
+const WAKE_UP_WAIT: Duration = Duration::from_secs(1);
+/// The session is renewed for this long after the last response has ended.
+const IDLE_AFTER: Duration = Duration::from_secs(60);
+/// A refusal to renew is reused for this long, because the authorizer limits failed attempts.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub struct Tokens {
+    state: Mutex<State>,
+    /// Wakes the renewal task.
+    pub wanted: Notify,
+    /// Wakes the requests after each attempt to renew.
+    attempted: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// The last token, which may have expired.
+    token: Option<AccessToken>,
+    /// Whether a request is waiting for another token.
+    is_rejected: bool,
+    /// Why and when the last attempt failed.
+    failure: Option<(Problem, Instant)>,
+    /// When an idle period ended, until the first attempt after it.
+    woken_at: Option<Instant>,
+    is_renewing: bool,
+    open_requests: usize,
+    last_used: Option<Instant>,
+}
+
+/// An open request. The session is renewed while one exists.
+pub struct Activity(Arc<Tokens>);
+
+impl Drop for Activity {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        state.open_requests -= 1;
+        state.last_used = Some(Instant::now());
+    }
+}
+
+impl Tokens {
+    pub fn activity(self: &Arc<Self>) -> Activity {
+        let mut state = self.state.lock();
+        state.open_requests += 1;
+        if !state.is_renewing {
+            (state.is_renewing, state.woken_at) = (true, Some(Instant::now()));
+            self.wanted.notify_one();
+        }
+        Activity(self.clone())
+    }
+
+    /// The best token that is available promptly.
+    pub async fn current(&self) -> Option<AccessToken> {
+        let attempted = self.attempted.notified();
+        let woken_at = self.state.lock().woken_at;
+        if let Some(woken_at) = woken_at {
+            let _ = timeout_at(woken_at + WAKE_UP_WAIT, attempted).await;
+        }
+        self.state.lock().token.clone()
+    }
+
+    /// Waits for a token other than `rejected`, or returns the reason why there is none.
+    pub async fn replace(&self, rejected: Option<&AccessToken>, deadline: Instant) -> Result<(), Problem> {
+        loop {
+            let attempted = self.attempted.notified();
+            let last_problem = {
+                let mut state = self.state.lock();
+                match &state.failure {
+                    _ if state.token.as_ref() != rejected => return Ok(()),
+                    Some((problem, at)) if !problem.is_transient() && at.elapsed() < REFUSAL_LIFETIME => {
+                        return Err(problem.clone());
+                    }
+                    _ => state.is_rejected = true,
+                }
+                state.failure.clone().map(|(problem, _)| problem)
+            };
+            self.wanted.notify_one();
+            if timeout_at(deadline, attempted).await.is_err() {
+                return Err(last_problem.unwrap_or_else(|| {
+                    Problem::unavailable("unavailable", "the authorizer does not answer")
+                }));
+            }
+        }
+    }
+
+    /// Whether the session should be kept alive. After `false`, the next request notifies `wanted`.
+    pub fn keep_renewing(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_renewing =
+            state.open_requests > 0 || state.last_used.is_some_and(|at| at.elapsed() < IDLE_AFTER);
+        state.is_renewing
+    }
+
+    /// Whether requests are waiting for an attempt.
+    pub fn is_awaited(&self) -> bool {
+        let state = self.state.lock();
+        state.is_rejected || state.woken_at.is_some()
+    }
+
+    /// Whether the site has rejected the current token.
+    pub fn is_rejected(&self) -> bool {
+        let state = self.state.lock();
+        state.is_rejected && state.token.is_some()
+    }
+
+    /// Uses a token that this process did not request.
+    pub fn adopt(&self, token: AccessToken) {
+        if self.state.lock().token.as_ref() != Some(&token) {
+            self.publish(Some(token), None);
+        }
+    }
+
+    /// Records the result of an attempt. A failed renewal can leave a token that is still valid.
+    pub fn publish(&self, token: Option<AccessToken>, problem: Option<Problem>) {
+        let mut state = self.state.lock();
+        state.token = token.or(state.token.take());
+        state.failure = problem.map(|problem| (problem, Instant::now()));
+        (state.is_rejected, state.woken_at) = (false, None);
+        self.attempted.notify_waiters();
+    }
+}

@@ -1,0 +1,15 @@
+//! `muster-agent proxy`, between a scripted player and a scripted service.
+
+mod forwarding;
+mod rig;
+mod sessions;
+
+use super::access_token::authorizer::response;
+
+fn ok(body: &str) -> String {
+    response(200, "", body)
+}
+
+fn refused(status: u16, reason: &str) -> String {
+    response(status, &format!("Muster-Reason: {reason}\r\n"), "")
+}
