@@ -16,13 +16,13 @@ mod avoided_nodes;
 mod callers;
 pub mod confirmation;
 mod freshness;
+mod transport;
 pub mod uploads;
 
 pub use freshness::OldState;
 
-use crate::context::{ClientCertificate, Context};
+use crate::context::Context;
 use crate::exit::{UNREACHABLE, refusal_of, refused, usage};
-use crate::files::{read_one_secret, read_pem};
 use crate::output::say;
 use crate::random::random_text;
 use crate::unknown_kinds::read_known;
@@ -36,17 +36,18 @@ use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use nodes::api::shapes::{Person, READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
 use nodes::entropy::OsEntropy;
+use nodes::reloadable::Reloadable;
+use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Identity, Method};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Once;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
+use transport::Transport;
 use zeroize::Zeroizing;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// For requests that a node answers at once. A write waits for a commit, perhaps during an election.
 const DEFAULT_TIMEOUTS: Timeouts = Timeouts {
     next_node: Duration::from_secs(3),
@@ -78,8 +79,9 @@ struct Timeouts {
 /// An API client for one cluster.
 #[derive(Clone)]
 pub struct Api {
-    http: reqwest::Client,
+    transport: Reloadable<Transport>,
     urls: Vec<String>,
+    /// Overrides the token of the context.
     token: Option<Zeroizing<String>>,
     /// The user on whose behalf a console sends requests.
     person: Option<Person>,
@@ -91,59 +93,23 @@ pub struct Api {
 }
 
 impl Api {
-    /// Loads the CA certificate, and the token or client certificate, from the context.
+    /// Loads the CA certificate, and the token or client certificate, from the context. They are reloaded when their
+    /// files change.
     pub fn of(context: &Context) -> Result<Self> {
-        let token = context.token.as_deref().map(read_one_secret).transpose()?;
-        let identity = match &context.client {
-            Some(ClientCertificate { certificate, key }) => {
-                let both =
-                    Zeroizing::new([read_pem(certificate)?.as_str(), read_pem(key)?.as_str()].concat());
-                let (certificate, key) = (certificate.display(), key.display());
-                let wrong = || format!("{certificate} and {key} are not a matching certificate and key");
-                Some(Identity::from_pem(both.as_bytes()).with_context(wrong).map_err(usage)?)
-            }
-            None => None,
-        };
-        if token.is_none() && identity.is_none() {
+        if context.token.is_none() && context.client.is_none() {
             let why =
                 "the context has no credentials: it needs `token`, or `client` with `certificate` and `key`";
             return Err(usage(why));
         }
-        Api::with_credentials(context, token, identity)
+        Ok(Api::over(Transport::load(context.clone())?, context.apis.clone()))
     }
 
-    fn with_credentials(
-        context: &Context,
-        token: Option<Zeroizing<String>>,
-        identity: Option<Identity>,
-    ) -> Result<Self> {
-        let ca = read_pem(&context.ca)?;
-
-        crate::tls::install_provider();
-        let authority =
-            reqwest::Certificate::from_pem(ca.as_bytes()).context("reading the cluster's ca.pem")?;
-        let mut http = reqwest::Client::builder();
-        if let Some(identity) = identity {
-            http = http.identity(identity);
-        }
-        let http = http
-            .tls_backend_rustls()
-            .tls_certs_only([authority])
-            .https_only(true)
-            .user_agent(nodes::USER_AGENT)
-            .no_proxy()
-            .connect_timeout(CONNECT_WITHIN)
-            .build()
-            .context("preparing the HTTPS client")?;
-        Ok(Api::over(http, context.apis.clone(), token))
-    }
-
-    fn over(http: reqwest::Client, urls: Vec<String>, token: Option<Zeroizing<String>>) -> Self {
+    fn over(transport: Reloadable<Transport>, urls: Vec<String>) -> Self {
         let (silent, freshness) = (AvoidedNodes::default(), Freshness::default());
         Api {
-            http,
+            transport,
             urls,
-            token,
+            token: None,
             person: None,
             timeouts: DEFAULT_TIMEOUTS,
             silent,
@@ -244,7 +210,7 @@ impl Api {
     /// Opens an event stream on the first node that accepts the request. The stream continues indefinitely.
     pub async fn follow(&self, path: &str) -> Result<reqwest::Response> {
         for url in self.best_first() {
-            let request = self.as_caller(self.http.get(format!("{url}{path}")));
+            let request = self.request(Method::GET, url, path);
             if let Ok(Ok(response)) = timeout(self.timeouts.next_node, request.send()).await
                 && response.status().is_success()
             {
@@ -261,6 +227,15 @@ impl Api {
             read_known(&body).with_context(|| format!("{path} returned an unexpected response"))
         };
         self.ask_each(path).await.into_iter().map(|(url, body)| (url, body.and_then(read))).collect()
+    }
+
+    /// Sends a POST request to all nodes concurrently, and ignores their responses. It is for periodic reports, where
+    /// the next one makes up for a failure.
+    pub async fn notify_each(&self, path: &str, body: &impl Serialize, within: Duration) {
+        let send = |url: &String| self.request(Method::POST, url, path).json(body).timeout(within).send();
+        let read = async |response: reqwest::Result<reqwest::Response>| response?.bytes().await;
+        // Reading the body keeps the connection reusable.
+        futures::future::join_all(self.urls.iter().map(|url| send(url).then(read))).await;
     }
 
     async fn ask_each(&self, path: &str) -> Vec<(String, Result<Bytes>)> {
@@ -398,8 +373,7 @@ impl Api {
             None => (Method::GET, self.timeouts.read),
             Some(_) => (Method::POST, self.timeouts.write),
         };
-        let request = self.http.request(method, format!("{url}{path}"));
-        let mut request = self.as_caller(request).query(query).timeout(within);
+        let mut request = self.request(method, url, path).query(query).timeout(within);
         if let RequestKind::Write { key, unchanged_since } = kind {
             request = request.header("Idempotency-Key", key);
             if let Some(index) = unchanged_since {

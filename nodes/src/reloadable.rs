@@ -1,4 +1,4 @@
-//! A value that is loaded from files, such as certificates, and reloaded when they change while the node runs.
+//! A value that is loaded from files, such as certificates, and reloaded when they change while the process runs.
 
 use fileio::text_file::read_bytes;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ impl<T: Clone> Reloadable<T> {
         let files: Arc<[PathBuf]> = files.into_iter().collect();
         // Compute the digest first, so that a change between the two steps is detected at the next check.
         let last = Arc::new(Mutex::new((digest_of(&files), make()?)));
-        Ok(Reloadable { files, make: Arc::new(move || make().map_err(|error| error.to_string())), last })
+        Ok(Reloadable { files, make: Arc::new(move || make().map_err(|error| format!("{error:#}"))), last })
     }
 
     /// The value as the files are now.

@@ -2,16 +2,18 @@
 
 use super::Api;
 use super::freshness::Freshness;
+use super::transport::Transport;
 use crate::context::Context;
 use anyhow::Result;
 use nodes::api::shapes::{Identity, PERSON_HEADER, Person};
-use reqwest::RequestBuilder;
+use reqwest::{Method, RequestBuilder};
 use zeroize::Zeroizing;
 
 impl Api {
     /// Leaves out the context's token and certificate.
     pub fn without_credentials(context: &Context) -> Result<Self> {
-        Api::with_credentials(context, None, None)
+        let anonymous = Context { token: None, client: None, ..context.clone() };
+        Ok(Api::over(Transport::load(anonymous)?, context.apis.clone()))
     }
 
     /// Returns a client that shares these connections, but uses another token.
@@ -33,8 +35,11 @@ impl Api {
         self.get("/v1/me").await
     }
 
-    pub(super) fn as_caller(&self, mut request: RequestBuilder) -> RequestBuilder {
-        if let Some(token) = &self.token {
+    /// Starts a request with the caller's current credentials.
+    pub(super) fn request(&self, method: Method, url: &str, path: &str) -> RequestBuilder {
+        let Transport { http, token } = self.transport.current();
+        let mut request = http.request(method, format!("{url}{path}"));
+        if let Some(token) = self.token.as_ref().or(token.as_ref()) {
             request = request.bearer_auth(token.as_str());
         }
         if let Some(person) = &self.person {

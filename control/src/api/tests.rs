@@ -47,7 +47,8 @@ fn api(urls: &[String]) -> Api {
     crate::tls::install_provider();
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
     let timeouts = Timeouts { next_node: Duration::from_millis(20), ..DEFAULT_TIMEOUTS };
-    Api { timeouts, ..Api::over(http, urls.to_vec(), None) }
+    let transport = Reloadable::load([], move || anyhow::Ok(Transport { http: http.clone(), token: None }));
+    Api { timeouts, ..Api::over(transport.unwrap(), urls.to_vec()) }
 }
 
 #[tokio::test]

@@ -61,6 +61,12 @@ impl Observer {
         Observer { dir, context, http, console: address, cookie, _console: console, seen: Vec::new() }
     }
 
+    /// The HTML of the console's overview.
+    pub async fn overview(&self) -> String {
+        let response = self.http.get(&self.console).header("cookie", &self.cookie).send().await.unwrap();
+        response.text().await.unwrap()
+    }
+
     /// Waits until every interface shows the health issue: `nodes` report it, and `cluster status` exits with
     /// `exit_code`. Returns that command's output.
     pub async fn sees(&mut self, trouble: &'static Trouble, nodes: &[NodeId], exit_code: i32) -> String {
