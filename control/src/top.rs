@@ -305,6 +305,7 @@ mod tests {
                 applied: Some(7),
                 version: None,
             }],
+            authorizers: Vec::new(),
             charts: Charts::default(),
         }
     }

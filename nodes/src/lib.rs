@@ -19,6 +19,7 @@
 //! | [`feed`] | state changes, broadcast to live watchers |
 //! | [`config`] | the node's TOML file, parsed once into validated types |
 //! | [`troubles`] | the catalog of health issues |
+//! | [`authorizers`] | the status of the authorizers, kept in memory |
 //! | [`storage`] | the ordered, checksummed log on disk; the only caller of fsync |
 //! | [`telemetry`] | logs, traces and metrics |
 //! | [`clock_guard`] | whether this node's clock may timestamp log entries |
@@ -41,6 +42,7 @@ pub use dial::USER_AGENT;
 
 pub mod api;
 pub mod applied_tree;
+pub mod authorizers;
 pub mod bus;
 pub mod certificate_ends;
 pub mod clock;

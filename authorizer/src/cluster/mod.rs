@@ -1,8 +1,10 @@
-//! The authorizer's side of its connection to the cluster: keys, the feed, and usage reports.
+//! The authorizer's side of its connection to the cluster: keys, the feed, usage reports and status.
 
 mod cache;
+mod identity;
 
 pub use cache::Cache;
+pub use identity::ProcessIdentity;
 
 use crate::decision::{Authorizer, KeySet};
 use anyhow::{Context as _, Result, ensure};
@@ -10,10 +12,12 @@ use control::api::Api;
 use control::exit::{UNREACHABLE, coded, refusal_of};
 use events::ids::{ClusterId, LogIndex};
 use nodes::api::shapes::{
-    AuthorizationPage, AuthorizerKeys, Done, RefusalCode, RotateAuthorizerKeys, UsageReceipt, UsageReport,
+    AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, RefusalCode, RotateAuthorizerKeys,
+    UsageReceipt, UsageReport,
 };
 use nodes::clock::Clock;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Keeps an authorizer's state current.
 pub struct Follower {
@@ -98,6 +102,12 @@ pub async fn rotate_keys(api: &Api, request: &RotateAuthorizerKeys) -> Result<Do
 /// Sends a usage report. A failed report is not retried, because an ongoing attack appears in the next one.
 pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt> {
     api.post("/v1/authorizer/usage", report).await.map_err(explain).context("sending a usage report")
+}
+
+/// Sends the status to every node. Failures are ignored, because the feed already reports connection problems, and nodes
+/// before 0.3.0 do not have the route.
+pub async fn send_status(api: &Api, status: &AuthorizerStatus, within: Duration) {
+    api.notify_each("/v1/authorizer/status", status, within).await;
 }
 
 fn explain(error: anyhow::Error) -> anyhow::Error {

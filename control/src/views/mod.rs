@@ -6,6 +6,7 @@
 //!                                                  └─▶ --json
 //! ```
 
+pub mod authorizers;
 pub mod cases;
 pub mod holders;
 pub mod leader;

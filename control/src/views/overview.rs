@@ -1,8 +1,8 @@
 //! The state of the fleet and its cluster, with problems and what to do about them.
 
-use super::cases;
 use super::series::HOUR_MILLIS;
 use super::troubles::{ClusterTrouble, Survey};
+use super::{authorizers, cases};
 use crate::api::Api;
 use crate::exit::{UNREACHABLE, refused};
 use crate::output::joined;
@@ -10,7 +10,7 @@ use anyhow::Result;
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
-use nodes::api::shapes::{Role, Status};
+use nodes::api::shapes::{AuthorizerView, Role, Status};
 use nodes::troubles::OLD_STATE;
 use projector::PartView;
 use projector::view::{BreakerView, ChartBar, Charts};
@@ -44,6 +44,7 @@ pub struct Overview {
     /// Lots and regions for which the circuit breaker stopped automation.
     pub stopped_parts: Vec<PartView>,
     pub nodes: Vec<NodeState>,
+    pub authorizers: Vec<AuthorizerView>,
     pub charts: Charts,
 }
 
@@ -129,6 +130,7 @@ fn now_of(
         breaker: newest.breaker,
         stopped_parts: newest.stopped_parts.clone(),
         nodes: nodes(newest, &survey.answered()),
+        authorizers: authorizers::most_complete(&survey.answered()),
         charts,
     }
 }

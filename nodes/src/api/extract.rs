@@ -102,8 +102,8 @@ impl RawWrite {
         meaning: &dyn Fn() -> serde_json::Result<Vec<u8>>,
     ) -> Result<Option<(WriteKeyed, Seed)>, Refused> {
         let RawWrite { caller, key, target, bytes, large: _ } = self;
-        // Usage reports are too frequent to log.
-        if !target.ends_with("/v1/authorizer/usage") {
+        // Reports from authorizers are too frequent to log.
+        if !matches!(target.as_str(), "POST /v1/authorizer/usage" | "POST /v1/authorizer/status") {
             tracing::info!(%caller, %target, "API write request");
         }
         let Some(key) = key else { return Ok(None) };

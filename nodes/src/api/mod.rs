@@ -310,6 +310,7 @@ impl ApiServer {
                 tracing::error!(%error, "the operator API stopped");
             }
         });
+        tokio::spawn(authorizer::presence::share(state.clone()));
         let troubles = tokio::spawn(troubles::watch(state));
         Ok(ApiServer { handle, task, leadership, troubles, draining, stopping })
     }

@@ -1,7 +1,7 @@
 //! The route table: each route's required permission, its limits, and its entry in the OpenAPI document.
 
 use super::access::Requirement;
-use super::authorizer::{feed, keys, usage};
+use super::authorizer::{feed, keys, presence, usage};
 use super::limits::{Bounds, bound};
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
@@ -123,7 +123,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         ),
         (Right::Read, Bounds::Watching, group![live::events]),
         (Right::Authorize, Bounds::Watching, group![feed::follow]),
-        (Right::Authorize, Bounds::Small, group![keys::show]),
+        (Right::Authorize, Bounds::Small, group![keys::show, presence::report]),
         (Right::Authorize, Bounds::UsageReports, group![usage::report]),
         (Right::Identify, Bounds::Small, group![logins::me, logins::name_account]),
         (Right::Read, Bounds::Small, group![audit::list, logins::list, logins::access]),

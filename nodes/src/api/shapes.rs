@@ -35,6 +35,7 @@ mod subscriptions;
 mod troubles;
 mod update;
 
+pub use crate::authorizers::{AuthorizerRequests, AuthorizerStatus, AuthorizerView};
 pub use access::*;
 pub use archive::*;
 pub use authorizer::*;
@@ -236,6 +237,9 @@ pub struct Status {
     /// Secrets encrypted with keys that are missing from this node's keyring. It rejects terminals that need them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking_keys: Vec<KeyUse>,
+    /// The authorizers of the whole cluster. Omitted if there are none, and by nodes before 0.3.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub authorizers: Vec<AuthorizerView>,
     /// Counters since the process started, by name.
     pub counters: BTreeMap<String, u64>,
     /// Health issues that this node has detected. Older nodes omit it.

@@ -31,7 +31,8 @@ pub(super) async fn status(state: ApiState) -> Json<Status> {
     let counted = state.census.now(&state).await;
     let status = without_troubles(&state, &counted);
     let found = troubles::all(&state, &status, &counted);
-    Json(Status { troubles: Some(found.into_iter().map(Into::into).collect()), ..status })
+    let authorizers = state.deps.measures.authorizers.list();
+    Json(Status { authorizers, troubles: Some(found.into_iter().map(Into::into).collect()), ..status })
 }
 
 pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Status {
@@ -90,6 +91,7 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
         backup_age_seconds: *deps.measures.backup_age_seconds.lock(),
         lacking_keys: counted.lacking.clone(),
         counters: state.counters_by_name(),
+        authorizers: Vec::new(),
         troubles: None,
     }
 }

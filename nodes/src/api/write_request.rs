@@ -17,8 +17,9 @@ use serde_json::{Map, Value};
 use std::sync::Arc;
 
 /// POST routes that ignore `Idempotency-Key` and have no dry run, because they write nothing or are harmless to repeat.
-pub(super) const WITHOUT_KEY: [&str; 9] = [
+pub(super) const WITHOUT_KEY: [&str; 10] = [
     "/v1/accounts",
+    "/v1/authorizer/status",
     "/v1/checkpoints",
     "/v1/codes/find",
     "/v1/leader/transfer",

@@ -2,6 +2,7 @@
 
 use super::blocking::blocking;
 use super::ranges::archive_lacks;
+use crate::authorizers::AuthorizerRegistry;
 use crate::clock::Clock;
 use crate::clock_guard::{ClockGuard, ClockVerdict};
 use crate::leader::home::LeadershipHold;
@@ -55,6 +56,7 @@ pub struct PeerHandler {
     /// For peers that repair their log.
     pub archive: Arc<NodeHistory>,
     pub webhook_cursors: Arc<Cursors>,
+    pub authorizers: Arc<AuthorizerRegistry>,
     pub disk_space: watch::Receiver<DiskSpace>,
 }
 
@@ -112,6 +114,10 @@ impl PeerHandler {
                 PeerReply::WebhookCursors(self.webhook_cursors.all())
             }
             PeerRequest::Disks(theirs) => PeerReply::Disks(self.disk_guard.answer(from, &theirs, &self.raft)),
+            PeerRequest::Authorizers(table) => match self.authorizers.merge(&table) {
+                Ok(()) => PeerReply::AuthorizersMerged,
+                Err(error) => PeerReply::Refused(error.to_string()),
+            },
             PeerRequest::DiskSpace => {
                 PeerReply::DiskSpace { is_enough: self.disk_space.borrow().is_enough() }
             }
@@ -262,6 +268,7 @@ fn speaks_for(request: &PeerRequest) -> Option<NodeId> {
         | PeerRequest::LogRange { .. }
         | PeerRequest::WebhookCursors(_)
         | PeerRequest::Disks(_)
+        | PeerRequest::Authorizers(_)
         | PeerRequest::DiskSpace => None,
     }
 }

@@ -260,6 +260,7 @@ impl PeerService for RepairService {
                 | PeerRequest::Status
                 | PeerRequest::WebhookCursors(_)
                 | PeerRequest::Disks(_)
+                | PeerRequest::Authorizers(_)
                 | PeerRequest::DiskSpace => takes_no_part(),
                 PeerRequest::LogStanding => self.standing.map_or_else(takes_no_part, PeerReply::LogStanding),
             }

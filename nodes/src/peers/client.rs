@@ -41,7 +41,9 @@ impl Lane {
         match request {
             PeerRequest::Append(append) if append.entries.is_empty() => Lane::Small,
             PeerRequest::Append(_) | PeerRequest::Forward(_) => Lane::Log,
-            PeerRequest::Snapshot(_) | PeerRequest::LogRange { .. } => Lane::Bulk,
+            PeerRequest::Snapshot(_) | PeerRequest::LogRange { .. } | PeerRequest::Authorizers(_) => {
+                Lane::Bulk
+            }
             PeerRequest::Vote(_)
             | PeerRequest::PreVote(_)
             | PeerRequest::TransferLeader(_)

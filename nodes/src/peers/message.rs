@@ -65,6 +65,8 @@ pub enum PeerRequest {
     /// The sender's disk position, and the position that it observed on this member's disk. Older versions do not
     /// support this request.
     Disks(DiskReport),
+    /// The sender's table of authorizers. Older versions do not support this request.
+    Authorizers(Bytes),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -95,6 +97,7 @@ pub enum PeerReply {
         is_enough: bool,
     },
     Disks(DiskReport),
+    AuthorizersMerged,
 }
 
 /// The report that two members exchange to detect that one restarted from an older copy of its disk.

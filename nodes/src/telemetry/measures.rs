@@ -2,6 +2,7 @@
 
 use super::disk_calls::DiskCalls;
 use super::heartbeat_rate::HeartbeatRate;
+use crate::authorizers::AuthorizerRegistry;
 use crate::certificate_ends::SeenCertificates;
 use crate::storage::disk::{Disk, DiskFile, DiskLock};
 use crate::troubles::TroubleBoard;
@@ -25,6 +26,7 @@ pub struct Measures {
     pub troubles: TroubleBoard,
     pub disk_calls: DiskCalls,
     pub certificates: SeenCertificates,
+    pub authorizers: Arc<AuthorizerRegistry>,
     /// How long `fdatasync` took, in seconds.
     pub fsync_seconds: Histogram,
     /// Bytes written to log and snapshots.
@@ -113,6 +115,7 @@ impl Default for Measures {
             troubles: TroubleBoard::default(),
             disk_calls: DiskCalls::default(),
             certificates: SeenCertificates::default(),
+            authorizers: Arc::default(),
             // 50 microseconds to 1.6 seconds.
             fsync_seconds: Histogram::new(exponential_buckets(0.000_05, 2.0, 16)),
             written_bytes: Counter::default(),

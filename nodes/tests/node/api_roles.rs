@@ -33,9 +33,8 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         // And the right that the change needed.
         ("post", path) if path.starts_with("/v1/large-changes/") => Right::Identify,
         ("get", "/v1/keys") | ("post", "/v1/authorizer/keys/rotate") => Right::Administer,
-        ("get", "/v1/authorizer/keys" | "/v1/authorizer/devices") | ("post", "/v1/authorizer/usage") => {
-            Right::Authorize
-        }
+        ("get", "/v1/authorizer/keys" | "/v1/authorizer/devices")
+        | ("post", "/v1/authorizer/usage" | "/v1/authorizer/status") => Right::Authorize,
         (
             "post",
             "/v1/leader/transfer"
@@ -219,8 +218,9 @@ async fn only_the_console_records_accounts() {
 /// A header that is documented but ignored would mislead clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
-    const REPEATED_AS_IT_IS: [&str; 9] = [
+    const REPEATED_AS_IT_IS: [&str; 10] = [
         "/v1/accounts",
+        "/v1/authorizer/status",
         "/v1/scenarios/check",
         "/v1/scenarios/back-test",
         "/v1/codes/find",

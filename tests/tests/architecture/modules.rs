@@ -25,6 +25,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "feed",
             "config",
             "troubles",
+            "authorizers",
             "storage",
             "telemetry",
             "clock_guard",

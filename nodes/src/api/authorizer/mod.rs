@@ -3,6 +3,7 @@
 pub(super) mod feed;
 pub(super) mod keys;
 mod log_budget;
+pub(super) mod presence;
 pub(super) mod usage;
 
 pub(super) use log_budget::LogBudgets;

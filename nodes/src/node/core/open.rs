@@ -134,6 +134,7 @@ impl Core {
             log: recovered.store.log().clone(),
             archive: Arc::new(archive(&deps.config, &deps.keyring, deps.disk.clone())?),
             webhook_cursors,
+            authorizers: deps.measures.authorizers.clone(),
             disk_space: disk_space.subscribe(),
         };
         Ok(Core {

@@ -5,10 +5,11 @@ use crate::cli::Global;
 use anyhow::{Context, Result};
 use control::exit::answered;
 use control::output::{Table, counted, or_dash};
+use control::views::authorizers::{self, human_authorizers};
 use control::views::regions::{RegionStatus, human_regions};
 use control::views::troubles::{ClusterTrouble, Survey, exit_code};
 use events::time::Timestamp;
-use nodes::api::shapes::{ClockView, DigestAt, Status};
+use nodes::api::shapes::{AuthorizerView, ClockView, DigestAt, Status};
 use projector::view::RestoreProgress;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -34,6 +35,7 @@ struct ClusterStatus {
     webhooks_equal: bool,
     regions: Vec<RegionStatus>,
     nodes: Vec<NodeStatus>,
+    authorizers: Vec<AuthorizerView>,
     /// Health issues, most severe first.
     troubles: Vec<ClusterTrouble>,
 }
@@ -51,6 +53,7 @@ pub(super) async fn status(global: &Global) -> Result<()> {
         webhooks_equal: survey.by_receivers().len() <= 1,
         regions: survey.regions(),
         nodes: survey.answers.iter().map(node).collect(),
+        authorizers: authorizers::most_complete(&survey.answered()),
         troubles: survey.troubles(),
     };
     global.print(&cluster, human_status).context("printing the status")?;
@@ -99,9 +102,10 @@ fn human_status(cluster: &ClusterStatus) -> String {
     let troubles =
         if troubles.is_empty() { "health issues: none\n".to_owned() } else { format!("\n{troubles}") };
     format!(
-        "{head}{leader}{nodes}{regions}{}{archives}{}{}{troubles}",
+        "{head}{leader}{nodes}{regions}{}{archives}{}{}{}{troubles}",
         human_upgrade(&reached),
         human_recovery(&reached),
+        human_authorizers(&cluster.authorizers),
         human_counts(first)
     )
 }

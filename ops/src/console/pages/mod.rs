@@ -2,6 +2,7 @@
 
 mod act;
 mod attacks;
+mod authorizers;
 mod bulk;
 pub(super) mod cases;
 pub(super) mod changes;

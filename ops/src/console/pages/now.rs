@@ -7,7 +7,7 @@ use super::icons::icon;
 use super::large_change::{self, Reader};
 use super::parts::{address, sentence, standing, table, time, words};
 use super::service::badge;
-use super::{Page, page};
+use super::{Page, authorizers, page};
 use crate::console::Shared;
 use axum::extract::State;
 use control::output::thousands;
@@ -56,6 +56,7 @@ fn screen(
             }
             section.charts aria-label="Charts" { @for series in series::of(&now.charts) { (chart(&series)) } }
             (nodes(now))
+            (authorizers::panel(&now.authorizers))
             (automation(now, &reader.forms))
         }
     }
@@ -75,14 +76,16 @@ fn news(changes: &[LargeChangeView], now: Timestamp) -> Option<String> {
     changes.iter().find(is_news).map(large_change::says).or(waiting)
 }
 
-/// A short summary, in order of priority: health issues, kinds of attack, then pending decisions.
+/// A short summary, in order of priority: health issues, silent authorizers, kinds of attack, then pending decisions.
 fn headline(now: &Overview, attacks: &[Attack]) -> Option<String> {
     let count_of = |count: usize, one: &str, many: &str| {
         (count > 0).then(|| format!("{count} {}", if count == 1 { one } else { many }))
     };
     let problems = count_of(now.troubles.len(), "health issue", "health issues");
     let attacks = count_of(attacks::serious(attacks, now.log_time), "attack type", "attack types");
-    let bad: Vec<_> = problems.into_iter().chain(attacks).collect();
+    let silent = now.authorizers.iter().filter(|authorizer| authorizer.silent).count();
+    let silent = count_of(silent, "silent authorizer", "silent authorizers");
+    let bad: Vec<_> = problems.into_iter().chain(silent).chain(attacks).collect();
     if !bad.is_empty() {
         return Some(bad.join(", "));
     }

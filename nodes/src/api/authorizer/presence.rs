@@ -1,0 +1,44 @@
+//! Receives the status of authorizers, and shares it with the other members.
+
+use crate::api::ApiState;
+use crate::api::extract::Write;
+use crate::api::refusal::Refused;
+use crate::api::shapes::AuthorizerStatus;
+use crate::peers::PeerRequest;
+use axum::http::StatusCode;
+use std::time::Duration;
+
+const SHARE_EVERY: Duration = Duration::from_secs(1);
+const SHARE_WITHIN: Duration = Duration::from_secs(2);
+/// The first feature level that supports [`PeerRequest::Authorizers`].
+const FIRST_LEVEL: u16 = 13;
+
+/// Reports an authorizer's mode and request counts. Send it every two seconds. `GET /v1/status` lists the reports, which
+/// are not written to the log.
+#[utoipa::path(post, path = "/v1/authorizer/status", tag = "authorizer", operation_id = "report_authorizer_status",
+    request_body = AuthorizerStatus, responses((status = 204, description = "The status was recorded.")))]
+pub(in crate::api) async fn report(
+    state: ApiState,
+    Write { body: status, caller, .. }: Write<AuthorizerStatus>,
+) -> Result<StatusCode, Refused> {
+    status.validate().map_err(Refused::malformed)?;
+    state.deps.measures.authorizers.record_status(&caller.name, status);
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Sends this node's table to its peers until the node stops. An authorizer may reach only some of the nodes, and a
+/// node that restarted cannot hear from a silent one.
+pub(in crate::api) async fn share(state: ApiState) {
+    let deps = &state.deps;
+    while state.stopping.run_until_cancelled(tokio::time::sleep(SHARE_EVERY)).await.is_some() {
+        let Some(table) = deps.measures.authorizers.export() else { continue };
+        let (mut peers, reports) = (deps.roster.peers(), deps.reports.borrow().clone());
+        peers.retain(|peer| {
+            let report = reports.get(&peer.node).filter(|report| report.reachable);
+            report.and_then(|report| report.status.as_ref()).is_some_and(|status| status.level >= FIRST_LEVEL)
+        });
+        let calls = (peers.iter())
+            .map(|peer| deps.transport.call(peer, PeerRequest::Authorizers(table.clone()), SHARE_WITHIN));
+        state.stopping.run_until_cancelled(futures::future::join_all(calls)).await;
+    }
+}

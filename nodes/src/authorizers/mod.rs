@@ -1,0 +1,13 @@
+//! The authorizers that use the cluster, for `muster cluster status` and the console.
+//!
+//! Each authorizer sends its status to the nodes in its context. Nodes keep the statuses in memory and send them to
+//! each other, so every node lists every authorizer. Nothing is written to the log.
+
+mod registry;
+mod status;
+
+pub use registry::AuthorizerRegistry;
+pub use status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView, STATUS_INTERVAL, plain_name};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,240 @@
+//! One node's table of authorizers, with a row for each process.
+
+use super::status::{AuthorizerStatus, AuthorizerView, plain_name};
+use crate::clock::{Clock, SystemClock};
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+pub(super) const AUTHORIZERS_MAX: usize = 256;
+const SILENT_AFTER_MILLIS: u64 = 15_000;
+const REMOVED_AFTER_MILLIS: u64 = 24 * events::time::HOUR_MILLIS;
+/// An authorizer that sends only usage reports does not announce its shutdown, so it is removed sooner.
+const REMOVED_AFTER_WINDOWS: u64 = 20;
+
+pub struct AuthorizerRegistry {
+    clock: Arc<dyn Clock>,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    rows: Vec<Row>,
+    /// The monotonic time to which the ages in the rows refer.
+    aged_at: u64,
+}
+
+/// Rows contain ages instead of timestamps, so that they do not depend on synchronized clocks.
+#[derive(Serialize, Deserialize)]
+struct Row {
+    credential: String,
+    instance: String,
+    /// The time since the report arrived.
+    age_millis: u64,
+    /// How long the process had been running by then. This is an estimate for usage reports.
+    uptime_millis: u64,
+    report: Report,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Report {
+    /// `sequence` increases with each report, whichever node receives it.
+    Usage {
+        sequence: u64,
+        window_millis: u64,
+    },
+    Status(Box<AuthorizerStatus>),
+}
+
+impl AuthorizerRegistry {
+    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+        AuthorizerRegistry { clock, table: Mutex::default() }
+    }
+
+    /// Records a validated status.
+    pub fn record_status(&self, credential: &str, status: AuthorizerStatus) {
+        self.table().insert(Row {
+            credential: credential.to_owned(),
+            instance: status.instance.clone(),
+            age_millis: 0,
+            uptime_millis: status.uptime_ms,
+            report: Report::Status(Box::new(status)),
+        });
+    }
+
+    /// Records the arrival of a usage report. This has no effect if the process also sends its status.
+    pub fn record_usage(&self, credential: &str, instance: &str, window_seconds: u32) {
+        let (instance, window_millis) = (plain_name(instance), u64::from(window_seconds) * 1_000);
+        let mut table = self.table();
+        let previous = table.rows.iter().find(|row| row.is_of(credential, &instance));
+        let next = previous.map_or(0, |row| row.precedence().1.saturating_add(1));
+        let uptime_millis = previous.map_or(window_millis, Row::millis_since_start);
+        let report = Report::Usage { sequence: next.max(self.clock.now().as_millis()), window_millis };
+        table.insert(Row {
+            credential: credential.to_owned(),
+            instance,
+            age_millis: 0,
+            uptime_millis,
+            report,
+        });
+    }
+
+    /// The authorizers, sorted by credential, host and address.
+    #[must_use]
+    pub fn list(&self) -> Vec<AuthorizerView> {
+        let mut table = self.table();
+        table.prune();
+        // The row of a stopped process is kept, so that a peer cannot bring back an earlier report.
+        let running = table.rows.iter().filter(|row| row.status().is_none_or(|status| !status.stopping));
+        let mut views: Vec<_> = running.map(Row::view).collect();
+        views.sort_by_cached_key(|view| {
+            (view.credential.clone(), view.host.clone(), view.listen.clone(), view.instance.clone())
+        });
+        views
+    }
+
+    /// Encodes the table for peers, unless it is empty. It uses JSON, so that later versions can add fields to a row.
+    #[must_use]
+    pub fn export(&self) -> Option<Bytes> {
+        let mut table = self.table();
+        table.prune();
+        serde_json::to_vec(&table.rows).ok().filter(|_| !table.rows.is_empty()).map(Bytes::from)
+    }
+
+    /// Adopts the newer rows of a peer's table.
+    pub fn merge(&self, exported: &[u8]) -> serde_json::Result<()> {
+        let rows: Vec<Row> = serde_json::from_slice(exported)?;
+        let mut table = self.table();
+        rows.into_iter().for_each(|row| table.insert(row));
+        Ok(())
+    }
+
+    /// Locks the table, and updates its ages.
+    fn table(&self) -> MutexGuard<'_, Table> {
+        let mut table = self.table.lock();
+        let now = self.clock.monotonic_millis();
+        let elapsed = now.saturating_sub(std::mem::replace(&mut table.aged_at, now));
+        table.rows.iter_mut().for_each(|row| row.age_millis = row.age_millis.saturating_add(elapsed));
+        table
+    }
+}
+
+impl Default for AuthorizerRegistry {
+    fn default() -> Self {
+        AuthorizerRegistry::new(Arc::new(SystemClock::new()))
+    }
+}
+
+impl fmt::Debug for AuthorizerRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AuthorizerRegistry").finish_non_exhaustive()
+    }
+}
+
+impl Table {
+    fn insert(&mut self, new: Row) {
+        match self.rows.iter_mut().find(|row| row.is_of(&new.credential, &new.instance)) {
+            Some(row) if row.precedence() < new.precedence() => *row = new,
+            Some(_) => {}
+            None => self.rows.push(new),
+        }
+        if self.rows.len() > AUTHORIZERS_MAX {
+            self.evict();
+        }
+    }
+
+    /// Removes the oldest row of the credential with the most rows, so that one credential cannot displace the others.
+    fn evict(&mut self) {
+        let mut counts = BTreeMap::<&str, usize>::new();
+        self.rows.iter().for_each(|row| *counts.entry(&row.credential).or_default() += 1);
+        let rows = self.rows.iter().enumerate();
+        if let Some((at, _)) = rows.max_by_key(|(_, row)| (counts[row.credential.as_str()], row.age_millis)) {
+            self.rows.swap_remove(at);
+        }
+    }
+
+    fn prune(&mut self) {
+        let is_obsolete = |row: &Row| row.is_expired() || self.rows.iter().any(|other| other.replaces(row));
+        let mut obsolete = self.rows.iter().map(is_obsolete).collect::<Vec<_>>().into_iter();
+        self.rows.retain(|_| obsolete.next() == Some(false));
+    }
+}
+
+impl Row {
+    fn is_of(&self, credential: &str, instance: &str) -> bool {
+        self.instance == instance && self.credential == credential
+    }
+
+    fn status(&self) -> Option<&AuthorizerStatus> {
+        match &self.report {
+            Report::Usage { .. } => None,
+            Report::Status(status) => Some(status),
+        }
+    }
+
+    /// Orders the reports of one process: by kind, and then from oldest to newest.
+    fn precedence(&self) -> (u8, u64) {
+        match &self.report {
+            Report::Usage { sequence, .. } => (0, *sequence),
+            Report::Status(status) => (if status.stopping { 2 } else { 1 }, status.uptime_ms),
+        }
+    }
+
+    fn millis_since_start(&self) -> u64 {
+        self.age_millis.saturating_add(self.uptime_millis)
+    }
+
+    fn is_silent(&self) -> bool {
+        match self.report {
+            Report::Usage { window_millis, .. } => self.age_millis > 2 * window_millis + SILENT_AFTER_MILLIS,
+            Report::Status(_) => self.age_millis > SILENT_AFTER_MILLIS,
+        }
+    }
+
+    fn is_expired(&self) -> bool {
+        match self.report {
+            Report::Usage { window_millis, .. } => self.age_millis > REMOVED_AFTER_WINDOWS * window_millis,
+            Report::Status(_) => self.age_millis > REMOVED_AFTER_MILLIS,
+        }
+    }
+
+    /// Whether this row is the same authorizer as `old`, after a restart or a change of its credential. Processes that
+    /// both keep reporting are different authorizers, even if they were cloned from one disk image.
+    fn replaces(&self, old: &Row) -> bool {
+        if self.age_millis >= old.age_millis {
+            return false;
+        }
+        let started_later = self.millis_since_start() <= old.age_millis;
+        let may_be_restart = started_later && self.credential == old.credential;
+        match (self.status(), &old.report) {
+            (_, Report::Usage { window_millis, .. }) => may_be_restart && old.age_millis > *window_millis,
+            // The API never shows an installation ID, so another credential cannot use it to hide a row.
+            (Some(new), Report::Status(status)) if new.installation == status.installation => {
+                started_later || old.is_silent() || self.instance == old.instance
+            }
+            (Some(new), Report::Status(status)) => {
+                may_be_restart && (&new.host, new.listen) == (&status.host, status.listen)
+            }
+            (None, Report::Status(_)) => false,
+        }
+    }
+
+    fn view(&self) -> AuthorizerView {
+        let status = self.status();
+        AuthorizerView {
+            credential: self.credential.clone(),
+            instance: self.instance.clone(),
+            last_contact_seconds: self.age_millis / 1_000,
+            silent: self.is_silent(),
+            host: status.map(|status| status.host.clone()),
+            listen: status.map(|status| status.listen.to_string()),
+            version: status.map(|status| status.version.clone()),
+            mode: status.map(|status| status.mode.clone()),
+            uptime_seconds: status.map(|status| status.uptime_ms / 1_000),
+            requests: status.map(|status| status.requests.clone()),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+use super::registry::AUTHORIZERS_MAX;
+use super::*;
+use crate::clock::Clock;
+use events::time::Timestamp;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+#[derive(Default)]
+struct ManualClock(AtomicU64);
+
+impl ManualClock {
+    fn advance(&self, seconds: u64) {
+        self.0.fetch_add(seconds * 1_000, Ordering::Relaxed);
+    }
+}
+
+impl Clock for ManualClock {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(self.monotonic_millis())
+    }
+
+    fn monotonic_millis(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+fn registry() -> (Arc<ManualClock>, AuthorizerRegistry) {
+    let clock = Arc::<ManualClock>::default();
+    (clock.clone(), AuthorizerRegistry::new(clock))
+}
+
+fn status(instance: &str, installation: &str, host: &str, uptime_ms: u64) -> AuthorizerStatus {
+    AuthorizerStatus {
+        instance: instance.to_owned(),
+        installation: installation.to_owned(),
+        host: host.to_owned(),
+        listen: ([127, 0, 0, 1], 7600).into(),
+        version: "0.3.0".to_owned(),
+        mode: "enforce".to_owned(),
+        uptime_ms,
+        requests: AuthorizerRequests::default(),
+        stopping: false,
+    }
+}
+
+fn instances(registry: &AuthorizerRegistry) -> Vec<String> {
+    registry.list().into_iter().map(|view| view.instance).collect()
+}
+
+#[test]
+fn a_new_process_replaces_only_its_own_predecessor() {
+    for (credential, installation, host, uptime_ms, expected) in [
+        ("edge", "disk", "new-container", 0, &["b"][..]),
+        ("edge", "new-disk", "host", 0, &["b"]),
+        ("other", "disk", "host", 0, &["b"]),
+        ("edge", "other-disk", "other-host", 0, &["a", "b"]),
+        ("other", "other-disk", "host", 0, &["a", "b"]),
+        // A clone of the machine, which runs at the same time.
+        ("edge", "disk", "host", 5_000, &["a", "b"]),
+    ] {
+        let (clock, registry) = registry();
+        registry.record_status("edge", status("a", "disk", "host", 0));
+        clock.advance(1);
+        registry.record_status(credential, status("b", installation, host, uptime_ms));
+        assert_eq!(instances(&registry), expected, "{credential} {installation} {host}");
+    }
+}
+
+#[test]
+fn a_silent_authorizer_keeps_its_age_at_a_restarted_node_and_is_removed_after_a_day() {
+    let ((clock, first), (second_clock, second)) = (registry(), registry());
+    first.record_status("edge", status("a", "disk", "host", 0));
+    assert!(!first.list()[0].silent);
+    clock.advance(16);
+    second.merge(&first.export().unwrap()).unwrap();
+    assert_eq!((second.list()[0].silent, second.list()[0].last_contact_seconds), (true, 16));
+    second_clock.advance(86_400);
+    second.merge(&first.export().unwrap()).unwrap();
+    assert_eq!(second.export(), None);
+}
+
+#[test]
+fn late_reports_do_not_bring_back_a_stopped_authorizer() {
+    let (_, registry) = registry();
+    registry.record_status("edge", status("a", "disk", "host", 0));
+    let earlier = registry.export().unwrap();
+    registry.record_status("edge", AuthorizerStatus { stopping: true, ..status("a", "disk", "host", 0) });
+    registry.merge(&earlier).unwrap();
+    registry.record_usage("edge", "a", 30);
+    assert_eq!(registry.list(), []);
+}
+
+#[test]
+fn authorizers_that_send_only_usage_reports_are_listed_once_across_a_restart() {
+    let (clock, registry) = registry();
+    for instance in ["a", "b", "a", "b", "a"] {
+        clock.advance(15);
+        registry.record_usage("edge", instance, 30);
+    }
+    assert_eq!(instances(&registry), ["a", "b"]);
+    clock.advance(16);
+    registry.record_usage("edge", "c", 30);
+    assert_eq!(instances(&registry), ["a", "c"]);
+    assert!(registry.list().iter().all(|view| !view.silent && view.requests.is_none()));
+    clock.advance(601);
+    assert_eq!(registry.list(), []);
+}
+
+#[test]
+fn a_credential_with_too_many_instances_displaces_only_its_own() {
+    let (clock, registry) = registry();
+    registry.record_status("edge", status("a", "disk", "host", 0));
+    clock.advance(1);
+    (0..2 * AUTHORIZERS_MAX).for_each(|number| registry.record_usage("noisy", &number.to_string(), 30));
+    assert_eq!((registry.list().len(), instances(&registry)[0].as_str()), (AUTHORIZERS_MAX, "a"));
+}

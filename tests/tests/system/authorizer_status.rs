@@ -1,0 +1,77 @@
+//! `muster cluster status` and the console list the authorizers.
+
+use crate::support::muster;
+use crate::troubles::observer::Observer;
+use control::context::Context;
+use nodes::api::shapes::AuthorizerView;
+use serde_json::{Value, json};
+use std::time::Duration;
+use testbed::cluster::members::DevCluster;
+use testbed::cluster::{LocalCluster, LocalPlan};
+use testbed::service::AuthorizerProcess;
+use testbed::wait;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Waits until the list of each of the three nodes meets the condition.
+async fn expect(cluster: &DevCluster, what: &str, condition: impl Fn(&[AuthorizerView]) -> bool) {
+    let mut lists = Vec::new();
+    let waited = wait::answer(what, PATIENCE, async || {
+        lists = cluster.statuses().await.into_iter().map(|status| status.authorizers).collect();
+        Ok((lists.len() == 3 && lists.iter().all(|list| condition(list))).then_some(()))
+    });
+    assert!(waited.await.is_ok(), "{what}: {lists:#?}");
+}
+
+async fn check_without_token(authorizer: &AuthorizerProcess) -> u16 {
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    http.get(format!("{}/check", authorizer.url())).send().await.unwrap().status().as_u16()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_lists_each_authorizer_once_across_a_mode_change_and_restarts() {
+    let (dir, programs) = (tempfile::tempdir().unwrap(), tests::programs());
+    let plan = LocalPlan::new(&programs.muster, &programs.nats_server, dir.path(), 3);
+    let mut local = LocalCluster::start(plan).await.unwrap();
+    let cluster = &mut local.nodes;
+    // The authorizers share a credential, and know only the first node.
+    let context = cluster.authorizer_context();
+    Context::edit(&context, |context| context.apis.truncate(1)).unwrap();
+    let start = async |name| {
+        let (dir, settings) = (dir.path().join(name), "report_interval = \"1s\"");
+        AuthorizerProcess::start(&programs.muster, &context, &dir, settings).await.unwrap()
+    };
+    let (mut first, mut second) = (start("first").await, start("second").await);
+    let listen = first.address().to_string();
+    let row_of_first = |list: &[AuthorizerView]| {
+        json!(list.iter().find(|view| list.len() == 2 && view.listen.as_ref() == Some(&listen)))
+    };
+    expect(cluster, "both are listed", |list| row_of_first(list)["mode"] == "enforce").await;
+    assert_eq!(check_without_token(&first).await, 401);
+
+    let settings = std::fs::read_to_string(first.config()).unwrap();
+    std::fs::write(first.config(), format!("mode = \"shadow\"\n{settings}")).unwrap();
+    first.process().unwrap().signal(libc::SIGHUP);
+    expect(cluster, "the new mode", |list| row_of_first(list)["mode"] == "shadow").await;
+    assert_eq!([check_without_token(&first).await, check_without_token(&first).await], [200, 200]);
+    let counts = json!({ "allowed": 2, "refused": { "no_token": 1 }, "would_refuse": { "no_token": 2 } });
+    expect(cluster, "the counts", |list| row_of_first(list)["requests"] == counts).await;
+
+    let status = ["cluster", "status", "--context", cluster.files.context.to_str().unwrap(), "--json"];
+    let printed: Value = serde_json::from_str(&muster(dir.path(), &status).stdout).unwrap();
+    let list: Vec<AuthorizerView> = serde_json::from_value(printed["authorizers"].clone()).unwrap();
+    assert_eq!(row_of_first(&list)["requests"], counts);
+    for text in [muster(dir.path(), &status[..4]).stdout, Observer::of(cluster).await.overview().await] {
+        assert!([&listen, "shadow", "2 no_token"].iter().all(|part| text.contains(part)), "{text}");
+    }
+
+    first.kill().unwrap();
+    cluster.stop(1).await.unwrap();
+    cluster.launch().await.unwrap();
+    expect(cluster, "the peers restore the row", |list| row_of_first(list)["requests"] == counts).await;
+    first.restart().await.unwrap();
+    expect(cluster, "a restart replaces the row", |list| row_of_first(list)["requests"]["allowed"] == 0)
+        .await;
+    second.stop().await.unwrap();
+    expect(cluster, "a shutdown removes the row", |list| list.len() == 1).await;
+}
