@@ -116,7 +116,8 @@ enum Command {
     /// needs 5 GB of disk
     Age(Age),
     /// Measure `muster authorizer`: requests through nginx beside an auth endpoint that always answers 200, sessions,
-    /// revocation, a flood, and memory and restart with 1,000,000 devices; takes about three minutes
+    /// revocation, a flood, memory and restart with 1,000,000 devices, the local proxy and the stream relay; takes about
+    /// seven minutes
     Authorizer(Authorizer),
     /// Measure muster alone: rate, latency, and CPU time per heartbeat; for profiling
     Alone {
@@ -128,7 +129,7 @@ enum Command {
 
 #[derive(Args)]
 struct Authorizer {
-    /// Interleaved rounds of requests and of sessions; the medians count [default: 7]
+    /// Interleaved rounds of requests, sessions and downloads; the medians count [default: 7]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=50))]
     rounds: Option<u8>,
     /// Devices for the measurement of memory and restart [default: 1000000]
@@ -137,6 +138,15 @@ struct Authorizer {
     /// The nginx program; if it is not found, the goals that need it are reported as not measured
     #[arg(long, value_name = "PROGRAM", default_value = "nginx")]
     nginx: PathBuf,
+    /// Measure only the local proxy and the stream relay
+    #[arg(long, conflicts_with = "devices")]
+    only_playback: bool,
+    /// Open streams for the measurement of the relay's memory [default: 2000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2_000))]
+    streams: Option<u16>,
+    /// The muster-agent program; `./ops/bench` builds it as it ships [default: the one beside muster]
+    #[arg(long, value_name = "PROGRAM", env = "MUSTER_BENCH_AGENT")]
+    agent: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -250,6 +260,9 @@ async fn main() -> Result<()> {
         }
         Some(Command::Authorizer(flags)) => {
             let plan = authorizer_plan_of(plan_of(&arguments)?, flags);
+            if flags.only_playback {
+                return show(json, &authorizer::playback::run(&plan, &say).await?, |report| report.text());
+            }
             show(json, &authorizer::run(&plan, &say).await?, |report| report.text())
         }
         Some(Command::Alone { gate: false }) => alone::run(&plan_of(&arguments)?, &say).await,
@@ -280,6 +293,8 @@ fn authorizer_plan_of(cluster: Plan, flags: &Authorizer) -> AuthorizerPlan {
     };
     plan.rounds = flags.rounds.map_or(plan.rounds, usize::from);
     plan.large_fleet = flags.devices.unwrap_or(plan.large_fleet);
+    plan.streams = flags.streams.map_or(plan.streams, usize::from);
+    plan.agent = flags.agent.clone().unwrap_or(plan.agent);
     plan
 }
 

@@ -41,7 +41,7 @@ impl Licensee {
 /// A device with a session.
 pub struct Player {
     pub licensee: Licensee,
-    access_token: String,
+    pub access_token: String,
 }
 
 impl Player {

@@ -16,7 +16,10 @@ use tokio::task::JoinSet;
 /// The status of a request that got no response.
 pub const NO_RESPONSE: u16 = 0;
 const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
+const CONTENT_LENGTH: &str = "Content-Length: ";
 const BUFFER_BYTES: usize = 4_096;
+/// A longer body is read in pieces of this size, and discarded.
+const KEPT_BODY_BYTES_MAX: usize = 256 * 1_024;
 
 /// Encodes a request. `client` is only the value of `X-Forwarded-For`.
 pub fn request(method: &str, path: &str, client: &str, token: Option<&str>, body: &str) -> Bytes {
@@ -38,7 +41,7 @@ impl Connection {
         Connection { address, stream: None, buffer: Vec::with_capacity(BUFFER_BYTES) }
     }
 
-    /// Returns the status and the body.
+    /// Returns the status and the body, which is empty if it was too long to keep.
     pub async fn send(&mut self, request: &[u8]) -> (u16, Vec<u8>) {
         match tokio::time::timeout(RESPONSE_WITHIN, self.exchange(request)).await {
             Ok(Ok(response)) => response,
@@ -59,8 +62,14 @@ impl Connection {
                 break head;
             }
         };
-        while self.buffer.len() < head.bytes + head.body_bytes {
+        let mut discarded = 0;
+        while discarded + self.buffer.len() < head.bytes + head.body_bytes {
             read_more(&mut stream, &mut self.buffer).await?;
+            if head.body_bytes > KEPT_BODY_BYTES_MAX {
+                discarded += self.buffer.len() - head.bytes;
+                self.buffer.truncate(head.bytes);
+                self.buffer.reserve(KEPT_BODY_BYTES_MAX);
+            }
         }
         self.stream = (!head.closes).then_some(stream);
         Ok((head.status, self.buffer[head.bytes..].to_vec()))
@@ -84,7 +93,10 @@ impl ResponseHead {
         let invalid = || io::Error::from(io::ErrorKind::InvalidData);
         let Some(end) = received.windows(4).position(|four| four == b"\r\n\r\n") else { return Ok(None) };
         let text = str::from_utf8(&received[..end]).map_err(|_| invalid())?;
-        let length = text.lines().find_map(|line| line.strip_prefix("Content-Length: "));
+        let length = text.lines().find_map(|line| {
+            let (name, value) = line.split_at_checked(CONTENT_LENGTH.len())?;
+            name.eq_ignore_ascii_case(CONTENT_LENGTH).then_some(value)
+        });
         Ok(Some(ResponseHead {
             status: text.get(9..12).and_then(|status| status.parse().ok()).ok_or_else(invalid)?,
             bytes: end + 4,

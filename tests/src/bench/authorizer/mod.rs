@@ -6,6 +6,7 @@
 //!   sessions.rs      load ─▶ authorizer, beside its signature arithmetic
 //!   flood.rs         players and zombies ─▶ nginx ─▶ authorizer
 //!   large_fleet.rs   restart and memory with a million devices, after the cluster has stopped
+//!   playback/        the local proxy and the stream relay, beside nginx as a reverse proxy
 //!   credentials.rs, http.rs, nginx.rs, resources.rs, report.rs   what they share
 //! ```
 //!
@@ -17,6 +18,7 @@ mod flood;
 mod http;
 mod large_fleet;
 mod nginx;
+pub mod playback;
 mod report;
 mod resources;
 mod revocation;
@@ -51,6 +53,8 @@ pub struct AuthorizerPlan {
     /// The programs, and the terminals that are activated.
     pub cluster: Plan,
     pub nginx: PathBuf,
+    /// The `muster-agent` program, for its local proxy.
+    pub agent: PathBuf,
     pub rounds: usize,
     /// How long each side of a round sends requests through nginx.
     pub round_for: Duration,
@@ -60,12 +64,17 @@ pub struct AuthorizerPlan {
     pub flood_for: Duration,
     /// The number of devices for the memory and restart measurement.
     pub large_fleet: u32,
+    /// The number of open streams for the relay's memory.
+    pub streams: usize,
+    /// How long each memory measurement of playback runs.
+    pub play_for: Duration,
 }
 
 impl AuthorizerPlan {
     #[must_use]
     pub fn full(cluster: Plan, nginx: PathBuf) -> Self {
         AuthorizerPlan {
+            agent: cluster.muster.with_file_name("muster-agent"),
             cluster: Plan { terminals: 2_000, ..cluster },
             nginx,
             rounds: 7,
@@ -74,12 +83,15 @@ impl AuthorizerPlan {
             zombies: 50,
             flood_for: Duration::from_secs(20),
             large_fleet: 1_000_000,
+            streams: 2_000,
+            play_for: Duration::from_secs(10),
         }
     }
 
     #[must_use]
     pub fn smoke(cluster: Plan, nginx: PathBuf) -> Self {
         AuthorizerPlan {
+            agent: cluster.muster.with_file_name("muster-agent"),
             cluster: Plan { terminals: 24, ..cluster },
             nginx,
             rounds: 1,
@@ -89,6 +101,8 @@ impl AuthorizerPlan {
             // Long enough to use up the burst.
             flood_for: Duration::from_millis(1_500),
             large_fleet: 1_000,
+            streams: 20,
+            play_for: Duration::from_millis(100),
         }
     }
 }
@@ -138,6 +152,10 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
     }
     drop(stage);
     let large_fleet = large_fleet::measure(plan, &context, &dir.join("large-fleet"), &issuer, say).await?;
+    let playback = match &program {
+        Some(program) => Some(playback::measure(plan, program, &dir.join("playback"), say).await?),
+        None => None,
+    };
     let (nginx, goals) = (program.map(|program| program.version), Vec::new());
     Ok(AuthorizerReport {
         machine,
@@ -148,6 +166,7 @@ pub async fn run(plan: &AuthorizerPlan, say: &dyn Fn(&str)) -> Result<Authorizer
         sessions,
         revocation,
         large_fleet,
+        playback,
         goals,
     }
     .conclude())

@@ -20,7 +20,7 @@ pub struct NginxProgram {
     pub version: String,
 }
 
-/// One process for each core, on one port. Unlike the workers of a master process, they end with this program.
+/// Independent processes on one port. Unlike the workers of a master process, they end with this program.
 pub struct Nginx {
     pub address: SocketAddr,
     processes: Vec<Child>,
@@ -37,12 +37,22 @@ impl NginxProgram {
 
     /// Starts an nginx that asks the auth endpoint at `endpoint` about every request.
     pub async fn start(&self, dir: &Path, endpoint: SocketAddr) -> Result<Nginx> {
+        self.start_with(dir, super::cores(), |address| protected_site(address, endpoint)).await
+    }
+
+    /// Starts `count` processes. `site` returns the contents of the `http` block for a listen address.
+    pub async fn start_with(
+        &self,
+        dir: &Path,
+        count: usize,
+        site: impl Fn(SocketAddr) -> Result<String>,
+    ) -> Result<Nginx> {
         let (dir, mut processes) = (std::path::absolute(dir)?, Vec::new());
         let address = *ports::free(1)?.first().context("no free port")?;
-        for number in 0..super::cores() {
+        for number in 0..count {
             let dir = dir.join(number.to_string());
             create_dir(&dir)?;
-            write_public(&dir.join("nginx.conf"), config(address, endpoint)?.as_bytes())?;
+            write_public(&dir.join("nginx.conf"), config(&site(address)?).as_bytes())?;
             let mut command = Command::new(&self.path);
             command.arg("-p").arg(&dir).args(["-c", "nginx.conf"]);
             let mut process = spawn("nginx", command, &dir.join("nginx.log"))?;
@@ -62,26 +72,32 @@ impl Nginx {
 }
 
 /// There is no TLS, no access log and no origin, since each of them would hide the cost of the check.
-fn config(address: SocketAddr, endpoint: SocketAddr) -> Result<String> {
+fn protected_site(address: SocketAddr, endpoint: SocketAddr) -> Result<String> {
     ensure!(HTTP_SNIPPET.contains(SNIPPET_UPSTREAM), "muster-http.conf does not name {SNIPPET_UPSTREAM}");
     let http_snippet = HTTP_SNIPPET.replace(SNIPPET_UPSTREAM, &endpoint.to_string());
-    let temp_paths =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|of| format!("{of}_temp_path temp;"));
     Ok(format!(
-        "daemon off; master_process off; pid nginx.pid; error_log stderr;
-events {{ worker_connections 1000; }}
-http {{
-{}
-access_log off; keepalive_requests 100000000;
-{http_snippet}
+        "{http_snippet}
 server {{
 listen {address} reuseport;
 set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For;
 {SERVER_SNIPPET}
 location / {{ empty_gif; }}
-}}
+}}"
+    ))
+}
+
+fn config(site: &str) -> String {
+    let temp_paths =
+        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|of| format!("{of}_temp_path temp;"));
+    format!(
+        "daemon off; master_process off; pid nginx.pid; error_log stderr;
+events {{ worker_connections 5000; }}
+http {{
+{}
+access_log off; keepalive_requests 100000000;
+{site}
 }}
 ",
         temp_paths.join(" ")
-    ))
+    )
 }

@@ -2,6 +2,7 @@
 
 use super::flood::FloodFigures;
 use super::large_fleet::LargeFleetFigures;
+use super::playback::{self, PlaybackFigures};
 use super::revocation::{Percentiles, RevocationFigures};
 use super::sessions::SessionRound;
 use super::throughput::{CONNECTIONS, Throughput, ThroughputRound};
@@ -19,18 +20,19 @@ pub struct AuthorizerReport {
     #[serde(flatten)]
     pub(super) machine: Machine,
     pub(super) terminals: u32,
-    /// Its version; none if it was not found. `throughput` and `flood` are then empty.
+    /// Its version; none if it was not found. `throughput`, `flood` and `playback` are then empty.
     pub(super) nginx: Option<String>,
     pub(super) throughput: Vec<ThroughputRound>,
     pub(super) flood: Option<FloodFigures>,
     pub(super) sessions: Vec<SessionRound>,
     pub(super) revocation: RevocationFigures,
     pub(super) large_fleet: LargeFleetFigures,
+    pub(super) playback: Option<PlaybackFigures>,
     pub(super) goals: Vec<Goal>,
 }
 
 /// The median over the rounds. A ratio is taken within each round, because other load in a round affects both sides.
-fn median_of<T>(rounds: &[T], of: impl Fn(&T) -> f64) -> f64 {
+pub(super) fn median_of<T>(rounds: &[T], of: impl Fn(&T) -> f64) -> f64 {
     median(rounds.iter().map(of).collect())
 }
 
@@ -71,6 +73,7 @@ impl AuthorizerReport {
                 flood.map_or(f64::NAN, |flood| flood.zombie_served_max as f64 / flood.zombie_limit),
             ),
         ];
+        self.goals.extend(playback::goals(self.playback.as_ref()));
         self
     }
 
@@ -79,11 +82,9 @@ impl AuthorizerReport {
         let mut parts = vec![self.machine.to_string()];
         parts.push(match &self.nginx {
             Some(version) => self.throughput_text(version),
-            None => {
-                "nginx was not found (Debian: nginx), so requests/s and both goals about zombies were NOT \
+            None => "nginx was not found (Debian: nginx), so requests/s, zombies and playback were NOT \
                      measured, and revocations were measured at the authorizer itself."
-                    .to_owned()
-            }
+                .to_owned(),
         });
         parts.push(self.sessions_text());
         let RevocationFigures { revocations, from_request, from_response } = &self.revocation;
@@ -93,6 +94,7 @@ impl AuthorizerReport {
         ));
         parts.extend(self.flood.as_ref().map(ToString::to_string));
         parts.push(self.large_fleet.to_string());
+        parts.extend(self.playback.as_ref().map(ToString::to_string));
         parts.join("\n\n") + "\n" + goals::table(&self.goals).trim_end()
     }
 
@@ -145,7 +147,7 @@ impl AuthorizerReport {
     }
 }
 
-fn list(ratios: impl Iterator<Item = f64>) -> String {
+pub(super) fn list(ratios: impl Iterator<Item = f64>) -> String {
     ratios.map(|ratio| format!("{ratio:.2}")).collect::<Vec<_>>().join(", ")
 }
 
