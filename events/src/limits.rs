@@ -98,7 +98,7 @@ pub const SPOOL_BODIES_MAX: usize = 512;
 pub const REJECTION_ENTRIES_MAX: usize = 64;
 /// Entries of one `CodesRefused`; what does not fit is counted in its overflow.
 pub const REFUSED_CODES_MAX: usize = 32;
-/// Entries of one `UsageReported`.
+/// Entries of one `UsageReported` or `ServiceAddressesSeen`.
 pub const USAGE_ENTRIES_MAX: usize = 512;
 /// The longest window of a usage report, in seconds.
 pub const USAGE_WINDOW_SECONDS_MAX: u32 = 300;

@@ -69,3 +69,8 @@ pub const BULK_LISTS: u16 = 12;
 pub const ACCOUNT_NAMES: u16 = 12;
 /// The heartbeat interval can be changed.
 pub const HEARTBEAT_INTERVAL: u16 = 12;
+
+// Level 13
+
+/// The addresses from which a device plays are learned, and a site that loses NATS is not mistaken for a simulator.
+pub const SERVICE_ADDRESSES: u16 = 13;

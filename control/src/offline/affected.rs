@@ -57,6 +57,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
             slot.and_then(|slot| projector.device(slot)).map(|device| device.id()).into_iter().collect()
         }
         Event::CodesRefused(event) => event.entries.iter().map(|entry| entry.device).collect(),
+        Event::ServiceAddressesSeen(event) => event.entries.iter().map(|entry| entry.device).collect(),
         Event::UsageReported(event) => event.entries.iter().map(|entry| entry.device).collect(),
         Event::ConnectionSeen(event) => vec![event.device],
         Event::AbilitiesSeen(event) => vec![event.device],

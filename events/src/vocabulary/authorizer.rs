@@ -4,7 +4,7 @@ use super::shared::plain_enum;
 use crate::ids::{AddressDigest, DeviceId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Unusual use of the service during one reporting window. Ordinary use is not logged.
+/// Unusual use of the service during one reporting window.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UsageReported {
     /// The length of the window, which ended shortly before this entry.
@@ -26,7 +26,8 @@ pub struct UsageEntry {
     pub lease: u32,
     /// The network that the requests came from, as in `ConnectionSeen`; zero if it is unknown.
     pub address: AddressDigest,
-    /// The device's heartbeats come, or came, from a different location than these requests.
+    /// The device's heartbeats come, or came, from a different location than these requests. For `WithoutHeartbeats`,
+    /// the address is also not a known or presumed home of the device.
     pub elsewhere: bool,
 }
 
@@ -46,6 +47,23 @@ plain_enum! {
         /// It is one of `amount` devices at one address whose heartbeats come from other places.
         CrowdedAddress = 6 => "crowded_address",
     }
+}
+
+/// Sessions that add or confirm a service address of their device. Sessions at the network of the device's heartbeats
+/// are not logged.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct ServiceAddressesSeen {
+    /// At most `limits::USAGE_ENTRIES_MAX`.
+    pub entries: Vec<AddressSeen>,
+}
+
+/// A device used the service from this network.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AddressSeen {
+    pub device: DeviceId,
+    /// The lease counter of the license token that was used.
+    pub lease: u32,
+    pub address: AddressDigest,
 }
 
 /// Authorizers sign with the next key from now on.

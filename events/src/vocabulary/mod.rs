@@ -35,7 +35,7 @@ pub mod update;
 
 pub use access::{AccountNamed, LoginRestored, LoginRevoked, WriteAttributed};
 pub use activation::{ActivationLost, DeviceActivated};
-pub use authorizer::{AuthorizerKeysRotated, UsageReported};
+pub use authorizer::{AuthorizerKeysRotated, ServiceAddressesSeen, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
 pub use cluster::{
@@ -260,6 +260,7 @@ vocabulary! {
     148 => HardwareKeyUnbound since 12,
     149 => BindingChangeUndone since 12,
     150 => HeartbeatIntervalSet since 12,
+    151 => ServiceAddressesSeen since 13,
     old:
 }
 

@@ -436,6 +436,14 @@ pub fn samples() -> Vec<Event> {
             overflow: 2,
         }
         .into(),
+        events::vocabulary::ServiceAddressesSeen {
+            entries: vec![events::vocabulary::authorizer::AddressSeen {
+                device: device(),
+                lease: 3,
+                address: events::ids::AddressDigest::from_bytes([9; 8]),
+            }],
+        }
+        .into(),
         events::vocabulary::AuthorizerKeysRotated {
             revoke_previous: true,
             by: "kim".into(),

@@ -67,6 +67,23 @@ async fn unknown_devices_are_not_logged_and_repeated_reports_use_up_the_budget()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_service_address_is_logged_without_counting_as_an_anomaly() {
+    let (served, device) = (served().await, Device::for_a_year());
+    let core = served.members.core(1);
+    let events = [vec![LevelRaised { level: 13 }.into()], device.life(), device.resume().to_vec()].concat();
+    core.proposer().propose_events(&events).await.unwrap();
+    let lease = core.projector().read(|fold| fold.license_numbered(0).unwrap().leases);
+    let session = json!({ "device": device.id(), "address": "2001:db8::1", "lease": lease,
+        "age_seconds": 5, "renewed_seconds_ago": 5 });
+    let body = json!({ "instance": "edge", "window_seconds": 30, "sessions": [session] });
+    let parsed = serde_json::from_value(body.clone()).unwrap();
+    let unknown = || nodes::api::usage_entries(core.projector(), served.members.keyring(), &parsed).1.len();
+    assert_eq!(unknown(), 1);
+    assert_eq!(report(&served, &body).await.1["logged"], 0);
+    assert_eq!(unknown(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_released_cli_gets_placeholders_and_its_adoptions_keep_the_service_rules() {
     let mut served = at_level_12().await;
     let signed = |text: &str| json!({ "text": text, "by": "kim", "reason": "a test" });

@@ -115,7 +115,7 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
         | Event::WriteListed(_)
         | Event::AccountNamed(_) => return None,
         // Routine reports from programs would push operators' changes out of the audit log.
-        Event::UsageReported(_) => return None,
+        Event::UsageReported(_) | Event::ServiceAddressesSeen(_) => return None,
         Event::AuthorizerKeysRotated(event) => (none(), &event.reason),
         Event::HeartbeatIntervalSet(event) => (format!("{} ms", event.heartbeat_millis), &event.reason),
         Event::MemberAdded(event) => (format!("node {}", event.node), &event.reason),

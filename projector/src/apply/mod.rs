@@ -57,6 +57,7 @@ mod request;
 mod restore;
 mod routine;
 mod scenarios;
+mod service_addresses;
 mod session;
 mod signals;
 mod spool;
@@ -232,6 +233,7 @@ impl Step<'_> {
             Event::CodesRefused(event) => self.codes_refused(&event),
             Event::ConnectionSeen(event) => self.connection_seen(&event),
             Event::UsageReported(event) => self.usage_reported(&event),
+            Event::ServiceAddressesSeen(event) => self.service_addresses_seen(&event),
             Event::HeartbeatIntervalSet(event) => self.heartbeat_interval_set(&event),
             Event::AuthorizerKeysRotated(event) => self.authorizer_keys_rotated(&event),
             Event::FlagCleared(event) => self.flag_cleared(&event),

@@ -5,6 +5,7 @@ use super::hardware_key::KeyRecord;
 use super::holder::Contest;
 use super::level::Since;
 use super::rare_list::RareList;
+use super::service_addresses::ServiceAddresses;
 use super::subscription::Theft;
 use super::update::UpdateAttempt;
 use super::usage::UsageRecord;
@@ -48,6 +49,8 @@ pub(crate) struct Incidents {
     /// The number of forks since the device last had no recorded fork.
     #[serde(with = "Since::<12>")]
     pub forks: u16,
+    #[serde(with = "Since::<13>")]
+    pub service_addresses: ServiceAddresses,
 }
 
 /// A longer heartbeat interval for a while.
@@ -104,6 +107,7 @@ static NONE: Incidents = Incidents {
     theft: None,
     hardware_key: None,
     forks: 0,
+    service_addresses: ServiceAddresses::EMPTY,
 };
 
 impl EmptyValue for Incidents {

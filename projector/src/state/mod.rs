@@ -51,6 +51,7 @@ mod requests;
 pub(crate) mod restore;
 pub(crate) mod row;
 pub(crate) mod secret;
+pub(crate) mod service_addresses;
 pub(crate) mod session;
 pub(crate) mod silence;
 mod sorted_set;

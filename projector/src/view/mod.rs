@@ -35,6 +35,7 @@ mod undo;
 mod unknown_names;
 pub(crate) mod updates;
 mod usage;
+mod usage_site;
 pub(crate) mod whole_story;
 
 pub use crate::apply::changes::{LicenseMoveView, LicenseOperation, PlanChange};

@@ -1,11 +1,15 @@
 //! Selects the anomalies in an authorizer's report for logging. An authorizer knows nothing about heartbeats, so it
-//! reports its active sessions, and the node compares them with the state. Ordinary sessions produce no entry.
+//! reports its active sessions, and the node compares them with the state. An ordinary session is logged only if it
+//! adds or confirms a service address of its device.
 
+use super::usage_site::{Location, Uplinks};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use events::ids::{AddressDigest, DeviceId, Slot};
 use events::time::Timestamp;
-use events::vocabulary::authorizer::{UsageEntry, UsageKind};
+use events::vocabulary::authorizer::{AddressSeen, UsageEntry, UsageKind};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An address is crowded with this many devices whose heartbeats come from other places.
@@ -39,19 +43,26 @@ pub struct SessionSurvey {
     /// Copies with a superseded token. They still count toward the number of devices at their address, so that later
     /// copies are detected too.
     stopped_copies: BTreeMap<AddressDigest, BTreeSet<DeviceId>>,
+    /// Sessions that add or confirm a service address, at most one for each device.
+    addresses: BTreeMap<DeviceId, AddressSeen>,
+    /// Whether [`features::SERVICE_ADDRESSES`] is active.
+    learns_addresses: bool,
 }
 
 struct Surveyed {
     region: String,
-    is_silent: bool,
+    location: Location,
     elsewhere: bool,
     /// The entry to log if its address qualifies, or `None` if the log already has a recent one.
     entry: Option<UsageEntry>,
+    /// The same for a silent device that turns out to be at home, which is logged less often.
+    entry_at_home: Option<UsageEntry>,
 }
 
 impl Projector {
     /// Adds sessions to a survey.
     pub fn survey(&self, survey: &mut SessionSurvey, sessions: &[SessionSeen], window_seconds: u32) {
+        survey.learns_addresses = self.state.has_level(features::SERVICE_ADDRESSES);
         // After a restore, terminals need time to come back, and lease counters may have gone back.
         if self.state.stamp >= self.state.quiet_until {
             for session in sessions {
@@ -103,24 +114,56 @@ impl SessionSurvey {
             None => state.is_recent(source.licensed_heard),
         };
         let SessionSeen { device, address, lease, .. } = *session;
-        let due = |kind| {
+        let due = |kind, elsewhere| {
             let entry = UsageEntry { device, kind, amount: 1, lease, address, elsewhere };
             state.is_signal_due(slot, &entry, window_seconds).then_some(entry)
         };
         if state.is_outdated_token(slot, session) {
-            self.outdated.extend(due(UsageKind::OutdatedToken));
+            self.outdated.extend(due(UsageKind::OutdatedToken, elsewhere));
             self.stopped_copies.entry(address).or_default().extend(elsewhere.then_some(device));
         } else if !session.refused {
             let entry = match is_silent {
                 // A terminal that was just switched on can play before its first heartbeat.
                 true if u64::from(session.age_seconds) * 1000 <= patience => None,
-                true => due(UsageKind::WithoutHeartbeats),
-                false => due(UsageKind::CrowdedAddress).filter(|_| elsewhere),
+                true => due(UsageKind::WithoutHeartbeats, elsewhere),
+                false => due(UsageKind::CrowdedAddress, elsewhere).filter(|_| elsewhere),
+            };
+            let entry_at_home = entry.and_then(|entry| due(entry.kind, false));
+            let (known, network) =
+                (&state.records.get(slot)?.incidents.service_addresses, address.as_bytes());
+            let seen = AddressSeen { device, lease, address };
+            // A copy must not become the first known address of a terminal that is switched off.
+            if self.learns_addresses
+                && row.places.includes(network) != Some(true)
+                && (!is_silent || known.contains(network, state.stamp))
+                && state.address_update(slot, &seen).is_some()
+            {
+                self.addresses.insert(device, seen);
+            }
+            let awaits_renewal = state.held_lease(slot).is_some_and(|(held, _)| lease < held);
+            let location = Location {
+                uplink: (row.source, *row.places.here()),
+                is_silent,
+                belongs_here: !elsewhere || awaits_renewal || known.is_home(network, state.stamp),
+                has_other_address: known.usual(state.stamp).is_some_and(|usual| usual != network),
             };
             let region = source.name.region().unwrap_or_default().to_owned();
-            self.sessions.insert((address, device), Surveyed { region, is_silent, elsewhere, entry });
+            self.sessions
+                .insert((address, device), Surveyed { region, location, elsewhere, entry, entry_at_home });
         }
         Some(())
+    }
+
+    /// The service addresses to log. Those with the most devices come first, because only they resemble a simulator.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<AddressSeen> {
+        let mut devices = BTreeMap::<_, usize>::new();
+        for (address, _) in self.sessions.keys() {
+            *devices.entry(*address).or_default() += 1;
+        }
+        let mut addresses: Vec<_> = self.addresses.values().copied().collect();
+        addresses.sort_by_cached_key(|seen| (Reverse(devices[&seen.address]), seen.address));
+        addresses
     }
 
     /// The entries to log. Silence counts only where an outage does not explain it: nearly all devices at the address
@@ -128,6 +171,7 @@ impl SessionSurvey {
     #[must_use]
     pub fn entries(self, silent_regions: &BTreeSet<String>) -> Vec<UsageEntry> {
         let in_regions = Silence::by_region(self.sessions.values());
+        let uplinks = Uplinks::of(self.sessions.values().map(|session| session.location));
         let mut by_address = BTreeMap::<_, Vec<&Surveyed>>::new();
         for ((address, _), session) in &self.sessions {
             by_address.entry(address).or_default().push(session);
@@ -135,7 +179,7 @@ impl SessionSurvey {
         let mut entries = self.outdated;
         for (address, sessions) in &by_address {
             let here = Silence::by_region(sessions.iter().copied());
-            let silent = sessions.iter().filter(|session| session.is_silent).count();
+            let silent = sessions.iter().filter(|session| session.location.is_silent).count();
             let stopped = self.stopped_copies.get(address).into_iter().flatten();
             let crowd = sessions.iter().filter(|session| session.elsewhere).count()
                 + stopped.filter(|device| !self.sessions.contains_key(&(**address, **device))).count();
@@ -144,14 +188,20 @@ impl SessionSurvey {
                 let (others, silent_others) = (all.devices - here.devices, all.silent - here.silent);
                 silent_regions.contains(region) || others >= BASELINE_MIN && 2 * silent_others > others
             };
-            for session in sessions {
-                let amount = match session.is_silent {
-                    true if 10 * silent >= 9 * sessions.len() && !is_outage(&session.region) => silent,
-                    false if crowd >= CROWD_MIN => crowd,
-                    _ => continue,
+            let locations: Vec<_> = sessions.iter().map(|session| session.location).collect();
+            let are_away = uplinks.away_from_home(&locations);
+            let away = are_away.iter().filter(|is_away| **is_away).count();
+            for (session, is_away) in sessions.iter().zip(are_away) {
+                let (entry, amount) = match session.location.is_silent {
+                    true if 10 * silent < 9 * sessions.len() || is_outage(&session.region) => continue,
+                    true if !self.learns_addresses => (session.entry, silent),
+                    true if is_away => (session.entry, away),
+                    true => (session.entry_at_home, silent),
+                    false if crowd >= CROWD_MIN => (session.entry, crowd),
+                    false => continue,
                 };
                 let amount = u32::try_from(amount).unwrap_or(u32::MAX);
-                entries.extend(session.entry.map(|entry| UsageEntry { amount, ..entry }));
+                entries.extend(entry.map(|entry| UsageEntry { amount, ..entry }));
             }
         }
         entries
@@ -170,7 +220,7 @@ impl Silence {
         for session in sessions {
             let region = regions.entry(session.region.as_str()).or_default();
             region.devices += 1;
-            region.silent += usize::from(session.is_silent);
+            region.silent += usize::from(session.location.is_silent);
         }
         regions
     }

@@ -51,6 +51,7 @@ mod rivals;
 mod rule_files;
 mod scenarios;
 mod service;
+mod service_addresses;
 mod shipped;
 mod silence;
 mod simulators;

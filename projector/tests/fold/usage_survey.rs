@@ -9,9 +9,9 @@ use events::vocabulary::authorizer::{UsageEntry, UsageKind};
 use events::vocabulary::{ConnectionSeen, UsageReported};
 use projector::view::{SessionSeen, SessionSurvey};
 
-const HOTEL: AddressDigest = AddressDigest::from_bytes([0xb0; 8]);
+pub(crate) const HOTEL: AddressDigest = AddressDigest::from_bytes([0xb0; 8]);
 
-fn home(terminal: &Terminal) -> AddressDigest {
+pub(crate) fn home(terminal: &Terminal) -> AddressDigest {
     AddressDigest::from_bytes(u64::from(terminal.slot + 1).to_le_bytes())
 }
 
@@ -27,7 +27,7 @@ fn fleet(address: Option<AddressDigest>) -> (World, Vec<Terminal>, Vec<Terminal>
     (world, group, others)
 }
 
-fn session(terminal: &Terminal, address: AddressDigest) -> SessionSeen {
+pub(crate) fn session(terminal: &Terminal, address: AddressDigest) -> SessionSeen {
     SessionSeen {
         device: terminal.id,
         address,
@@ -38,7 +38,7 @@ fn session(terminal: &Terminal, address: AddressDigest) -> SessionSeen {
     }
 }
 
-fn survey(world: &World, sessions: &[SessionSeen]) -> Vec<UsageEntry> {
+pub(crate) fn survey(world: &World, sessions: &[SessionSeen]) -> Vec<UsageEntry> {
     let mut survey = SessionSurvey::default();
     world.fold.survey(&mut survey, sessions, 30);
     survey.entries(&world.fold.silent_regions())
@@ -55,7 +55,7 @@ fn kinds(entries: &[UsageEntry]) -> Vec<(UsageKind, u32, bool)> {
 }
 
 /// Four minutes pass in which only these terminals send heartbeats.
-fn only_heard(world: &mut World, heard: &mut [Terminal]) {
+pub(crate) fn only_heard(world: &mut World, heard: &mut [Terminal]) {
     world.wait(4 * MINUTE);
     heard.iter_mut().for_each(|terminal| assert_eq!(terminal.beat(world), COMMITTED));
 }

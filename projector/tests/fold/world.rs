@@ -54,12 +54,17 @@ impl World {
 
     /// As [`World::new`], with the rules of this level.
     pub(crate) fn of_level(level: u16) -> Self {
+        World::with_codes(level, 1000)
+    }
+
+    /// Fewer codes make the invariant check after each entry faster.
+    pub(crate) fn with_codes(level: u16, count: u32) -> Self {
         let mut world = World::empty();
         let created = ClusterCreated { cluster: CLUSTER, generation: 1, heartbeat_millis: INTERVAL };
         world.commit(&[created.into(), LevelRaised { level }.into()]);
         world.accept(lot(LOT));
         world.accept(station(STATION, 10_000));
-        world.accept(codes(0..1000));
+        world.accept(codes(0..count));
         world
     }
 

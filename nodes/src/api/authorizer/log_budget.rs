@@ -25,12 +25,21 @@ impl LogBudgets {
 
     /// Deducts the bytes for up to `wanted` entries from the budget, and returns how many may be logged.
     pub(super) fn take(&self, login: &str, instance: &str, wanted: usize, now: Timestamp) -> usize {
+        self.take_within(BURST_BYTES, login, instance, wanted, now)
+    }
+
+    /// As [`Self::take`], for entries that can wait. They leave two thirds of the burst for anomalies.
+    pub(super) fn take_spare(&self, login: &str, instance: &str, wanted: usize, now: Timestamp) -> usize {
+        self.take_within(BURST_BYTES / 3, login, instance, wanted, now)
+    }
+
+    fn take_within(&self, burst: u64, login: &str, instance: &str, wanted: usize, now: Timestamp) -> usize {
         let mut logins = self.0.lock();
         let instances = logins.entry(login.to_owned()).or_default();
         instances.retain(|_, full_at| *full_at > now);
         let has_room = instances.len() < INSTANCES_MAX || instances.contains_key(instance);
         let full_at = instances.entry(if has_room { instance } else { "" }.to_owned()).or_insert(now);
-        let left = BURST_BYTES.saturating_sub(full_at.millis_since(now) * BYTES_AN_HOUR / HOUR_MILLIS);
+        let left = burst.saturating_sub(full_at.millis_since(now) * BYTES_AN_HOUR / HOUR_MILLIS);
         let entries =
             (left.saturating_sub(REPORT_BYTES) / ENTRY_BYTES).min(wanted.min(USAGE_ENTRIES_MAX) as u64);
         if entries > 0 {
@@ -52,6 +61,14 @@ mod tests {
             budgets.take("edge", &instance(millis), 3_000, Timestamp::from_millis(1_000 + millis)) as u64
         });
         taken.filter(|entries| *entries > 0).map(|entries| REPORT_BYTES + entries * ENTRY_BYTES).sum()
+    }
+
+    #[test]
+    fn entries_that_can_wait_leave_room_for_anomalies() {
+        let (budgets, now) = (LogBudgets::default(), Timestamp::from_millis(1_000));
+        let spare: Vec<_> = (0..5).map(|_| budgets.take_spare("edge", "one", 3_000, now)).collect();
+        assert_eq!((spare[0], spare[4]), (USAGE_ENTRIES_MAX, 0));
+        assert_eq!(budgets.take("edge", "one", 3_000, now), USAGE_ENTRIES_MAX);
     }
 
     #[test]

@@ -1,20 +1,20 @@
-//! Processes usage reports. The node keeps only the anomalies, replaces addresses with digests, and logs a bounded
-//! number of entries.
+//! Processes usage reports. The node keeps only anomalies and new service addresses, replaces addresses with digests,
+//! and logs a bounded number of entries.
 
 use super::require_level;
 use crate::api::ApiState;
 use crate::api::extract::Write;
 use crate::api::refusal::{ApiResult, Refused};
 use crate::api::shapes::{DeviceLimit, SESSIONS_MAX, UsageReceipt, UsageReport, VIOLATIONS_MAX};
-use crate::api::write::commit;
+use crate::api::write::commit_with;
 use crate::gate::NetworkKey;
 use crate::shared_projector::SharedProjector;
 use axum::Json;
 use events::ids::AddressDigest;
 use events::keyring::Keyring;
 use events::limits::USAGE_WINDOW_SECONDS_MAX;
-use events::vocabulary::UsageReported;
-use events::vocabulary::authorizer::{UsageEntry, UsageKind};
+use events::vocabulary::authorizer::{AddressSeen, UsageEntry, UsageKind};
+use events::vocabulary::{Event, ServiceAddressesSeen, UsageReported};
 use projector::Projector;
 use projector::view::{SessionSeen, SessionSurvey};
 use std::cmp::Reverse;
@@ -42,10 +42,11 @@ pub(in crate::api) async fn report(
     if !(1..=INSTANCE_BYTES_MAX).contains(&report.instance.len()) {
         return Err(Refused::malformed(format!("`instance` must have 1 to {INSTANCE_BYTES_MAX} bytes")));
     }
+    state.deps.measures.authorizers.record_usage(&caller.name, &report.instance, report.window_seconds);
     let (instance, window_seconds) = (report.instance.clone(), report.window_seconds);
     let (projector, keyring) = (state.deps.projector.clone(), state.deps.keyring.clone());
     let select = move || usage_entries(&projector, &keyring, &report);
-    let mut entries = match large {
+    let (mut entries, mut addresses) = match large {
         Some(place) => place.work(select).await?,
         None => select(),
     };
@@ -54,23 +55,29 @@ pub(in crate::api) async fn report(
     let logged = state.usage_budgets.take(&caller.name, &instance, entries.len(), now);
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let receipt = UsageReceipt { logged: count(logged), dropped: count(entries.len() - logged), has_rules };
-    if logged > 0 {
-        entries.truncate(logged);
-        let _ =
-            commit(&state, key, UsageReported { window_seconds, entries, overflow: receipt.dropped }.into())
-                .await?;
+    entries.truncate(logged);
+    // An address that does not fit is selected again from a later report.
+    addresses.truncate(state.usage_budgets.take_spare(&caller.name, &instance, addresses.len(), now));
+    let events: [Option<Event>; 2] = [
+        (logged > 0).then(|| UsageReported { window_seconds, entries, overflow: receipt.dropped }.into()),
+        (!addresses.is_empty()).then(|| ServiceAddressesSeen { entries: addresses }.into()),
+    ];
+    let mut events = events.into_iter().flatten();
+    if let Some(first) = events.next() {
+        // Addresses are safe to repeat, so they need no stored idempotency key.
+        commit_with(&state, key.filter(|_| logged > 0), first, events.next()).await?;
     }
     Ok(Json(receipt))
 }
 
-/// Converts a report to log entries, most important first. Kinds are interleaved so that one attack cannot hide
-/// another, and within a kind the largest amounts come first.
+/// Converts a report to anomalies and service addresses, each with the most important first. Kinds of anomalies are
+/// interleaved so that one attack cannot hide another, and within a kind the largest amounts come first.
 #[must_use]
 pub fn usage_entries(
     projector: &SharedProjector,
     keyring: &Keyring,
     report: &UsageReport,
-) -> Vec<UsageEntry> {
+) -> (Vec<UsageEntry>, Vec<AddressSeen>) {
     let network_key = NetworkKey::of(keyring);
     let digest = |address| AddressDigest::from_bytes(network_key.digest(address));
     let mut survey = SessionSurvey::default();
@@ -101,6 +108,7 @@ pub fn usage_entries(
         });
     let mut entries: Vec<_> = violations.collect();
     projector.read(|fold| entries.retain(|entry| fold.slot_of(&entry.device).is_some()));
+    let addresses = survey.addresses();
     entries.extend(survey.entries(&projector.read(Projector::silent_regions)));
     entries.sort_by_key(|entry| Reverse(entry.amount));
     let mut taken = BTreeMap::<UsageKind, usize>::new();
@@ -108,5 +116,5 @@ pub fn usage_entries(
         .map(|entry| (*taken.entry(entry.kind).and_modify(|rank| *rank += 1).or_default(), entry))
         .collect();
     ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().map(|(_, entry)| entry).collect()
+    (ranked.into_iter().map(|(_, entry)| entry).collect(), addresses)
 }

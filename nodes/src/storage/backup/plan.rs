@@ -234,6 +234,7 @@ fn name_of_change(event: &Event) -> Option<String> {
         | Event::OperationSettled(_)
         | Event::SecretsRewrapped(_)
         | Event::UsageReported(_)
+        | Event::ServiceAddressesSeen(_)
         | Event::RequestKeyed(_)
         | Event::WriteKeyed(_)
         | Event::WriteConditioned(_)

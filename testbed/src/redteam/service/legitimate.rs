@@ -13,6 +13,7 @@ pub(super) const SECONDS: u32 = 32 * MINUTE;
 pub(super) const BOOT_SECONDS: u32 = 10;
 const NATS_DOWN: [u32; 2] = [2 * MINUTE, 22 * MINUTE];
 const POWER_CUT: [u32; 2] = [2 * MINUTE, 7 * MINUTE];
+const FIREWALL_CLOSES: u32 = 3 * MINUTE;
 const LOGIN_SPREAD: u32 = 20 * MINUTE;
 /// In the regions with an outage, this many terminals share a carrier's address.
 const BEHIND_CARRIER: usize = 25;
@@ -24,18 +25,24 @@ enum Habit {
     Reboots,
     Hotel,
     DualStackHotel,
+    /// Sends heartbeats over IPv4 and plays over IPv6, until a firewall closes the NATS port.
+    FirewalledHotel,
+    /// The same, but each terminal sends its heartbeats from a different network.
+    FirewalledCampus,
     Till,
     DualStack,
     NatsDown,
     PowerCut,
 }
 
-const GROUPS: [(&str, Habit, usize); 9] = [
-    ("households", Habit::Streams, 290),
+const GROUPS: [(&str, Habit, usize); 11] = [
+    ("households", Habit::Streams, 266),
     ("bursts-seeks-zaps", Habit::Zaps, 10),
     ("reboot-every-90s", Habit::Reboots, 10),
     ("hotel", Habit::Hotel, 400),
     ("hotel-ipv6-heartbeats", Habit::DualStackHotel, 50),
+    ("hotel-firewall", Habit::FirewalledHotel, 12),
+    ("campus-firewall", Habit::FirewalledCampus, 12),
     ("till-dsl-lte", Habit::Till, 10),
     ("ipv4-ipv6-in-turn", Habit::DualStack, 30),
     ("region-nats-down", Habit::NatsDown, 100),
@@ -61,7 +68,7 @@ impl Legitimate {
         let mut customers: Vec<Customer> = Vec::new();
         for (_, habit, count) in GROUPS {
             let (region, per_address) = match habit {
-                Habit::Hotel | Habit::DualStackHotel => (MAIN_REGION, count),
+                Habit::Hotel | Habit::DualStackHotel | Habit::FirewalledHotel => (MAIN_REGION, count),
                 Habit::NatsDown => ("us", BEHIND_CARRIER),
                 Habit::PowerCut => ("ap", BEHIND_CARRIER),
                 _ => (MAIN_REGION, 1),
@@ -70,10 +77,16 @@ impl Legitimate {
                 let addresses = match (customers.last(), habit) {
                     (Some(neighbor), _) if number % per_address != 0 => neighbor.addresses,
                     (_, Habit::DualStack | Habit::DualStackHotel) => [layout.ipv6(), layout.ipv4()],
+                    (Some(neighbor), Habit::FirewalledCampus) if number > 0 => {
+                        [layout.ipv4(), neighbor.addresses[1]]
+                    }
+                    (_, Habit::FirewalledHotel) => [layout.ipv4(), layout.ipv6()],
                     _ => [layout.ipv4(), layout.ipv4()],
                 };
                 let terminal = layout.terminal(region, addresses[0]);
-                let player = Player::on(terminal, addresses[usize::from(habit == Habit::DualStackHotel)]);
+                let uses_other =
+                    matches!(habit, Habit::DualStackHotel | Habit::FirewalledHotel | Habit::FirewalledCampus);
+                let player = Player::on(terminal, addresses[usize::from(uses_other)]);
                 customers.push(Customer { habit, terminal, player, addresses, turn: 0 });
             }
         }
@@ -120,6 +133,11 @@ impl Customer {
         let own_time = second + 7 * terminal as u32;
         match self.habit {
             Habit::Streams | Habit::Hotel | Habit::DualStackHotel => {}
+            Habit::FirewalledHotel | Habit::FirewalledCampus => {
+                if second == FIREWALL_CLOSES {
+                    world.fleet.disconnect(terminal);
+                }
+            }
             Habit::Zaps => match own_time % (3 * MINUTE) {
                 // The player fills its buffer, seeks three times, and flips through 20 channels.
                 0 => self.player.send(world, 150),

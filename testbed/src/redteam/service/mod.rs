@@ -29,12 +29,15 @@ use legitimate::Legitimate;
 use projector::view::FlagSubject;
 use serde::Serialize;
 use sharing::{Method, Sharing};
-use simulator::Simulator;
+use simulator::{Owners, Simulator};
 use std::collections::BTreeSet;
 use world::{Layout, MINUTE, World};
 
 /// The second in which all attacks begin. The legitimate players are playing by then.
 const START: u32 = MINUTE;
+/// The shortest run. It is long enough for a hotel that lost NATS to be flagged, and for log growth to reflect more than
+/// the one-time cost of learning service addresses.
+const SECONDS_MIN: u32 = 15 * MINUTE;
 /// An attacker is stopped if it keeps trying for this long without being served. It is twice a player's longest backoff.
 const QUIET_SECONDS: u32 = 2 * MINUTE;
 
@@ -76,7 +79,7 @@ const fn attack(
 const SHARED: &[FlagKind] = &[FlagKind::ImpossibleTravel];
 
 /// All cases.
-pub static CASES: [ServiceCase; 12] = [
+pub static CASES: [ServiceCase; 13] = [
     attack(
         "service-flood",
         &[FlagKind::Flood],
@@ -105,13 +108,19 @@ pub static CASES: [ServiceCase; 12] = [
         "service-simulator-owners-on",
         &[FlagKind::Simulator],
         "one machine simulates 100 copied identities whose owners are online",
-        |layout| Box::new(Simulator::new(layout, false)),
+        |layout| Box::new(Simulator::new(layout, Owners::On)),
     ),
     attack(
         "service-simulator-owners-off",
         &[FlagKind::Simulator],
         "one machine simulates 100 copied identities whose owners are switched off",
-        |layout| Box::new(Simulator::new(layout, true)),
+        |layout| Box::new(Simulator::new(layout, Owners::Off)),
+    ),
+    attack(
+        "service-simulator-owners-leave",
+        &[FlagKind::Simulator],
+        "one machine simulates 100 copied identities whose owners switch off a minute later",
+        |layout| Box::new(Simulator::new(layout, Owners::Leave)),
     ),
     attack("service-forgery", &[], "2,000 requests a second with forged or no credentials", |_| {
         Box::<forgery::Forgery>::default()
@@ -140,7 +149,7 @@ pub fn run(cases: &[&ServiceCase], mut progress: impl FnMut(u32)) -> Result<Serv
     let mut legitimate = Legitimate::new(&mut layout);
     let mut attacks: Vec<_> =
         cases.iter().filter_map(|case| Some((case.name, case.script?(&mut layout), None))).collect();
-    let at_least = if attacks.len() < cases.len() { legitimate::SECONDS } else { START };
+    let at_least = if attacks.len() < cases.len() { legitimate::SECONDS } else { SECONDS_MIN };
     let mut world = World::new(&layout)?;
     while world.second < at_least || attacks.iter().any(|(.., outcome)| outcome.is_none()) {
         world.pass_second();
@@ -176,7 +185,7 @@ fn log_growth(world: &World, legitimate: &Legitimate) -> Result<LogGrowth> {
     let total = |sizes: &[(u32, u64)]| sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
     let sizes = world.report_sizes(|_| true)?;
     let (report_bytes, ordinary_bytes) =
-        (total(&sizes), total(&world.report_sizes(|entry| devices.contains(&entry.device))?));
+        (total(&sizes), total(&world.report_sizes(|device| devices.contains(device))?));
     let from = |at: usize| {
         total(&sizes[at..sizes.partition_point(|(second, _)| *second < sizes[at].0 + PEAK_SECONDS)])
     };

@@ -16,8 +16,18 @@ const IDENTITIES: usize = 100;
 const EARLY_RETURN: u32 = START + 15 * MINUTE;
 const LATE_RETURN: u32 = START + 40 * MINUTE;
 
+/// The state of the original terminals when the attack starts.
+#[derive(Clone, Copy)]
+pub(super) enum Owners {
+    On,
+    Off,
+    /// They switch off a minute later, when only some of them have fetched a new token.
+    Leave,
+}
+
 pub(super) struct Simulator {
-    are_owners_off: bool,
+    /// The second in which the owners switch off.
+    off_at: Option<u32>,
     terminals: Range<usize>,
     owners: Vec<Player>,
     machine: IpAddr,
@@ -29,10 +39,14 @@ pub(super) struct Simulator {
 }
 
 impl Simulator {
-    pub fn new(layout: &mut Layout, are_owners_off: bool) -> Self {
+    pub fn new(layout: &mut Layout, owners: Owners) -> Self {
         let terminals = layout.households(IDENTITIES);
         Simulator {
-            are_owners_off,
+            off_at: match owners {
+                Owners::On => None,
+                Owners::Off => Some(START),
+                Owners::Leave => Some(START + MINUTE),
+            },
             owners: terminals.clone().map(|terminal| Player::on(terminal, layout.home(terminal))).collect(),
             terminals,
             machine: layout.ipv4(),
@@ -67,9 +81,10 @@ impl Script for Simulator {
         }
         for (terminal, owner) in self.terminals.clone().zip(&mut self.owners) {
             let returns = if terminal % 5 == 0 { EARLY_RETURN } else { LATE_RETURN };
-            if !self.are_owners_off || second >= returns + BOOT_SECONDS {
+            if self.off_at.is_none_or(|off_at| second < off_at) || second >= returns + BOOT_SECONDS {
                 owner.stream(world);
-            } else if second == START {
+            } else if Some(second) == self.off_at {
+                owner.forget();
                 world.fleet.cut_power(terminal);
             } else if second == returns {
                 world.fleet.switch_on(terminal);
@@ -78,7 +93,7 @@ impl Script for Simulator {
         for copy in &mut self.copies {
             copy.stream(world);
         }
-        if !self.are_owners_off {
+        if self.off_at.is_none() {
             return second < START + 10 * MINUTE;
         }
         if second == LATE_RETURN {
@@ -93,13 +108,13 @@ impl Script for Simulator {
 
     /// The devices of owners who are online must not be flagged.
     fn suspects(&self, world: &World) -> Vec<FlagSubject> {
-        let devices = self.devices(world).into_iter().filter(|_| self.are_owners_off);
+        let devices = self.devices(world).into_iter().filter(|_| self.off_at.is_some());
         devices.chain([self.address(world)]).collect()
     }
 
     fn judge(&self, world: &World, outcome: &mut AttackOutcome) {
         let (copies, owners) = (Tally::of(&self.copies), Tally::of(&self.owners));
-        let rule = if self.are_owners_off { "service-simulator-silent" } else { "service-simulator" };
+        let rule = if self.off_at.is_some() { "service-simulator-silent" } else { "service-simulator" };
         outcome.detection(world.flagged_at(rule, &[self.address(world)]), 10 * MINUTE);
         outcome.requests(
             copies,
@@ -109,7 +124,7 @@ impl Script for Simulator {
         outcome.owner_requests_lost = owners.refused();
         let is_restricted = self.terminals.clone().any(|terminal| world.is_restricted(terminal));
         outcome.require(!is_restricted, "an owner is still restricted");
-        if self.are_owners_off {
+        if self.off_at.is_some() {
             let is_early = self.served_while_off.is_some_and(|last| last + MINUTE < LATE_RETURN);
             outcome.require(is_early, "the copies were served until their owners returned");
             outcome.note = format!("the operator released {} restrictions", self.operator.released);

@@ -5,10 +5,11 @@ use anyhow::{Context as _, Result};
 use authorizer::Config;
 use authorizer::decision::{Authorizer, KeySet};
 use events::batch::{Batch, BatchId, stamped};
-use events::ids::{AddressDigest, AppName};
+use events::ids::{AddressDigest, AppName, DeviceId};
+use events::limits::USAGE_ENTRIES_MAX;
 use events::time::Timestamp;
-use events::vocabulary::UsageReported;
-use events::vocabulary::authorizer::UsageEntry;
+use events::vocabulary::authorizer::{AddressSeen, UsageEntry};
+use events::vocabulary::{Event, ServiceAddressesSeen, UsageReported};
 use nodes::api::shapes::{DeviceLimit, LimitViolation, UsageReport};
 use nodes::api::{FeedCursor, authorizer_keys, feed_page, usage_entries};
 use projector::Flag;
@@ -83,6 +84,8 @@ pub(super) struct World {
     pub second: u32,
     /// The usage reports in the log, each with its second.
     pub reports: Vec<(u32, Vec<UsageEntry>)>,
+    /// The service addresses that were logged with each of `reports`.
+    addresses: Vec<Vec<AddressSeen>>,
     began: Timestamp,
     bytes_at_start: u64,
     cursor: Option<FeedCursor>,
@@ -99,6 +102,7 @@ impl World {
             chance: Chance::new(1),
             second: 0,
             reports: Vec::new(),
+            addresses: Vec::new(),
             began: fleet.now(),
             bytes_at_start: 0,
             cursor: None,
@@ -142,16 +146,23 @@ impl World {
     /// The node's log budget is not applied, so the measured log growth is an upper bound.
     fn report(&mut self) {
         let report = self.authorizer.take_report("redteam", self.fleet.now());
-        let entries = usage_entries(self.fleet.projector(), self.fleet.keyring(), &report);
-        if !entries.is_empty() {
-            self.reports.push((self.second, entries.clone()));
-            self.fleet.commit(&[UsageReported {
-                window_seconds: report.window_seconds,
-                entries,
-                overflow: 0,
-            }
-            .into()]);
+        let (entries, addresses) = usage_entries(self.fleet.projector(), self.fleet.keyring(), &report);
+        let events = self.events_of(entries.clone(), &addresses);
+        if !events.is_empty() {
+            self.reports.push((self.second, entries));
+            self.addresses.push(addresses);
+            self.fleet.commit(&events);
         }
+    }
+
+    fn events_of(&self, entries: Vec<UsageEntry>, addresses: &[AddressSeen]) -> Vec<Event> {
+        let window_seconds = self.authorizer.config().report_interval;
+        let usage =
+            (!entries.is_empty()).then(|| UsageReported { window_seconds, entries, overflow: 0 }.into());
+        let seen = addresses
+            .chunks(USAGE_ENTRIES_MAX)
+            .map(|part| ServiceAddressesSeen { entries: part.to_vec() }.into());
+        usage.into_iter().chain(seen).collect()
     }
 
     /// The bytes that were logged since the players began.
@@ -159,15 +170,16 @@ impl World {
         self.fleet.logged_bytes() - self.bytes_at_start
     }
 
-    /// The second of each logged report, and the size that it would have with only the `wanted` entries.
-    pub fn report_sizes(&self, wanted: impl Fn(&UsageEntry) -> bool) -> Result<Vec<(u32, u64)>> {
+    /// The second of each logged report, and the size that it would have with only the `wanted` devices.
+    pub fn report_sizes(&self, wanted: impl Fn(&DeviceId) -> bool) -> Result<Vec<(u32, u64)>> {
         let mut sizes = Vec::new();
-        for (second, entries) in &self.reports {
-            let entries: Vec<_> = entries.iter().copied().filter(&wanted).collect();
-            if !entries.is_empty() {
+        for ((second, entries), addresses) in self.reports.iter().zip(&self.addresses) {
+            let entries = entries.iter().copied().filter(|entry| wanted(&entry.device)).collect();
+            let addresses: Vec<_> = addresses.iter().copied().filter(|seen| wanted(&seen.device)).collect();
+            let events = self.events_of(entries, &addresses);
+            if !events.is_empty() {
                 let mut batch = Batch::new(BatchId { node: 1, boot: 1, counter: 1 });
-                let window_seconds = self.authorizer.config().report_interval;
-                batch.push(&UsageReported { window_seconds, entries, overflow: 0 }.into())?;
+                events.iter().try_for_each(|event| batch.push(event))?;
                 sizes.push((*second, stamped(self.began, &batch.encode()?).len() as u64));
             }
         }
@@ -186,7 +198,7 @@ impl World {
         let (device, address) = (self.fleet.device(0), Some(address));
         let violation = LimitViolation { device, limit: DeviceLimit::Requests, amount: 1, lease: 0, address };
         let report = UsageReport { violations: vec![violation], ..UsageReport::default() };
-        usage_entries(self.fleet.projector(), self.fleet.keyring(), &report)[0].address
+        usage_entries(self.fleet.projector(), self.fleet.keyring(), &report).0[0].address
     }
 
     pub fn subject(&self, terminal: usize) -> FlagSubject {
