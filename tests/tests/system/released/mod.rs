@@ -1,6 +1,7 @@
 //! Backward compatibility tests. `tests/released` contains the stored files, requests and responses of each release.
 //! docs/upgrading.md describes how to record them.
 
+mod authorizer;
 mod life;
 mod names;
 mod newer;

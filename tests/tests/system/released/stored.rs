@@ -19,6 +19,9 @@ use tempfile::TempDir;
 
 /// The ports in the stored files: of NATS, which does not run, of peers, of the API and of webhooks.
 const PORTS: [u16; 4] = [4222, 7400, 7500, 7600];
+/// Only the role `authorizer` may call these routes.
+const AUTHORIZER_ROUTES: [&str; 3] =
+    ["/v1/authorizer/devices", "/v1/authorizer/keys", "/v1/authorizer/usage"];
 const CONFIG: &str = "cluster/nodes/1/node.toml";
 
 /// The wall clock stands still, so that no license, case or ban of the release ends.
@@ -59,7 +62,8 @@ impl RestartedNode {
         let file = |name: &str| dir.path().join(name);
         control::files::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
         let free = testbed::ports::free(PORTS.len()).unwrap();
-        for name in [CONFIG, "cluster/context.json", "terminal/agent.toml"] {
+        let with_ports = [CONFIG, "cluster/context.json", "cluster/edge.json", "terminal/agent.toml"];
+        for name in with_ports.into_iter().filter(|name| file(name).exists()) {
             let put = |text: String, (old, new): (&u16, &SocketAddr)| {
                 text.replace(&format!("127.0.0.1:{old}"), &new.to_string())
             };
@@ -100,9 +104,11 @@ impl RestartedNode {
         }
     }
 
-    /// A request with the operator's token.
+    /// A request with the operator's token, or with the authorizer's for its routes.
     pub(super) fn request(&self, method: &str, path: &str) -> reqwest::RequestBuilder {
-        let token = text_of(self.dir.path().join("cluster/operator.token"));
+        let route = path.split('?').next().unwrap();
+        let login = if AUTHORIZER_ROUTES.contains(&route) { "edge" } else { "operator" };
+        let token = text_of(self.dir.path().join(format!("cluster/{login}.token")));
         let url = format!("https://{}{path}", self.api);
         self.http.request(method.parse().unwrap(), url).bearer_auth(token.trim())
     }
