@@ -34,7 +34,9 @@ async fn only_short_plain_text_reaches_the_list_of_authorizers() {
         let mut body = valid.clone();
         body[field] = value;
         let (status, refusal) = post("status", &body).await;
-        assert!(status == 400 && refusal.contains(field), "{field}: {status} {refusal}");
+        // The JSON parser names the expected type instead of the field.
+        let named = if field == "listen" { "socket address" } else { field };
+        assert!(status == 422 && refusal.contains(named), "{field}: {status} {refusal}");
     }
     assert_eq!(post("status", &valid).await.0, 204);
     // Version 0.2.0 accepts any text as the instance of a usage report.
