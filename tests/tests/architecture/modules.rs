@@ -57,6 +57,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "license",
             "update",
             "access",
+            "local_proxy",
             "shell",
             "doctor",
             "cli",
