@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!   config     the settings
-//!   decision   sessions, checks, limits and reports, without clock, file or network
+//!   decision   sessions, checks, streams, limits and reports, without clock, file or network
 //!   cluster    follows the cluster's feed, caches it on disk, and sends usage reports
-//!   server     HTTP, health and metrics
+//!   server     HTTP, the stream relay, health and metrics
 //! ```
 //!
 //! The interface is in docs/authorizer-reference.md.

@@ -2,23 +2,20 @@
 //! from.
 
 use super::network::Network;
+use super::network_usage::NetworkUsage;
 use super::rate::Bucket;
 use super::token::SessionId;
 use crate::config::SessionLimit;
 
-/// A network is forgotten after this many seconds without a request.
-const NETWORK_SECONDS: u32 = 120;
 /// After a pause of this many seconds, a terminal may have been switched off and on.
 const PAUSE_SECONDS: u32 = 120;
-/// The number of networks that are tracked above the limit. Tracking more would add nothing to a report.
-const NETWORKS_BEYOND_LIMIT: usize = 8;
 
 /// Times are seconds since 1970.
 #[derive(Default)]
 pub(super) struct Activity {
     pub requests: Bucket,
     pub sessions: Vec<Session>,
-    networks: Vec<NetworkUse>,
+    pub networks: NetworkUsage,
     /// The start of the current period of use without a long pause.
     pub since: u32,
     /// Few devices have any, so this is allocated on demand.
@@ -37,16 +34,12 @@ pub(super) struct Session {
     /// The hash of the previous token, which a player keeps using for URLs that it already has.
     pub previous_token: u64,
     pub lease: u32,
-    /// When that token was issued.
+    /// When that token was issued, when it expires, and where it was first seen.
     pub renewed: u32,
+    pub expires: u32,
+    pub renewed_from: Network,
     pub used: u32,
     pub network: Network,
-}
-
-struct NetworkUse {
-    network: Network,
-    first: u32,
-    last: u32,
 }
 
 /// Requests above the limits since the last report.
@@ -77,8 +70,13 @@ impl Activity {
         };
         if let Some((at, known)) = of_app().find(|(_, known)| known.id == session.id) {
             // Requests with the previous token may still arrive after a renewal.
-            let (latest, other) =
-                if session.renewed >= known.renewed { (session, *known) } else { (*known, session) };
+            let (latest, other) = if (session.renewed, session.lease) >= (known.renewed, known.lease)
+                && session.token != known.token
+            {
+                (session, *known)
+            } else {
+                (*known, session)
+            };
             let previous_token = if other.token == latest.token { known.previous_token } else { other.token };
             self.sessions[at] = Session { used: now, network: session.network, previous_token, ..latest };
         } else if of_app().count() < limit.per_app as usize {
@@ -103,25 +101,9 @@ impl Activity {
         violations
     }
 
-    pub(super) fn use_network(&mut self, network: Network, now: u32, limit: u32) {
-        self.networks.retain(|known| known.last.abs_diff(now) <= NETWORK_SECONDS);
-        if let Some(known) = self.networks.iter_mut().find(|known| known.network == network) {
-            known.last = now;
-        } else if self.networks.len() < limit as usize + NETWORKS_BEYOND_LIMIT {
-            self.networks.reserve_exact(1);
-            self.networks.push(NetworkUse { network, first: now, last: now });
-        }
-    }
-
-    /// The most networks that were in use at the same moment, among those that were used since `since`. A terminal that moves
-    /// from network to network uses one at a time.
-    pub(super) fn concurrent_networks(&self, since: u32) -> u32 {
-        let recent = || self.networks.iter().filter(|known| known.last >= since && known.first < known.last);
-        let in_use_at = |moment| recent().filter(|known| (known.first..known.last).contains(&moment)).count();
-        recent()
-            .map(|known| in_use_at(known.first))
-            .max()
-            .map_or(0, |count| u32::try_from(count).unwrap_or(u32::MAX))
+    /// Records traffic on an open stream of a session.
+    pub(super) fn keep_in_use(&mut self, id: SessionId, now: u32) {
+        self.sessions.iter_mut().filter(|session| session.id == id).for_each(|session| session.used = now);
     }
 }
 
@@ -135,8 +117,18 @@ mod tests {
         for token in [1, 2, 3, 3, 2, 3] {
             let renewed = 100 * u32::try_from(token).expect("a small number");
             let (id, previous_token) = (SessionId(7), token);
-            let session =
-                Session { id, app: 0, token, previous_token, lease: 1, renewed, used: 400, network };
+            let session = Session {
+                id,
+                app: 0,
+                token,
+                previous_token,
+                lease: 1,
+                renewed,
+                expires: renewed + 300,
+                renewed_from: network,
+                used: 400,
+                network,
+            };
             assert!(activity.admit(session, SessionLimit::default(), 0));
         }
         assert_eq!([1, 2, 3].map(|token| activity.has_verified(token)), [false, true, true]);

@@ -39,28 +39,28 @@ impl AttemptKey {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Attempts {
-    rate: Rate,
     buckets: Mutex<HashMap<AttemptKey, Bucket>>,
 }
 
+fn rate(limit: AttemptLimit) -> Rate {
+    Rate::new(limit.per_minute, 60, limit.burst)
+}
+
 impl Attempts {
-    pub(super) fn new(limit: AttemptLimit) -> Self {
-        Attempts { rate: Rate::new(limit.per_minute, 60, limit.burst), buckets: Mutex::default() }
+    pub(super) fn is_exhausted(&self, key: AttemptKey, limit: AttemptLimit, now: Timestamp) -> bool {
+        self.buckets.lock().get(&key).is_some_and(|bucket| bucket.is_empty(rate(limit), now))
     }
 
-    pub(super) fn is_exhausted(&self, key: AttemptKey, now: Timestamp) -> bool {
-        self.buckets.lock().get(&key).is_some_and(|bucket| bucket.is_empty(self.rate, now))
-    }
-
-    pub(super) fn charge(&self, key: AttemptKey, now: Timestamp) {
+    pub(super) fn charge(&self, key: AttemptKey, limit: AttemptLimit, now: Timestamp) {
         let mut buckets = self.buckets.lock();
         if buckets.len() < BUCKETS_MAX || buckets.contains_key(&key) {
-            buckets.entry(key).or_default().take(self.rate, now);
+            buckets.entry(key).or_default().take(rate(limit), now);
         }
     }
 
-    pub(super) fn forget_full(&self, now: Timestamp) {
-        self.buckets.lock().retain(|_, bucket| !bucket.is_full(self.rate, now));
+    pub(super) fn forget_full(&self, limit: AttemptLimit, now: Timestamp) {
+        self.buckets.lock().retain(|_, bucket| !bucket.is_full(rate(limit), now));
     }
 }

@@ -7,7 +7,7 @@ use super::rate::Rate;
 use super::refusal::Refusal;
 use super::token::{Claims, ParsedToken, SessionId};
 use super::{Authorizer, seconds};
-use crate::config::Mode;
+use crate::config::{Config, Mode};
 use events::ids::{AppName, DeviceId};
 use events::time::Timestamp;
 use nodes::api::shapes::AuthorizedPlan;
@@ -33,9 +33,20 @@ impl Authorizer {
         client: IpAddr,
         now: Timestamp,
     ) -> Result<Allowed, Refusal> {
-        let keys = self.ready(now)?;
+        self.check_token(access_token, entitlement, client, now).map(|(allowed, ..)| allowed)
+    }
+
+    /// Also returns the token's license and expiry.
+    pub(super) fn check_token(
+        &self,
+        access_token: Option<&str>,
+        entitlement: Option<&str>,
+        client: IpAddr,
+        now: Timestamp,
+    ) -> Result<(Allowed, Licensed, u32), Refusal> {
+        let (keys, config) = (self.ready(now)?, self.config());
         let text = access_token.ok_or(Refusal::NoToken)?;
-        let token = ParsedToken::new(text, &keys, &self.config.audience, now)?;
+        let token = ParsedToken::new(text, &keys, &config.audience, now)?;
         if seconds(now) >= token.claims.exp {
             return Err(Refusal::TokenExpired);
         }
@@ -45,12 +56,14 @@ impl Authorizer {
         if !activity.is_some_and(|activity| activity.has_verified(fingerprint)) {
             parking_lot::MutexGuard::unlocked(&mut shard, || token.verify_signature())?;
         }
-        let Claims { lic: license, lctr: lease, as_of, sid, iat, app, plan, entitlements, .. } = token.claims;
-        let standing = self.devices.standing(shard.get(&id), Licensed { license, lease, as_of })?;
+        let Claims { lic: license, lctr: lease, as_of, sid, iat, exp, app, plan, entitlements, .. } =
+            token.claims;
+        let licensed = Licensed { license, lease, as_of };
+        let standing = self.devices.standing(shard.get(&id), licensed)?;
         if !standing.may_continue {
             return Err(Refusal::TokenSuperseded);
         }
-        let (app, network) = (self.app_number(&app)?, Network::of(client));
+        let (app, network) = (app_number(&config, &app)?, Network::of(client));
         let session = Session {
             id: sid,
             app,
@@ -58,13 +71,15 @@ impl Authorizer {
             previous_token: fingerprint,
             lease,
             renewed: iat,
+            expires: exp,
+            renewed_from: network,
             used: seconds(now),
             network,
         };
         let activity = shard.entry(id).or_default().activity.get_or_insert_default();
-        self.admit(activity, session, standing.min_lease)?;
-        activity.use_network(network, seconds(now), self.config.limits.networks.per_device);
-        let limit = self.config.limits.requests;
+        self.admit(&config, activity, session, standing.min_lease)?;
+        activity.networks.record(network, seconds(now), &config);
+        let limit = config.limits.requests;
         if !activity.requests.take(Rate::new(limit.per_second, 1, limit.burst), now) {
             let violations = activity.violations(&session);
             violations.requests = violations.requests.saturating_add(1);
@@ -73,21 +88,36 @@ impl Authorizer {
         }
         drop(shard);
         let plan = standing.plan.unwrap_or_else(|| Arc::new(AuthorizedPlan { name: plan, entitlements }));
-        if entitlement.is_some_and(|needed| !plan.entitlements.iter().any(|granted| granted == needed)) {
-            return Err(Refusal::EntitlementMissing);
-        }
-        Ok(Allowed { device: id, session: sid, plan })
+        require(&plan, entitlement)?;
+        Ok((Allowed { device: id, session: sid, plan }, licensed, exp))
+    }
+
+    /// Whether the token names one of the cluster's keys. This tells it from the service's own credentials, and verifies nothing.
+    #[must_use]
+    pub fn recognizes(&self, token: &str) -> bool {
+        self.keys.read().as_ref().is_some_and(|keys| keys.has_header_of(token))
+    }
+
+    /// The device to which a token was issued, even if it has expired or the device may not play.
+    #[must_use]
+    pub fn identify(&self, access_token: &str, now: Timestamp) -> Option<Allowed> {
+        let keys = self.keys().ok()?;
+        let Claims { sub, sid, .. } =
+            ParsedToken::new(access_token, &keys, &self.config().audience, now).ok()?.claims;
+        let plan = self.devices.shard_of(&sub).get(&sub).and_then(|device| self.devices.plan_of(device));
+        Some(Allowed { device: sub, session: sid, plan: plan.unwrap_or_default() })
     }
 
     /// Applies the session limit. Checks do that too, because the session may have been opened at another authorizer, or may
     /// have been replaced while it was idle.
     pub(super) fn admit(
         &self,
+        config: &Config,
         activity: &mut Activity,
         session: Session,
         min_lease: u32,
     ) -> Result<(), Refusal> {
-        let limit = self.config.limits.sessions;
+        let limit = config.limits.sessions;
         if activity.admit(session, limit, min_lease) {
             return Ok(());
         }
@@ -99,15 +129,21 @@ impl Authorizer {
         self.counters.session_violations.fetch_add(1, Ordering::Relaxed);
         enforce(limit.mode, Refusal::TooManySessions)
     }
+}
 
-    /// Without a fixed list, a clone could get more sessions by inventing apps.
-    pub(super) fn app_number(&self, app: &AppName) -> Result<u8, Refusal> {
-        (0..)
-            .zip(&self.config.apps)
-            .find(|(_, known)| *known == app)
-            .map(|(number, _)| number)
-            .ok_or(Refusal::AppNotAllowed)
-    }
+/// Without a fixed list, a clone could get more sessions by inventing apps.
+pub(super) fn app_number(config: &Config, app: &AppName) -> Result<u8, Refusal> {
+    (0..)
+        .zip(&config.apps)
+        .find(|(_, known)| *known == app)
+        .map(|(number, _)| number)
+        .ok_or(Refusal::AppNotAllowed)
+}
+
+pub(super) fn require(plan: &AuthorizedPlan, entitlement: Option<&str>) -> Result<(), Refusal> {
+    let is_granted =
+        entitlement.is_none_or(|needed| plan.entitlements.iter().any(|granted| granted == needed));
+    if is_granted { Ok(()) } else { Err(Refusal::EntitlementMissing) }
 }
 
 pub(super) fn enforce(mode: Mode, refusal: Refusal) -> Result<(), Refusal> {

@@ -36,7 +36,7 @@ struct Plans {
 pub(super) struct Device {
     refusal: Option<ServiceReason>,
     /// The device's current or most recent license; [`NO_LICENSE`] if none is known.
-    license: LicenseId,
+    pub license: LicenseId,
     plan: u32,
     min_lease_to_open: u32,
     min_lease_to_continue: u32,
@@ -155,6 +155,10 @@ impl DeviceTable {
         self.as_of.store(as_of.as_millis(), Ordering::Release);
     }
 
+    pub(super) fn plan_of(&self, device: &Device) -> Option<Arc<AuthorizedPlan>> {
+        self.plans.read().by_number.get(device.plan as usize).cloned()
+    }
+
     fn plan_number(&self, plan: &AuthorizedPlan) -> u32 {
         let mut plans = self.plans.write();
         if let Some(number) = plans.numbers.get(plan) {
@@ -215,7 +219,7 @@ impl DeviceTable {
             None if is_same_license || !is_newer => {
                 let lease = if is_same_license { token.lease } else { 0 };
                 Ok(Authorization {
-                    plan: self.plans.read().by_number.get(device.plan as usize).cloned(),
+                    plan: self.plan_of(device),
                     may_open: lease >= device.min_lease_to_open,
                     may_continue: lease >= device.min_lease_to_continue,
                     min_lease: device.min_lease_to_open,

@@ -63,6 +63,10 @@ impl KeySet {
         self.keys.iter().any(|own| own.header == key.header)
     }
 
+    pub(super) fn has_header_of(&self, token: &str) -> bool {
+        self.keys.iter().any(|key| token.starts_with(&key.header))
+    }
+
     /// The keys that are currently valid for verification. They include the next signing key, since another authorizer
     /// may have switched to it already.
     pub(super) fn valid(&self, now: Timestamp) -> impl Iterator<Item = &Key> {

@@ -10,20 +10,26 @@ mod check;
 mod devices;
 mod keys;
 mod network;
+mod network_usage;
 mod nonce;
 mod rate;
 mod refusal;
+mod renewals;
 mod report;
 mod session;
+mod streams;
 mod token;
 
 pub use check::Allowed;
 pub use keys::KeySet;
 pub use nonce::{NONCE_RANDOM_BYTES, NONCE_SECONDS};
 pub use refusal::Refusal;
+pub use renewals::RENEWALS_BYTES_MAX;
 pub use session::{PendingSession, SESSION_BYTES_MAX, SessionGrant, SessionRequest};
+pub use streams::Stream;
 
-use crate::config::Config;
+use crate::config::{AuthorizerMode, Config};
+use activity::Activity;
 use attempts::Attempts;
 use devices::DeviceTable;
 use events::keyring::engine::P384Engine;
@@ -35,13 +41,17 @@ use report::SupersededTokens;
 use std::hash::RandomState;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use streams::StreamTable;
 
 /// The state of one authorizer, shared by all threads.
 pub struct Authorizer {
-    config: Config,
+    config: RwLock<Arc<Config>>,
     engine: Arc<dyn P384Engine>,
     keys: RwLock<Option<Arc<KeySet>>>,
+    /// How often the signing key was revoked since the start.
+    key_revocations: AtomicU64,
     devices: DeviceTable,
+    streams: StreamTable,
     /// When the state was last known to be current, by this host's clock, in milliseconds; zero if it never was.
     confirmed_at: AtomicU64,
     used_nonces: UsedNonces,
@@ -58,6 +68,7 @@ pub struct Counters {
     pub request_violations: AtomicU64,
     pub session_violations: AtomicU64,
     pub attempt_violations: AtomicU64,
+    pub stream_violations: AtomicU64,
     pub active_devices: AtomicU64,
 }
 
@@ -65,11 +76,13 @@ impl Authorizer {
     #[must_use]
     pub fn new(config: Config, engine: Arc<dyn P384Engine>) -> Self {
         Authorizer {
-            attempts: Attempts::new(config.limits.failed_attempts),
-            config,
+            attempts: Attempts::default(),
+            config: RwLock::new(Arc::new(config)),
             engine,
             keys: RwLock::default(),
+            key_revocations: AtomicU64::new(0),
             devices: DeviceTable::default(),
+            streams: StreamTable::default(),
             confirmed_at: AtomicU64::new(0),
             used_nonces: UsedNonces::default(),
             superseded: SupersededTokens::default(),
@@ -79,19 +92,45 @@ impl Authorizer {
     }
 
     #[must_use]
-    pub fn config(&self) -> &Config {
-        &self.config
+    pub fn config(&self) -> Arc<Config> {
+        self.config.read().clone()
+    }
+
+    /// Replaces the settings. Sessions and streams continue.
+    pub fn set_config(&self, config: Config, now: Timestamp) {
+        let running = self.config();
+        if running.mode == AuthorizerMode::Shadow && config.mode == AuthorizerMode::Enforce {
+            // Nothing that happened in shadow mode may reach the cluster.
+            self.superseded.clear();
+            self.for_each_activity(|activity| {
+                let sessions = std::mem::take(&mut activity.sessions);
+                *activity = Activity { sessions, since: seconds(now), ..Activity::default() };
+            });
+        }
+        if running.apps != config.apps {
+            let renumber = |app: u8| check::app_number(&config, running.apps.get(usize::from(app))?).ok();
+            self.for_each_activity(|activity| {
+                activity
+                    .sessions
+                    .retain_mut(|session| renumber(session.app).map(|app| session.app = app).is_some());
+            });
+        }
+        *self.config.write() = Arc::new(config);
     }
 
     pub fn set_keys(&self, keys: KeySet) {
         let keys = Arc::new(keys);
         let replaced = self.keys.write().replace(keys.clone());
-        // Tokens signed with a revoked key cannot be renewed, so their sessions must not block new sessions.
         if replaced.is_some_and(|replaced| !keys.contains(replaced.current())) {
-            for mut shard in self.devices.shards() {
-                let activities = shard.values_mut().filter_map(|device| device.activity.as_mut());
-                activities.for_each(|activity| activity.sessions.clear());
-            }
+            self.key_revocations.fetch_add(1, Ordering::Release);
+            // Tokens signed with a revoked key cannot be renewed, so their sessions must not block new sessions.
+            self.for_each_activity(|activity| activity.sessions.clear());
+        }
+    }
+
+    fn for_each_activity(&self, change: impl Fn(&mut Activity)) {
+        for mut shard in self.devices.shards() {
+            shard.values_mut().filter_map(|device| device.activity.as_deref_mut()).for_each(&change);
         }
     }
 
@@ -129,7 +168,7 @@ impl Authorizer {
     pub fn ready(&self, now: Timestamp) -> Result<Arc<KeySet>, Refusal> {
         match self.state_age(now) {
             None => Err(Refusal::NotReady),
-            Some(age) if age > u64::from(self.config.max_state_age) => Err(Refusal::StateTooOld),
+            Some(age) if age > u64::from(self.config.read().max_state_age) => Err(Refusal::StateTooOld),
             Some(_) => self.keys(),
         }
     }

@@ -1,9 +1,10 @@
 //! The network of a client address.
 
+use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// A /24 of IPv4 or a /48 of IPv6, as the cluster groups addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Network(u64);
 
 const IS_V6: u64 = 1 << 63;

@@ -44,7 +44,7 @@ impl Authorizer {
         random: [u8; NONCE_RANDOM_BYTES],
         now: Timestamp,
     ) -> Result<[u8; NONCE_BYTES], Refusal> {
-        let (keys, audience) = (self.ready(now)?, &self.config.audience);
+        let (keys, audience) = (self.ready(now)?, &self.config().audience);
         let previous = access_token.and_then(|token| ParsedToken::new(token, &keys, audience, now).ok());
         let previous =
             previous.filter(|token| seconds(now) < token.claims.exp.saturating_add(RENEWABLE_SECONDS));

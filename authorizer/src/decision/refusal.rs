@@ -21,6 +21,7 @@ pub enum Refusal {
     LicenseTokenSuperseded,
     EntitlementMissing,
     AppNotAllowed,
+    UnknownPeer,
     NotFound,
     MethodNotAllowed,
     Timeout,
@@ -28,9 +29,13 @@ pub enum Refusal {
     RateLimited,
     TooManySessions,
     TooManyAttempts,
+    TooManyStreams,
+    UpstreamFailed,
+    UpstreamTimeout,
     NotReady,
     StateTooOld,
     Busy,
+    RelayFull,
 }
 
 impl Refusal {
@@ -57,8 +62,11 @@ impl Refusal {
     pub const fn retry_after(self) -> Option<u32> {
         match self {
             Refusal::RateLimited | Refusal::Busy => Some(1),
-            Refusal::NotReady => Some(2),
-            Refusal::TooManySessions | Refusal::TooManyAttempts | Refusal::StateTooOld => Some(10),
+            Refusal::NotReady | Refusal::RelayFull => Some(2),
+            Refusal::TooManySessions
+            | Refusal::TooManyStreams
+            | Refusal::TooManyAttempts
+            | Refusal::StateTooOld => Some(10),
             _ => None,
         }
     }
@@ -120,12 +128,17 @@ impl Refusal {
             Refusal::AppNotAllowed => {
                 (403, "app_not_allowed", "this app is not listed in the authorizer's `apps` setting")
             }
+            Refusal::UnknownPeer => {
+                (403, "unknown_peer", "the message is not from an authorizer of this service")
+            }
             Refusal::NotFound => (404, "not_found", "there is no such route"),
             Refusal::MethodNotAllowed => {
                 (405, "method_not_allowed", "this route does not support this HTTP method")
             }
             Refusal::Timeout => (408, "timeout", "the body did not arrive within 5 seconds"),
-            Refusal::TooLarge => (413, "too_large", "the body is larger than 4096 bytes"),
+            Refusal::TooLarge => {
+                (413, "too_large", "the body is too large; a session request may have 4096 bytes")
+            }
             Refusal::RateLimited => (429, "rate_limited", "the device is sending too many requests"),
             Refusal::TooManySessions => (
                 429,
@@ -135,6 +148,14 @@ impl Refusal {
             Refusal::TooManyAttempts => {
                 (429, "too_many_attempts", "too many session requests from this address")
             }
+            Refusal::TooManyStreams => {
+                (429, "too_many_streams", "other sessions use all streams of this device")
+            }
+            Refusal::UpstreamFailed => (502, "upstream_failed", "the service did not send a valid response"),
+            Refusal::UpstreamTimeout => {
+                (504, "upstream_timeout", "the service did not accept the connection")
+            }
+            Refusal::RelayFull => (503, "busy", "the relay has reached its `max_streams` setting"),
             Refusal::NotReady => (503, "not_ready", "the authorizer has not reached the cluster yet"),
             Refusal::StateTooOld => {
                 (503, "state_too_old", "the authorizer has been disconnected from the cluster for too long")

@@ -2,7 +2,9 @@
 
 use super::activity::Activity;
 use super::network::Network;
+use super::network_usage::OPEN_ENDED_REPORTS;
 use super::{Authorizer, seconds};
+use crate::config::{AuthorizerMode, Config};
 use events::ids::DeviceId;
 use events::time::Timestamp;
 use nodes::api::shapes::{
@@ -30,6 +32,10 @@ const NETWORK_COUNTERS: usize = 1 << 20;
 pub(super) struct SupersededTokens(Mutex<HashMap<(DeviceId, Network), u32>>);
 
 impl SupersededTokens {
+    pub(super) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     pub(super) fn add(&self, device: DeviceId, network: Network, lease: u32) {
         let mut refused = self.0.lock();
         if refused.len() < SUPERSEDED_MAX {
@@ -41,19 +47,25 @@ impl SupersededTokens {
 impl Authorizer {
     /// The report about the window that ends now. Call it once in each `report_interval`.
     pub fn take_report(&self, instance: &str, now: Timestamp) -> UsageReport {
-        self.attempts.forget_full(now);
-        let (now, window_seconds) = (seconds(now), self.config.report_interval);
+        let config = self.config();
+        self.attempts.forget_full(config.limits.failed_attempts, now);
+        let (now, window_seconds) = (seconds(now), config.report_interval);
         let since = now.saturating_sub(window_seconds);
-        let kept_for = SESSION_SECONDS.max(self.config.limits.sessions.idle_after);
+        let kept_for = SESSION_SECONDS.max(config.limits.sessions.idle_after);
         let (mut violations, mut crowds, mut active) = (Vec::new(), Crowds::default(), 0);
         for mut shard in self.devices.shards() {
             for (id, device) in shard.iter_mut() {
                 let Some(activity) = &mut device.activity else { continue };
                 let before = violations.len();
-                self.collect_violations(*id, activity, since, &mut violations);
+                // One copied token must not seem to outlast its lifetime.
+                let reports = if device.hardware_key.is_some() { 1 } else { OPEN_ENDED_REPORTS };
+                let open_ended_since = now.saturating_sub(reports * window_seconds);
+                let networks =
+                    activity.networks.above(config.limits.networks.per_device, since, open_ended_since);
+                Self::collect_violations(*id, activity, networks, &mut violations);
                 if violations.len() > before
                     && device.hardware_key.is_some()
-                    && !self.outlasts_a_token(activity, now)
+                    && !Self::outlasts_a_token(&config, activity, now)
                 {
                     violations.truncate(before);
                 }
@@ -83,7 +95,10 @@ impl Authorizer {
                 }
             });
         let mut sessions: Vec<_> = refused.collect();
-        self.sample_sessions(&crowds, since, now, &mut sessions);
+        match config.mode {
+            AuthorizerMode::Enforce => self.sample_sessions(&crowds, since, now, &mut sessions),
+            AuthorizerMode::Shadow => (violations, sessions) = (Vec::new(), Vec::new()),
+        }
         UsageReport {
             instance: instance.to_owned(),
             window_seconds,
@@ -94,8 +109,8 @@ impl Authorizer {
 
     /// A clone of a hardware-bound terminal's memory has its access token, but cannot renew it. Only violations that
     /// outlast a token therefore show that the terminal itself is involved.
-    fn outlasts_a_token(&self, activity: &mut Activity, now: u32) -> bool {
-        let longest = self.config.token_lifetime + 2 * self.config.report_interval;
+    fn outlasts_a_token(config: &Config, activity: &mut Activity, now: u32) -> bool {
+        let longest = config.token_lifetime + 2 * config.report_interval;
         let going_on = activity.violating.filter(|(_, last)| now.saturating_sub(*last) <= longest);
         let first = going_on.map_or(now, |(first, _)| first);
         activity.violating = Some((first, now));
@@ -103,10 +118,9 @@ impl Authorizer {
     }
 
     fn collect_violations(
-        &self,
         device: DeviceId,
         activity: &mut Activity,
-        since: u32,
+        networks: Option<u32>,
         into: &mut Vec<LimitViolation>,
     ) {
         let mut add = |limit, amount, lease, network: Network| {
@@ -122,8 +136,7 @@ impl Authorizer {
             add(DeviceLimit::Requests, seen.requests, seen.lease, seen.network);
             add(DeviceLimit::Sessions, seen.sessions, seen.lease, seen.network);
         }
-        let networks = activity.concurrent_networks(since);
-        if networks > self.config.limits.networks.per_device
+        if let Some(networks) = networks
             && let Some(newest) = activity.sessions.iter().max_by_key(|session| session.lease)
         {
             add(DeviceLimit::Networks, networks, newest.lease, newest.network);

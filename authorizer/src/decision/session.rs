@@ -3,7 +3,7 @@
 
 use super::activity::Session;
 use super::attempts::{AttemptKey, Scope};
-use super::check::enforce;
+use super::check::{app_number, enforce};
 use super::devices::Licensed;
 use super::keys::KeySet;
 use super::network::Network;
@@ -11,6 +11,7 @@ use super::nonce::Nonce;
 use super::refusal::Refusal;
 use super::token::Claims;
 use super::{Authorizer, seconds};
+use crate::config::AuthorizerMode;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use events::identity::hardware_key::HardwareSignature;
 use events::identity::key::{PublicKey, Signature};
@@ -87,7 +88,7 @@ impl Authorizer {
         let pending = self.read_request(body, &keys, client, now).or_else(|refusal| {
             let failures = AttemptKey::new(client, Scope::NewSessions);
             self.limit_attempts(&[failures], now)?;
-            self.attempts.charge(failures, now);
+            self.attempts.charge(failures, self.config().limits.failed_attempts, now);
             Err(refusal)
         })?;
         self.limit_attempts(&[pending.failures(), self.uses_of_token(&pending)], now)?;
@@ -97,17 +98,21 @@ impl Authorizer {
     /// Verifies license token and proof, and issues an access token.
     pub fn finish_session(&self, pending: &PendingSession, now: Timestamp) -> Result<SessionGrant, Refusal> {
         let keys = self.ready(now)?;
+        let limit = self.config().limits.failed_attempts;
         // Earlier requests of this client may have failed while this one waited.
-        if self.attempts.is_exhausted(pending.failures(), now) {
-            enforce(self.config.limits.failed_attempts.mode, Refusal::TooManyAttempts)?;
+        if self.attempts.is_exhausted(pending.failures(), limit, now) {
+            enforce(limit.mode, Refusal::TooManyAttempts)?;
         }
         let license = self.verify(pending, &keys, now).inspect_err(|refusal| {
             // A failed chip must not use up the attempts of other terminals at the same address.
             let lacks_key = *refusal == Refusal::Device(ServiceReason::HardwareKey);
-            self.attempts
-                .charge(if lacks_key { self.uses_of_token(pending) } else { pending.failures() }, now);
+            self.attempts.charge(
+                if lacks_key { self.uses_of_token(pending) } else { pending.failures() },
+                limit,
+                now,
+            );
         })?;
-        self.attempts.charge(self.uses_of_token(pending), now);
+        self.attempts.charge(self.uses_of_token(pending), limit, now);
         self.grant(pending, license, &keys, now)
     }
 
@@ -133,8 +138,9 @@ impl Authorizer {
         let hardware_proof =
             hardware_proof.map(|text| hex(text, "`hardware_proof` must be 128 hexadecimal digits"));
         let hardware_proof = hardware_proof.transpose()?.map(HardwareSignature::from_bytes);
-        self.app_number(&request.app)?;
-        let nonce = Nonce::open(nonce, keys, &self.config.audience, now)?;
+        let config = self.config();
+        app_number(&config, &request.app)?;
+        let nonce = Nonce::open(nonce, keys, &config.audience, now)?;
         if self.used_nonces.contains(&nonce) {
             return Err(Refusal::NonceUsed);
         }
@@ -148,11 +154,12 @@ impl Authorizer {
     }
 
     fn limit_attempts(&self, keys: &[AttemptKey], now: Timestamp) -> Result<(), Refusal> {
-        if !keys.iter().any(|key| self.attempts.is_exhausted(*key, now)) {
+        let limit = self.config().limits.failed_attempts;
+        if !keys.iter().any(|key| self.attempts.is_exhausted(*key, limit, now)) {
             return Ok(());
         }
         self.counters.attempt_violations.fetch_add(1, Ordering::Relaxed);
-        enforce(self.config.limits.failed_attempts.mode, Refusal::TooManyAttempts)
+        enforce(limit.mode, Refusal::TooManyAttempts)
     }
 
     fn verify(
@@ -193,6 +200,7 @@ impl Authorizer {
         keys: &KeySet,
         now: Timestamp,
     ) -> Result<SessionGrant, Refusal> {
+        let config = self.config();
         let (device, network, issued) = (license.device, Network::of(pending.client), seconds(now));
         let lease = u32::try_from(license.lease_counter).unwrap_or(u32::MAX);
         let licensed = Licensed { license: license.license, lease, as_of: license.issued_at };
@@ -211,10 +219,10 @@ impl Authorizer {
         };
         let mut claims = Claims {
             iss: keys.cluster,
-            aud: self.config.audience.clone(),
+            aud: config.audience.clone(),
             sub: device,
             iat: issued,
-            exp: seconds(license.expires).min(issued.saturating_add(self.config.token_lifetime)),
+            exp: seconds(license.expires).min(issued.saturating_add(config.token_lifetime)),
             jti: String::new(),
             plan,
             entitlements,
@@ -225,7 +233,7 @@ impl Authorizer {
             as_of,
         };
         let access_token = claims.sign(keys).ok_or(Refusal::Busy)?;
-        let (app, token) = (self.app_number(&claims.app)?, self.hasher.hash_one(access_token.as_str()));
+        let (app, token) = (app_number(&config, &claims.app)?, self.hasher.hash_one(access_token.as_str()));
         let session = Session {
             id: claims.sid,
             app,
@@ -233,15 +241,21 @@ impl Authorizer {
             previous_token: token,
             lease,
             renewed: issued,
+            expires: claims.exp,
+            renewed_from: network,
             used: issued,
             network,
         };
         let mut shard = self.devices.shard_of(&device);
-        self.admit(
+        let admitted = self.admit(
+            &config,
             shard.entry(device).or_default().activity.get_or_insert_default(),
             session,
             standing.min_lease,
-        )?;
+        );
+        if config.mode == AuthorizerMode::Enforce {
+            admitted?;
+        }
         let expires_in = claims.exp.saturating_sub(issued);
         Ok(SessionGrant {
             access_token,

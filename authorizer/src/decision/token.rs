@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 const TOKEN_BYTES_MAX: usize = 4_096;
 
 /// Identifies a session among those of one device.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct SessionId(pub(super) u64);
 

@@ -1,31 +1,35 @@
 //! A running authorizer: its listener, and the tasks that talk to the cluster.
 
+mod listener;
 mod metrics;
+mod relay;
 mod request;
 mod response;
 mod routes;
+mod status;
 mod verifiers;
 
-use crate::cluster::{Cache, Follower, send_report};
-use crate::config::Config;
-use crate::decision::Authorizer;
+use crate::cluster::{Cache, Follower, ProcessIdentity, send_report};
+use crate::config::{AuthorizerMode, Config};
+use crate::decision::{Allowed, Authorizer, Refusal};
 use anyhow::{Context as _, Result};
 use control::api::Api;
 use control::context::Context;
+use hyper::HeaderMap;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use metrics::Metrics;
 use nodes::clock::Clock;
-use nodes::entropy::{Entropy as _, OsEntropy};
 use parking_lot::Mutex;
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use verifiers::Verifiers;
 
@@ -33,7 +37,6 @@ use verifiers::Verifiers;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 const CONNECTIONS_MAX: usize = 16_384;
-const BACKLOG: u32 = 4_096;
 /// Requests in progress may finish within this time after a stop.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
 /// Under continuous change, updates are batched for this long to reduce the load on nodes and disk.
@@ -42,19 +45,23 @@ const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
 pub struct Server {
-    address: SocketAddr,
-    stopping: CancellationToken,
+    shared: Arc<Shared>,
     tasks: JoinSet<()>,
 }
 
 /// The state shared by all requests and tasks.
 struct Shared {
+    address: SocketAddr,
     authorizer: Arc<Authorizer>,
     clock: Arc<dyn Clock>,
     verifiers: Verifiers,
     metrics: Metrics,
     /// Why the last request for the feed failed; none if it succeeded.
     problem: Mutex<Option<String>>,
+    /// Changes whenever the settings do.
+    reloads: watch::Sender<()>,
+    /// The relay accepts no more streams.
+    draining: CancellationToken,
 }
 
 impl Server {
@@ -65,27 +72,58 @@ impl Server {
         let authorizer = Arc::new(Authorizer::new(config, nodes::crypto_engine::node_engine()));
         let loaded = authorizer.clone();
         let cache = tokio::task::spawn_blocking(move || Cache::open(&dir, cluster, loaded)).await??;
-        let listener = bind(listen).with_context(|| format!("cannot listen on {listen}"))?;
+        listener::raise_file_limit();
+        let (mode, relay) = (authorizer.config().mode, authorizer.config().relay.address());
+        let (listener, relay) = (listener::bind(listen)?, relay.map(listener::bind).transpose()?);
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared {
+            address,
+            reloads: watch::Sender::new(()),
+            draining: CancellationToken::new(),
             verifiers: Verifiers::start(&authorizer, &clock)?,
             metrics: Metrics::new(cache.failures()),
             problem: Mutex::new(Some("the cluster has not answered yet".to_owned())),
             authorizer: authorizer.clone(),
             clock: clock.clone(),
         });
-        tracing::info!(%address, devices = authorizer.device_count(), "the authorizer is listening");
+        tracing::info!(%address, ?mode, devices = authorizer.device_count(), "the authorizer is listening");
+        let identity = ProcessIdentity::load(&authorizer.config().state_dir);
         let follower = Follower::new(&api, cluster, authorizer, clock, Some(cache));
         let (stopping, mut tasks) = (CancellationToken::new(), JoinSet::new());
         tasks.spawn(follow(shared.clone(), follower, stopping.clone()));
-        tasks.spawn(report(shared.clone(), api, stopping.clone()));
-        tasks.spawn(accept(shared, listener, stopping.clone()));
-        Ok(Server { address, stopping, tasks })
+        tasks.spawn(report(shared.clone(), api.clone(), identity.instance.clone(), stopping.clone()));
+        tasks.spawn(status::report(shared.clone(), api, identity, stopping.clone()));
+        tasks.spawn(accept(shared.clone(), listener, stopping.clone()));
+        if let Some(relay) = &relay {
+            tracing::info!(address = %relay.local_addr()?, "the relay is listening");
+        }
+        tasks.spawn(relay_then_stop(shared.clone(), relay, stopping));
+        Ok(Server { shared, tasks })
     }
 
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.shared.address
+    }
+
+    /// Applies settings that were read again. If they are invalid, the running ones stay.
+    pub fn reload(&self, config: Result<Config>) {
+        let Shared { authorizer, metrics, clock, reloads, .. } = &*self.shared;
+        let mut config = match config {
+            Ok(config) => config,
+            Err(error) => {
+                metrics.reload_failed.set(1);
+                return tracing::error!("cannot reload the settings, keeping the previous ones: {error:#}");
+            }
+        };
+        let (fixed, mode) = (config.keep_fixed_settings(&authorizer.config()), config.mode);
+        authorizer.set_config(config, clock.now());
+        reloads.send_replace(());
+        metrics.reload_failed.set((!fixed.is_empty()).into());
+        tracing::info!(?mode, "reloaded the settings");
+        for setting in fixed {
+            tracing::warn!("the change of `{setting}` takes effect only after a restart");
+        }
     }
 
     /// Resolves only if a task exits without being asked to stop. The process must then exit, since it would serve
@@ -94,18 +132,44 @@ impl Server {
         anyhow::anyhow!("an authorizer task exited unexpectedly: {:?}", self.tasks.join_next().await)
     }
 
-    /// Drains the requests in progress, and flushes the cache.
+    /// Drains the streams and requests in progress, and flushes the cache.
     pub async fn stop(mut self) {
-        self.stopping.cancel();
+        self.shared.draining.cancel();
         while self.tasks.join_next().await.is_some() {}
     }
 }
 
-fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
+impl Shared {
+    /// Counts a decision, and overrules a refusal in shadow mode. Returns the headers for the service.
+    fn apply_mode(
+        &self,
+        decision: Result<Allowed, Refusal>,
+        token: Option<&str>,
+    ) -> Result<HeaderMap, Refusal> {
+        let identity = match decision {
+            Ok(allowed) => response::identity(&allowed),
+            Err(refusal) if self.authorizer.config().mode == AuthorizerMode::Shadow => {
+                self.metrics.count_shadow_refusal(refusal);
+                let known = token.and_then(|token| self.authorizer.identify(token, self.clock.now()));
+                response::shadow_identity(known.as_ref(), refusal)
+            }
+            Err(refusal) => {
+                self.metrics.count_refused(refusal);
+                return Err(refusal);
+            }
+        };
+        self.metrics.count_allowed();
+        Ok(identity)
+    }
+}
+
+/// The other tasks stop after the relay, so that checks, renewals and revocations keep working while it drains.
+async fn relay_then_stop(shared: Arc<Shared>, listener: Option<TcpListener>, stopping: CancellationToken) {
+    let _stop = stopping.drop_guard();
+    match listener {
+        Some(listener) => relay::run(shared, listener).await,
+        None => shared.draining.cancelled().await,
+    }
 }
 
 async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: CancellationToken) {
@@ -140,13 +204,16 @@ async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: Cancellat
     let _ = tokio::task::spawn_blocking(move || drop(follower)).await;
 }
 
-async fn report(shared: Arc<Shared>, api: Api, stopping: CancellationToken) {
-    let instance = format!("{:016x}", OsEntropy.number());
-    let window = Duration::from_secs(shared.authorizer.config().report_interval.into());
-    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + window, window);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut has_rules, mut has_failed) = (true, false);
-    while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+async fn report(shared: Arc<Shared>, api: Api, instance: String, stopping: CancellationToken) {
+    let (mut has_rules, mut has_failed, mut window_start) = (true, false, Instant::now());
+    let mut reloads = shared.reloads.subscribe();
+    loop {
+        let window = Duration::from_secs(shared.authorizer.config().report_interval.into());
+        tokio::select! {
+            () = stopping.cancelled() => return,
+            _ = reloads.changed() => continue,
+            () = sleep_until(window_start + window) => window_start = Instant::now(),
+        }
         let (authorizer, instance, now) = (shared.authorizer.clone(), instance.clone(), shared.clock.now());
         let Ok(report) = tokio::task::spawn_blocking(move || authorizer.take_report(&instance, now)).await
         else {
@@ -172,31 +239,15 @@ async fn report(shared: Arc<Shared>, api: Api, stopping: CancellationToken) {
 }
 
 async fn accept(shared: Arc<Shared>, listener: TcpListener, stopping: CancellationToken) {
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            () = stopping.cancelled() => break,
-            Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, peer)) => drop(connections.spawn(serve(shared.clone(), stream, peer, stopping.child_token()))),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    sleep(Duration::from_secs(1)).await;
-                }
-            },
-        }
-    }
-    drop(listener);
-    let _ = timeout(DRAIN_WITHIN, async { while connections.join_next().await.is_some() {} }).await;
+    let serve = |stream, peer| serve(shared.clone(), stream, peer, stopping.child_token());
+    listener::drain(listener::accept(listener, &stopping, || CONNECTIONS_MAX, serve).await, DRAIN_WITHIN)
+        .await;
 }
 
-async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, stopping: CancellationToken) {
-    let _ = stream.set_nodelay(true);
+async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: IpAddr, stopping: CancellationToken) {
     let shared = &*shared;
     let service =
-        service_fn(
-            |request| async move { Ok::<_, Infallible>(routes::answer(shared, peer.ip(), request).await) },
-        );
+        service_fn(|request| async move { Ok::<_, Infallible>(routes::answer(shared, peer, request).await) });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)

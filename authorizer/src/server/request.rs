@@ -1,32 +1,48 @@
 //! Finds the access token and the client's address in a request. Headers are read as bytes, because another cookie or
 //! parameter may contain anything.
 
+use crate::decision::Refusal;
 use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, COOKIE, HeaderName};
+use hyper::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue};
 use ipnet::IpNet;
+use percent_encoding::percent_decode;
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
 const ORIGINAL_URI: [HeaderName; 2] =
     [HeaderName::from_static("x-original-uri"), HeaderName::from_static("x-forwarded-uri")];
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const TOKEN: HeaderName = HeaderName::from_static("muster-token");
+const REQUIRE: HeaderName = HeaderName::from_static("muster-require");
 
-/// Returns the token from the `Authorization` header, the URL or the cookie, in that order of precedence.
-pub(super) fn access_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
-    let in_url = || {
-        let uris = ORIGINAL_URI.into_iter().filter_map(|name| headers.get(name));
-        let queries = uris.filter_map(|uri| uri.as_bytes().splitn(2, |byte| *byte == b'?').nth(1));
-        let token = value_of(b"access_token=", queries.flat_map(|query| query.split(|byte| *byte == b'&')))?;
-        Some(percent_encoding::percent_decode(token).decode_utf8_lossy())
-    };
-    let in_cookie = || {
-        let cookies =
-            headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-        let token = value_of(b"muster_token=", cookies)?;
-        let unquoted = token.strip_prefix(b"\"").and_then(|token| token.strip_suffix(b"\""));
-        Some(text(unquoted.unwrap_or(token)))
-    };
-    bearer_token(headers).or_else(in_url).or_else(in_cookie)
+/// Looks for a token in the `Muster-Token` and `Authorization` headers, the URL and the cookie, in that order. The service may
+/// use the same places for its own credentials, so a token that `is_ours` takes precedence.
+pub(super) fn access_token<'a>(
+    headers: &'a HeaderMap,
+    own_query: Option<&'a str>,
+    is_ours: impl Fn(&str) -> bool,
+) -> Option<Cow<'a, str>> {
+    let in_header = headers.get(TOKEN).filter(|token| !token.is_empty()).map(|token| text(token.as_bytes()));
+    let uris = ORIGINAL_URI.into_iter().filter_map(|name| headers.get(name));
+    let queries = uris.filter_map(|uri| uri.as_bytes().splitn(2, |byte| *byte == b'?').nth(1));
+    let in_url = values_of(b"access_token=", b'&', own_query.map(str::as_bytes).into_iter().chain(queries))
+        .map(|token| percent_decode(token).decode_utf8_lossy());
+    let cookies = headers.get_all(COOKIE).into_iter().map(HeaderValue::as_bytes);
+    let in_cookie = values_of(b"muster_token=", b';', cookies).map(|token| {
+        text(token.strip_prefix(b"\"").and_then(|token| token.strip_suffix(b"\"")).unwrap_or(token))
+    });
+    let mut tokens = in_header.into_iter().chain(bearer_token(headers)).chain(in_url).chain(in_cookie);
+    let first = tokens.next()?;
+    if is_ours(&first) { Some(first) } else { tokens.find(|token| is_ours(token)).or(Some(first)) }
+}
+
+/// The entitlement that the reverse proxy requires for a relayed request. If a proxy appends to a client's header instead of
+/// replacing it, the client's value must not win.
+pub(super) fn required_entitlement(headers: &HeaderMap) -> Result<Option<Cow<'_, str>>, Refusal> {
+    if headers.get_all(REQUIRE).iter().count() > 1 {
+        return Err(Refusal::Malformed("the request has several Muster-Require headers"));
+    }
+    Ok(headers.get(REQUIRE).map(|name| percent_decode(name.as_bytes()).decode_utf8_lossy()))
 }
 
 pub(super) fn bearer_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
@@ -40,8 +56,13 @@ fn text(bytes: &[u8]) -> Cow<'_, str> {
     str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
-fn value_of<'a>(name: &[u8], mut pairs: impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {
-    pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name).filter(|value| !value.is_empty()))
+fn values_of<'a>(
+    name: &[u8],
+    separator: u8,
+    lists: impl Iterator<Item = &'a [u8]>,
+) -> impl Iterator<Item = &'a [u8]> {
+    let pairs = lists.flat_map(move |list| list.split(move |byte| *byte == separator));
+    pairs.filter_map(move |pair| pair.trim_ascii().strip_prefix(name).filter(|value| !value.is_empty()))
 }
 
 /// The last address that is not a trusted proxy. Each proxy appends its peer to `X-Forwarded-For`, so only entries that
@@ -68,7 +89,6 @@ fn parse_address(hop: &[u8]) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hyper::header::HeaderValue;
 
     fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
         let line = |(name, value): &(&'static str, &str)| {
@@ -79,7 +99,15 @@ mod tests {
 
     #[test]
     fn the_token_is_found_beside_other_credentials_cookies_and_parameters() {
-        let cases: [(&[_], _); 9] = [
+        let cases: [(&[_], _); 14] = [
+            (&[("authorization", "Bearer of-the-shop"), ("cookie", "muster_token=a.b.c")], Some("a.b.c")),
+            (
+                &[("x-original-uri", "/?access_token=of-the-shop"), ("cookie", "muster_token=a.b.c")],
+                Some("a.b.c"),
+            ),
+            (&[("authorization", "Bearer a.b.old"), ("muster-token", "a.b.c")], Some("a.b.c")),
+            (&[("authorization", "Bearer a.b.c"), ("cookie", "muster_token=a.b.old")], Some("a.b.c")),
+            (&[("authorization", "Bearer junk"), ("muster-token", "")], Some("junk")),
             (&[("authorization", "bearer  a.b.c"), ("cookie", "muster_token=x")], Some("a.b.c")),
             (
                 &[("authorization", "Basic a2lt"), ("cookie", "office=München; muster_token=\"a.b.c\"")],
@@ -97,7 +125,11 @@ mod tests {
             (&[("authorization", "Bearer ")], None),
         ];
         for (lines, expected) in cases {
-            assert_eq!(access_token(&headers(lines)).as_deref(), expected, "{lines:?}");
+            assert_eq!(
+                access_token(&headers(lines), None, |token| token.starts_with("a.")).as_deref(),
+                expected,
+                "{lines:?}"
+            );
         }
     }
 

@@ -3,18 +3,21 @@
 use crate::decision::{Allowed, Refusal};
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::StatusCode;
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::header::{
+    ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
+};
+use hyper::{HeaderMap, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 pub(super) type Response = hyper::Response<Full<Bytes>>;
 
-const DEVICE: HeaderName = HeaderName::from_static("muster-device");
+pub(super) const DEVICE: HeaderName = HeaderName::from_static("muster-device");
 const PLAN: HeaderName = HeaderName::from_static("muster-plan");
 const ENTITLEMENTS: HeaderName = HeaderName::from_static("muster-entitlements");
 const SESSION: HeaderName = HeaderName::from_static("muster-session");
 const REASON: HeaderName = HeaderName::from_static("muster-reason");
+pub(super) const SHADOW_REASON: HeaderName = HeaderName::from_static("muster-shadow-reason");
 const STATUS: HeaderName = HeaderName::from_static("muster-status");
 
 /// Plan and entitlement names are free text, so they are percent-encoded to stay a single header value.
@@ -38,7 +41,14 @@ pub(super) fn cacheable(mut response: Response) -> Response {
 }
 
 /// The response has no body, so that nginx can reuse the connection.
-pub(super) fn allowed(allowed: &Allowed) -> Response {
+pub(super) fn allowed(identity: HeaderMap) -> Response {
+    let mut response = Response::default();
+    *response.headers_mut() = identity;
+    response
+}
+
+/// The headers that tell the service who sent a request.
+pub(super) fn identity(allowed: &Allowed) -> HeaderMap {
     let mut entitlements = String::new();
     for (at, name) in allowed.plan.entitlements.iter().enumerate() {
         entitlements.push_str(if at == 0 { "" } else { "," });
@@ -50,10 +60,25 @@ pub(super) fn allowed(allowed: &Allowed) -> Response {
         (ENTITLEMENTS, entitlements),
         (SESSION, allowed.session.to_string()),
     ];
-    let mut response = Response::default();
-    response
-        .headers_mut()
-        .extend(values.into_iter().filter_map(|(name, value)| Some((name, value.try_into().ok()?))));
+    values.into_iter().filter_map(|(name, value)| Some((name, value.try_into().ok()?))).collect()
+}
+
+/// The headers of a request that only shadow mode allows. If the device is unknown they are empty, not absent, so that they
+/// still replace those of the client.
+pub(super) fn shadow_identity(known: Option<&Allowed>, refusal: Refusal) -> HeaderMap {
+    let unknown = || {
+        HeaderMap::from_iter(
+            [DEVICE, PLAN, ENTITLEMENTS, SESSION].map(|name| (name, HeaderValue::from_static(""))),
+        )
+    };
+    let mut headers = known.map_or_else(unknown, identity);
+    headers.insert(SHADOW_REASON, HeaderValue::from_static(refusal.reason()));
+    headers
+}
+
+pub(super) fn method_not_allowed(methods: &'static str) -> Response {
+    let mut response = refused(Refusal::MethodNotAllowed);
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     response
 }
 

@@ -3,7 +3,8 @@
 use super::Shared;
 use super::request::{access_token, bearer_token, client_address};
 use super::response::{self, Response};
-use crate::decision::{NONCE_RANDOM_BYTES, NONCE_SECONDS, Refusal, SESSION_BYTES_MAX};
+use crate::config::AuthorizerMode;
+use crate::decision::{NONCE_RANDOM_BYTES, NONCE_SECONDS, RENEWALS_BYTES_MAX, Refusal, SESSION_BYTES_MAX};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
 use hyper::{Method, Request, StatusCode};
@@ -13,6 +14,7 @@ use serde_json::json;
 use std::net::IpAddr;
 use std::time::Duration;
 
+pub(super) const RENEWALS_ROUTE: &str = "/peer/renewals";
 const BODY_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incoming>) -> Response {
@@ -25,12 +27,11 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
     if route == "check" || route == "nginx-check" {
         // `/check/` requires the empty entitlement, which no plan has. So an unset variable in a proxy's configuration fails safe.
         let entitlement = entitlement.map(|name| percent_decode_str(name).decode_utf8_lossy());
-        let token = access_token(request.headers());
+        let token = access_token(request.headers(), None, |token| shared.authorizer.recognizes(token));
         let checked =
             shared.authorizer.check(token.as_deref(), entitlement.as_deref(), client, shared.clock.now());
-        shared.metrics.count_check(checked.as_ref().map_or_else(|refusal| refusal.reason(), |_| "allowed"));
-        return match checked {
-            Ok(allowed) => response::allowed(&allowed),
+        return match shared.apply_mode(checked, token.as_deref()) {
+            Ok(identity) => response::allowed(identity),
             Err(refusal) if route == "check" => response::refused(refusal),
             Err(refusal) => response::refused_for_nginx(refusal),
         };
@@ -39,12 +40,13 @@ pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incom
         // Boxed, so that the future of a check stays small.
         ("/muster/session", &Method::POST) => Box::pin(session(shared, client, request.into_body())).await,
         ("/muster/nonce", &Method::POST) => nonce(shared, &request),
-        ("/muster/session" | "/muster/nonce", _) => Err(Refusal::MethodNotAllowed),
+        (RENEWALS_ROUTE, &Method::POST) => Box::pin(renewals(shared, request.into_body())).await,
+        ("/muster/session" | "/muster/nonce" | RENEWALS_ROUTE, _) => Ok(response::method_not_allowed("POST")),
         (_, &Method::GET | &Method::HEAD) => read(shared, path),
-        _ => Err(read(shared, path)
-            .err()
-            .filter(|refusal| *refusal == Refusal::NotFound)
-            .unwrap_or(Refusal::MethodNotAllowed)),
+        _ => match read(shared, path) {
+            Err(Refusal::NotFound) => Err(Refusal::NotFound),
+            Ok(_) | Err(_) => Ok(response::method_not_allowed("GET, HEAD")),
+        },
     };
     answered.unwrap_or_else(response::refused)
 }
@@ -61,7 +63,8 @@ fn nonce(shared: &Shared, request: &Request<Incoming>) -> Result<Response, Refus
 
 async fn session(shared: &Shared, client: IpAddr, body: Incoming) -> Result<Response, Refusal> {
     let granted = async {
-        let pending = shared.authorizer.begin_session(&read_body(body).await?, client, shared.clock.now())?;
+        let body = read_body(body, SESSION_BYTES_MAX).await?;
+        let pending = shared.authorizer.begin_session(&body, client, shared.clock.now())?;
         let result = if pending.is_renewal() { "renewed" } else { "opened" };
         Ok::<_, Refusal>((result, shared.verifiers.finish(pending).await?))
     };
@@ -72,11 +75,17 @@ async fn session(shared: &Shared, client: IpAddr, body: Incoming) -> Result<Resp
     granted.map(|(_, grant)| response::json(&grant))
 }
 
-async fn read_body(body: Incoming) -> Result<bytes::Bytes, Refusal> {
-    if body.size_hint().lower() > SESSION_BYTES_MAX as u64 {
+async fn renewals(shared: &Shared, body: Incoming) -> Result<Response, Refusal> {
+    let query = read_body(body, RENEWALS_BYTES_MAX).await?;
+    let answer = shared.authorizer.answer_renewal_query(&query, shared.clock.now())?;
+    Ok(response::with_body("application/octet-stream", answer))
+}
+
+pub(super) async fn read_body(body: Incoming, bytes_max: usize) -> Result<bytes::Bytes, Refusal> {
+    if body.size_hint().lower() > bytes_max as u64 {
         return Err(Refusal::TooLarge);
     }
-    match tokio::time::timeout(BODY_WITHIN, Limited::new(body, SESSION_BYTES_MAX).collect()).await {
+    match tokio::time::timeout(BODY_WITHIN, Limited::new(body, bytes_max).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Refusal::TooLarge),
         Ok(Err(_)) => Err(Refusal::Malformed("the body is incomplete")),
@@ -95,7 +104,10 @@ fn read(shared: &Shared, path: &str) -> Result<Response, Refusal> {
         )),
         "/health/live" => response::json(&json!({ "live": true })),
         "/health/ready" => {
-            let (ready, problem) = (authorizer.ready(now).is_ok(), shared.problem.lock().clone());
+            let can_answer =
+                authorizer.ready(now).is_ok() || authorizer.config().mode == AuthorizerMode::Shadow;
+            let (ready, problem) =
+                (can_answer && !shared.draining.is_cancelled(), shared.problem.lock().clone());
             let mut response = response::json(&json!({
                 "ready": ready,
                 "connected": problem.is_none(),

@@ -8,5 +8,7 @@ mod limits;
 mod reports;
 mod sessions;
 mod settings;
+mod shadow;
 mod state;
+mod streams;
 mod support;

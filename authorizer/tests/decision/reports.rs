@@ -38,6 +38,28 @@ fn networks_count_only_while_they_are_used_at_the_same_time() {
 }
 
 #[test]
+fn one_request_from_each_of_many_networks_is_reported_but_a_mobile_terminal_is_not() {
+    let reports_with_violation = |millis_between_requests| {
+        let world = World::new();
+        let terminal = world.terminal(1);
+        let authorizer =
+            world.authorizer(Config { token_lifetime: 3_600, ..Config::default() }, &[&terminal]);
+        let token = world.open(&authorizer, &terminal).unwrap();
+        for home in 0..60 {
+            world.wait(millis_between_requests);
+            authorizer.check(Some(&token), None, network(home), world.now()).unwrap();
+        }
+        let has_violation = |_: &u8| {
+            let violations = authorizer.take_report("a", world.now().plus_millis(1_000)).violations;
+            world.wait(30_000);
+            !violations.is_empty()
+        };
+        (0..10).filter(has_violation).count()
+    };
+    assert_eq!([10, 20_000].map(reports_with_violation), [5, 0]);
+}
+
+#[test]
 fn a_report_lists_each_violation_once_and_reduces_addresses_to_networks() {
     let world = World::new();
     let terminal = world.terminal(1);

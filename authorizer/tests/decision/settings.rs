@@ -14,7 +14,7 @@ fn the_documented_defaults_are_the_defaults() {
     let rows =
         page.split("| Setting |").nth(1).unwrap().lines().skip(3).take_while(|line| line.starts_with('|'));
     let mut text = String::new();
-    for row in rows {
+    for row in rows.filter(|row| !row.contains("| |")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.replace('`', "")).collect();
         cells[1].split(',').for_each(|name| text += &format!("{name} = {}\n", cells[2]));
     }
@@ -32,9 +32,29 @@ fn an_invalid_setting_is_refused_with_its_line_and_the_allowed_values() {
         ("[limits.requests]\nper_second = 0", "line 2: `limits.requests.per_second` must be from 1"),
         ("trusted_proxies = [\"proxy.example\"]", "`proxy.example` is not an IP address or a CIDR range"),
         ("[limits.requests]\nmode = \"off\"", "enforce"),
+        ("[relay]\nupstream = \"https://tv.example\"", "TLS"),
+        ("[relay]\nupstream = \"http://tv.example/live\"", "path"),
+        ("[relay]\nupstream = \"http://tv.example:99999\"", "line 2"),
+        ("[relay]\nupstream = \"127.0.0.1:7601\"", "line 2: `relay.upstream`"),
+        ("[relay]\nroutes = { chat = \"chat:80\" }", "line 2: `relay.routes`"),
         ("lissen = \"127.0.0.1:1\"", "lissen"),
     ] {
         let error = load(text).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn the_longest_route_chooses_the_upstream() {
+    let text = r#"relay = { upstream = "http://tv/", routes = { "/a" = "[::1]:81", "/a/b" = "ws://b:82" } }"#;
+    let relay = load(text).unwrap().relay;
+    let chosen = ["/", "/a/c", "/a/b/c"].map(|path| relay.upstream_for(path).unwrap().host_and_port());
+    assert_eq!(chosen, ["tv:80", "[::1]:81", "b:82"]);
+}
+
+#[test]
+fn a_reload_names_the_settings_that_need_a_restart_and_keeps_the_others() {
+    let mut changed = load("token_lifetime = 60\naudience = 'b'\nrelay.upstream = 'tv:80'").unwrap();
+    assert_eq!(changed.keep_fixed_settings(&Config::default()), ["audience", "relay"]);
+    assert_eq!(changed, Config { token_lifetime: 60, ..Config::default() });
 }

@@ -22,7 +22,8 @@ use tokio::signal::unix::{SignalKind, signal};
 ///
 /// The authorizer issues access tokens to terminals that may use the service, checks each request, and
 /// reports abuse to the cluster. It requires a context with the role `authorizer`, and runs until SIGTERM or
-/// Ctrl-C. While the cluster is down, it serves from its cached state. See docs/authorizer.md.
+/// Ctrl-C. SIGHUP reloads its settings. While the cluster is down, it serves from its cached state.
+/// See docs/authorizer.md.
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct AuthorizerArguments {
@@ -60,16 +61,21 @@ pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
     if let Some(AuthorizerCommand::RotateKeys { revoke_previous, signature }) = command {
         return rotate_keys(global, revoke_previous, signature).await;
     }
-    let mut config = config.as_deref().map(Config::load).transpose()?.unwrap_or_default();
-    config.listen = listen.unwrap_or(config.listen);
-    config.state_dir = state_dir.unwrap_or(config.state_dir);
+    let load = || {
+        let mut config = config.as_deref().map(Config::load).transpose()?.unwrap_or_default();
+        config.listen = listen.unwrap_or(config.listen);
+        config.state_dir = state_dir.clone().unwrap_or(config.state_dir);
+        if config.trusted_proxies.iter().any(|range| range.prefix_len() == 0) {
+            control::output::say(
+                "muster: `trusted_proxies` includes every address, so clients can choose their own address",
+            );
+        }
+        Ok(config)
+    };
+    let mut hangup = signal(SignalKind::hangup())?;
+    let config = load()?;
     let context = Context::load(context_file(global, &config))?;
     context.client.iter().for_each(super::enrol::warn_before_end);
-    if config.trusted_proxies.iter().any(|range| range.prefix_len() == 0) {
-        control::output::say(
-            "muster: `trusted_proxies` includes every address, so clients can choose their own address",
-        );
-    }
     if check {
         if let Some(file) =
             config.state_dir.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir())
@@ -86,10 +92,14 @@ pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
     let _telemetry = Telemetry::start(&TelemetryConfig::default(), "muster-authorizer", "")?;
     let (mut terminate, interrupted) = (signal(SignalKind::terminate())?, control::stop::asked()?);
     let mut server = Server::start(config, &context, Arc::new(SystemClock::new())).await?;
-    tokio::select! {
-        _ = terminate.recv() => {}
-        () = interrupted => {}
-        error = server.failed() => return Err(error),
+    let mut interrupted = std::pin::pin!(interrupted);
+    loop {
+        tokio::select! {
+            _ = terminate.recv() => break,
+            () = &mut interrupted => break,
+            _ = hangup.recv() => server.reload(load()),
+            error = server.failed() => return Err(error),
+        }
     }
     server.stop().await;
     Ok(())

@@ -1,5 +1,9 @@
 //! The settings of an authorizer.
 
+mod relay;
+
+pub use relay::{HttpServer, RelayConfig};
+
 use events::ids::AppName;
 use events::limits::{ACCESS_TOKEN_SECONDS_MAX, USAGE_WINDOW_SECONDS_MAX};
 use ipnet::IpNet;
@@ -12,6 +16,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
+    pub mode: AuthorizerMode,
     pub context: Option<PathBuf>,
     pub listen: SocketAddr,
     pub state_dir: PathBuf,
@@ -26,6 +31,15 @@ pub struct Config {
     #[serde(deserialize_with = "events::span::seconds")]
     pub report_interval: u32,
     pub limits: Limits,
+    pub relay: RelayConfig,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AuthorizerMode {
+    Enforce,
+    /// Every request is allowed. Refusals are only counted, and the cluster receives nothing that it could react to.
+    Shadow,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -35,6 +49,7 @@ pub struct Limits {
     pub sessions: SessionLimit,
     pub failed_attempts: AttemptLimit,
     pub networks: NetworkLimit,
+    pub streams: StreamLimit,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -77,9 +92,17 @@ pub struct NetworkLimit {
     pub per_device: u32,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct StreamLimit {
+    pub per_device: u32,
+    pub mode: Mode,
+}
+
 impl Default for Config {
     fn default() -> Self {
         Config {
+            mode: AuthorizerMode::Enforce,
             context: None,
             listen: (Ipv4Addr::LOCALHOST, 7600).into(),
             state_dir: "/var/lib/muster-authorizer".into(),
@@ -93,6 +116,7 @@ impl Default for Config {
             max_state_age: 72 * 3_600,
             report_interval: 30,
             limits: Limits::default(),
+            relay: RelayConfig::default(),
         }
     }
 }
@@ -118,6 +142,12 @@ impl Default for AttemptLimit {
 impl Default for NetworkLimit {
     fn default() -> Self {
         NetworkLimit { per_device: 4 }
+    }
+}
+
+impl Default for StreamLimit {
+    fn default() -> Self {
+        StreamLimit { per_device: 4, mode: Mode::Enforce }
     }
 }
 
@@ -152,12 +182,40 @@ impl Config {
         Ok(config)
     }
 
+    /// Resets the settings that only a restart can change to their values in `running`. Returns the names of those that differed.
+    pub fn keep_fixed_settings(&mut self, running: &Config) -> Vec<&'static str> {
+        fn keep<T: Clone + PartialEq>(new: &mut T, running: &T) -> bool {
+            std::mem::replace(new, running.clone()) != *running
+        }
+        let switches_relay = self.relay.address().is_some() != running.relay.address().is_some();
+        let differences = [
+            ("context", keep(&mut self.context, &running.context)),
+            ("listen", keep(&mut self.listen, &running.listen)),
+            ("state_dir", keep(&mut self.state_dir, &running.state_dir)),
+            ("audience", keep(&mut self.audience, &running.audience)),
+            ("relay", switches_relay && keep(&mut self.relay, &running.relay)),
+            ("relay.listen", keep(&mut self.relay.listen, &running.relay.listen)),
+        ];
+        differences.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()
+    }
+
     /// Returns the first setting that is out of range, together with its allowed values.
     fn check(&self) -> Result<(), (&'static str, String)> {
-        let Limits { requests, sessions, failed_attempts, networks } = self.limits;
+        let Limits { requests, sessions, failed_attempts, networks, streams } = self.limits;
+        let relay = &self.relay;
+        if let Some(prefix) = relay.routes.keys().find(|prefix| !prefix.starts_with('/')) {
+            return Err((
+                "relay.routes",
+                format!("a table of paths that start with a slash; got {prefix:?}"),
+            ));
+        }
+        let own = relay.listen.to_string();
+        if relay.routes.values().chain(&relay.upstream).any(|server| server.host_and_port() == own) {
+            return Err(("relay.upstream", format!("the service, but {own} is the relay itself")));
+        }
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let lifetime_max = u32::try_from(ACCESS_TOKEN_SECONDS_MAX).unwrap_or(u32::MAX);
-        let ranges: [(_, u32, RangeInclusive<u32>, _); 12] = [
+        let ranges: [(_, u32, RangeInclusive<u32>, _); 17] = [
             ("apps", count(self.apps.len()), 1..=16, " names"),
             ("audience", count(self.audience.trim().len()), 1..=128, " bytes"),
             ("token_lifetime", self.token_lifetime, 2..=lifetime_max, " seconds"),
@@ -170,6 +228,11 @@ impl Config {
             ("limits.failed_attempts.per_minute", failed_attempts.per_minute, 1..=1_000_000, ""),
             ("limits.failed_attempts.burst", failed_attempts.burst, 1..=1_000_000, ""),
             ("limits.networks.per_device", networks.per_device, 1..=32, ""),
+            ("limits.streams.per_device", streams.per_device, 1..=4_096, ""),
+            ("relay.peers", count(relay.peers.len()), 0..=64, " addresses"),
+            ("relay.grace", relay.grace, 1..=3_600, " seconds"),
+            ("relay.drain", relay.drain, 0..=86_400, " seconds"),
+            ("relay.max_streams", relay.max_streams, 1..=1_000_000, ""),
         ];
         match ranges.into_iter().find(|(_, value, range, _)| !range.contains(value)) {
             Some((field, value, range, unit)) => {

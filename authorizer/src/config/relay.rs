@@ -1,0 +1,84 @@
+//! The settings of the stream relay.
+
+use hyper::Uri;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// Times are in seconds.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct RelayConfig {
+    pub listen: SocketAddr,
+    pub upstream: Option<HttpServer>,
+    /// Other upstreams, by path prefix.
+    pub routes: BTreeMap<String, HttpServer>,
+    /// The authorizers at which sessions may be renewed.
+    pub peers: Vec<HttpServer>,
+    #[serde(deserialize_with = "events::span::seconds")]
+    pub grace: u32,
+    #[serde(deserialize_with = "events::span::seconds")]
+    pub drain: u32,
+    pub max_streams: u32,
+}
+
+impl Default for RelayConfig {
+    fn default() -> Self {
+        RelayConfig {
+            listen: (Ipv4Addr::LOCALHOST, 7601).into(),
+            upstream: None,
+            routes: BTreeMap::new(),
+            peers: Vec::new(),
+            grace: 120,
+            drain: 5,
+            max_streams: 10_000,
+        }
+    }
+}
+
+impl RelayConfig {
+    /// Where the relay listens. Without an upstream, it is off.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        (self.upstream.is_some() || !self.routes.is_empty()).then_some(self.listen)
+    }
+
+    /// The longest matching prefix wins.
+    #[must_use]
+    pub fn upstream_for(&self, path: &str) -> Option<&HttpServer> {
+        let route = self.routes.iter().rfind(|(prefix, _)| path.starts_with(*prefix));
+        route.map(|(_, upstream)| upstream).or(self.upstream.as_ref())
+    }
+}
+
+/// A plain HTTP server, written as `http://HOST[:PORT]` or `HOST:PORT`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct HttpServer(String);
+
+impl HttpServer {
+    #[must_use]
+    pub fn host_and_port(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for HttpServer {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        const EXPECTED: &str = "expected a URL such as http://10.0.0.2:8081, without a login, path or query";
+        let uri: Uri = text.trim().parse().map_err(|_| EXPECTED)?;
+        let authority = uri.authority().filter(|authority| !authority.host().is_empty()).ok_or(EXPECTED)?;
+        if text.contains(['@', '?', '#']) || uri.path().len() > 1 {
+            return Err(EXPECTED);
+        }
+        let port = match (uri.scheme_str(), authority.port_u16()) {
+            (Some("https" | "wss"), _) => return Err("the relay does not support TLS; use an http:// URL"),
+            (Some("http" | "ws") | None, Some(port @ 1..)) => port,
+            (Some("http" | "ws"), None) if authority.as_str() == authority.host() => 80,
+            _ => return Err(EXPECTED),
+        };
+        Ok(HttpServer(format!("{}:{port}", authority.host())))
+    }
+}

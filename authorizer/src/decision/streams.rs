@@ -1,0 +1,221 @@
+//! Tracks the long responses and WebSockets that the relay has open, and decides when each must end.
+//!
+//! The table of streams is always locked before a shard of the device table.
+
+use super::check::{Allowed, enforce, require};
+use super::devices::{Device, Licensed};
+use super::network::Network;
+use super::refusal::Refusal;
+use super::renewals::Renewal;
+use super::token::SessionId;
+use super::{Authorizer, seconds};
+use crate::config::Config;
+use events::ids::DeviceId;
+use events::time::Timestamp;
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use tokio::sync::SetOnce;
+
+/// Entering the activation code also supersedes the owner's license token. The owner's player has this long to renew.
+const SUPERSEDED_GRACE_SECONDS: u32 = 10;
+
+/// The relay's handle of an open stream. Dropping it frees the stream's slot.
+#[derive(Debug, Default)]
+pub struct Stream {
+    has_traffic: AtomicBool,
+    end: SetOnce<Refusal>,
+}
+
+impl Stream {
+    /// A stream without traffic may belong to a terminal that has gone, so it does not count as use of a network or session.
+    pub fn record_traffic(&self) {
+        self.has_traffic.store(true, Ordering::Relaxed);
+    }
+
+    /// Why the stream must end, if it must.
+    #[must_use]
+    pub fn end_reason(&self) -> Option<Refusal> {
+        self.end.get().copied()
+    }
+
+    /// Waits until the stream must end.
+    pub async fn ended(&self) -> Refusal {
+        *self.end.wait().await
+    }
+}
+
+/// The streams of each device, oldest first.
+#[derive(Default)]
+pub(super) struct StreamTable(Mutex<HashMap<DeviceId, Vec<Tracked>>>);
+
+/// Times are seconds since 1970.
+struct Tracked {
+    handle: Weak<Stream>,
+    session: SessionId,
+    network: Network,
+    entitlement: Option<String>,
+    licensed: Licensed,
+    /// The expiry of the latest access token that extended the stream.
+    expires: u32,
+    superseded_since: Option<u32>,
+    /// The number of key revocations before the stream was opened.
+    key_revocations: u64,
+}
+
+impl Tracked {
+    fn end(&self, reason: Refusal) {
+        if let Some(stream) = self.handle.upgrade() {
+            let _ = stream.end.set(reason);
+        }
+    }
+}
+
+impl Authorizer {
+    /// Decides on a request like [`Authorizer::check`], applies the stream limit, and tracks the response.
+    pub fn open_stream(
+        &self,
+        access_token: Option<&str>,
+        entitlement: Option<&str>,
+        client: IpAddr,
+        now: Timestamp,
+    ) -> Result<(Allowed, Arc<Stream>), Refusal> {
+        // Read first, so that a revocation during the check ends the stream.
+        let key_revocations = self.key_revocations.load(Ordering::Acquire);
+        let (allowed, licensed, expires) = self.check_token(access_token, entitlement, client, now)?;
+        let (limit, handle) = (self.config().limits.streams, Arc::default());
+        let mut table = self.streams.0.lock();
+        let streams = table.entry(allowed.device).or_default();
+        streams.retain(|stream| stream.handle.strong_count() > 0);
+        if streams.len() >= limit.per_device as usize {
+            self.counters.stream_violations.fetch_add(1, Ordering::Relaxed);
+            if let Err(refusal) = enforce(limit.mode, Refusal::TooManyStreams) {
+                let replaced =
+                    streams.remove(replaceable(streams, allowed.session, licensed).ok_or(refusal)?);
+                replaced.end(refusal);
+                let mut shard = self.devices.shard_of(&allowed.device);
+                if let Some(activity) = shard.get_mut(&allowed.device).and_then(|it| it.activity.as_mut()) {
+                    activity.networks.interrupt(replaced.network);
+                }
+            }
+        }
+        streams.push(Tracked {
+            handle: Arc::downgrade(&handle),
+            session: allowed.session,
+            network: Network::of(client),
+            entitlement: entitlement.map(str::to_owned),
+            licensed,
+            expires,
+            superseded_since: None,
+            key_revocations,
+        });
+        Ok((allowed, handle))
+    }
+
+    /// Ends the streams that may not continue, and records the others as activity. Call it several times a second.
+    pub fn review_streams(&self, now: Timestamp) {
+        let (config, ready) = (self.config(), self.ready(now).map(drop));
+        self.streams.0.lock().retain(|id, streams| {
+            let mut shard = self.devices.shard_of(id);
+            streams.retain_mut(|stream| {
+                let Some(handle) = stream.handle.upgrade() else { return false };
+                if let Err(reason) =
+                    ready.and_then(|()| self.review(stream, shard.get(id), &config, seconds(now)))
+                {
+                    stream.end(reason);
+                    return false;
+                }
+                if handle.has_traffic.swap(false, Ordering::Relaxed)
+                    && let Some(activity) = shard.get_mut(id).and_then(|device| device.activity.as_mut())
+                {
+                    activity.keep_in_use(stream.session, seconds(now));
+                    activity.networks.record(stream.network, seconds(now), &config);
+                }
+                true
+            });
+            !streams.is_empty()
+        });
+    }
+
+    fn review(
+        &self,
+        stream: &mut Tracked,
+        device: Option<&Device>,
+        config: &Config,
+        now: u32,
+    ) -> Result<(), Refusal> {
+        if stream.key_revocations != self.key_revocations.load(Ordering::Acquire) {
+            return Err(Refusal::InvalidToken);
+        }
+        if let Some(renewal) = Renewal::of(device, stream.session) {
+            self.extend(stream, device, renewal);
+        }
+        let standing = self.devices.standing(device, stream.licensed)?;
+        standing.plan.iter().try_for_each(|plan| require(plan, stream.entitlement.as_deref()))?;
+        stream.superseded_since = (!standing.may_continue).then(|| stream.superseded_since.unwrap_or(now));
+        if stream.superseded_since.is_some_and(|since| since.abs_diff(now) >= SUPERSEDED_GRACE_SECONDS) {
+            return Err(Refusal::LicenseTokenSuperseded);
+        }
+        if now >= stream.expires.saturating_add(config.relay.grace) {
+            return Err(Refusal::TokenExpired);
+        }
+        Ok(())
+    }
+
+    /// A clone may have copied the owner's session too. So once a stream's license token is superseded, only a renewal from
+    /// the stream's own network extends it.
+    fn extend(&self, stream: &mut Tracked, device: Option<&Device>, renewal: Renewal) {
+        let is_news = (renewal.expires, renewal.lease) > (stream.expires, stream.licensed.lease);
+        let Some(device) = device.filter(|_| is_news) else { return };
+        let Ok(standing) = self.devices.standing(Some(device), stream.licensed) else { return };
+        let is_same_network = renewal.network == stream.network;
+        if is_same_network || standing.may_open {
+            stream.expires = renewal.expires;
+        }
+        if is_same_network && standing.plan.is_some() {
+            (stream.licensed.license, stream.licensed.lease) = (device.license, renewal.lease);
+        }
+    }
+
+    /// The sessions of open streams whose renewal is due.
+    pub(super) fn sessions_awaiting_renewal(&self, now: Timestamp) -> BTreeSet<(DeviceId, SessionId)> {
+        let soon = seconds(now).saturating_add(self.config().token_lifetime / 2);
+        let table = self.streams.0.lock();
+        let streams = table.iter().flat_map(|(id, streams)| streams.iter().map(move |stream| (*id, stream)));
+        streams
+            .filter(|(_, stream)| stream.expires <= soon || stream.superseded_since.is_some())
+            .map(|(id, stream)| (id, stream.session))
+            .collect()
+    }
+
+    /// Applies a renewal that another authorizer has seen.
+    pub(super) fn extend_streams(&self, id: DeviceId, session: SessionId, renewal: Renewal) {
+        let mut table = self.streams.0.lock();
+        let mut shard = self.devices.shard_of(&id);
+        for stream in table.get_mut(&id).into_iter().flatten().filter(|stream| stream.session == session) {
+            self.extend(stream, shard.get(&id), renewal);
+        }
+        // Otherwise, usage reports would show a session that keeps using an outdated license token.
+        if let Some(activity) = shard.get_mut(&id).and_then(|device| device.activity.as_mut()) {
+            activity
+                .sessions
+                .iter_mut()
+                .filter(|known| known.id == session)
+                .for_each(|known| renewal.apply_to(known));
+        }
+    }
+}
+
+/// The stream that gives way at the limit: the session's own oldest. A session without any, such as that of a restarted
+/// player, takes the oldest stream of a session that has several, or an older license token.
+fn replaceable(streams: &[Tracked], session: SessionId, licensed: Licensed) -> Option<usize> {
+    let has_several = |session| streams.iter().filter(|stream| stream.session == session).nth(1).is_some();
+    let own = streams.iter().position(|stream| stream.session == session);
+    own.or_else(|| {
+        streams
+            .iter()
+            .position(|stream| stream.licensed.lease < licensed.lease || has_several(stream.session))
+    })
+}

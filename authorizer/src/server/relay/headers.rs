@@ -1,0 +1,61 @@
+//! The changes that the relay makes to the headers that it passes on.
+
+use crate::config::HttpServer;
+use crate::server::response::{DEVICE, SHADOW_REASON};
+use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
+
+/// These apply to one connection only (RFC 9110, section 7.6.1).
+const HOP_BY_HOP: [&str; 6] =
+    ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"];
+
+/// Returns true if the request opens a WebSocket. No other upgrade is passed on: after one to HTTP/2, the client could send
+/// requests that nobody checks.
+pub(super) fn prepare_request<B>(
+    request: &mut Request<B>,
+    server: &HttpServer,
+    identity: &HeaderMap,
+) -> bool {
+    let protocol = request.headers().get(UPGRADE).filter(|_| request.method() == Method::GET);
+    let is_websocket = protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"));
+    *request.version_mut() = Version::HTTP_11;
+    let headers = request.headers_mut();
+    prepare(headers, is_websocket);
+    if let Ok(host) = server.host_and_port().try_into() {
+        headers.entry(HOST).or_insert(host);
+    }
+    let known = identity.iter().filter(|(_, value)| !value.is_empty());
+    headers.extend(known.map(|(name, value)| (name.clone(), value.clone())));
+    is_websocket
+}
+
+pub(super) fn prepare_response<B>(response: &mut Response<B>, identity: &HeaderMap) {
+    let is_websocket = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    *response.version_mut() = Version::HTTP_11;
+    prepare(response.headers_mut(), is_websocket);
+    // For the reverse proxy's access log.
+    for name in [DEVICE, SHADOW_REASON] {
+        response.headers_mut().extend(identity.get(&name).map(|value| (name, value.clone())));
+    }
+}
+
+fn prepare(headers: &mut HeaderMap, is_websocket: bool) {
+    if headers.contains_key(TRANSFER_ENCODING) {
+        headers.remove(CONTENT_LENGTH);
+    }
+    let listed =
+        headers.get_all(CONNECTION).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let listed = listed.filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok());
+    let reserved =
+        headers.keys().filter(|name| HOP_BY_HOP.contains(&name.as_str()) || is_muster_header(name));
+    for name in Vec::from_iter(listed.chain(reserved.cloned())) {
+        headers.remove(name);
+    }
+    headers.insert(CONNECTION, HeaderValue::from_static(if is_websocket { "Upgrade" } else { "close" }));
+    headers.extend(is_websocket.then(|| (UPGRADE, HeaderValue::from_static("websocket"))));
+}
+
+/// Includes names such as `Muster_Device`, which CGI-style services read as `Muster-Device`.
+fn is_muster_header(name: &HeaderName) -> bool {
+    name.as_str().strip_prefix("muster").is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
+}
