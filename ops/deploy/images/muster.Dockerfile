@@ -8,7 +8,7 @@ COPY --chown=65532:65532 empty /tmp
 USER 65532:65532
 WORKDIR /var/lib/muster
 ENV PATH=/usr/bin MUSTER_NODE_CONFIG=/etc/muster/node.toml NO_COLOR=1
-EXPOSE 7400 7500 7600
+EXPOSE 7400 7500 7600 7601
 STOPSIGNAL SIGTERM
 # Checks liveness, not readiness: a node must not be killed while it repairs its log or has no quorum. Probe /health/api to route
 # operator requests, and /health/ready to check that the node serves terminals.

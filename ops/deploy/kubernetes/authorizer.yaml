@@ -9,6 +9,20 @@ spec:
   selector: { app: muster, component: authorizer }
   ports:
     - { name: http, port: 7600 }
+    - { name: relay, port: 7601 }
+---
+# Resolves to the address of every authorizer, for the setting `relay.peers`.
+apiVersion: v1
+kind: Service
+metadata:
+  name: muster-authorizer-peers
+  labels: { app: muster, component: authorizer }
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app: muster, component: authorizer }
+  ports:
+    - { name: http, port: 7600 }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -32,6 +46,9 @@ spec:
     - from:
         - namespaceSelector: {}
           podSelector: { matchLabels: { muster-authorizer-client: "true" } }
+      ports: [{ port: 7600 }, { port: 7601 }]
+    - from:
+        - podSelector: { matchLabels: { app: muster, component: authorizer } }
       ports: [{ port: 7600 }]
 ---
 apiVersion: apps/v1
@@ -48,6 +65,8 @@ spec:
     metadata:
       labels: { app: muster, component: authorizer }
     spec:
+      # Keep this above the `preStop` delay plus the setting `relay.drain`.
+      terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
@@ -74,6 +93,10 @@ spec:
             - --state-dir=/var/lib/muster-authorizer/state
           ports:
             - { name: http, containerPort: 7600 }
+            - { name: relay, containerPort: 7601 }
+          # Proxies keep sending requests for a moment after a pod starts to terminate.
+          lifecycle:
+            preStop: { sleep: { seconds: 10 } }
           livenessProbe:
             httpGet: { path: /health/live, port: http }
             initialDelaySeconds: 10

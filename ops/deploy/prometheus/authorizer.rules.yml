@@ -31,7 +31,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The state of the authorizer {{ $labels.instance }} is older than 75% of max_state_age"
-          next_step: "Restore its connection to the cluster, or raise max_state_age and restart it. At 100% it refuses every request."
+          next_step: "Restore its connection to the cluster, or raise max_state_age and reload it. At 100% it refuses every request."
           runbook: docs/authorizer-reference.md#settings
       - alert: MusterAuthorizerReportsFail
         # MusterAuthorizerDisconnected covers the time without a connection.
@@ -52,6 +52,21 @@ groups:
           summary: "The authorizer {{ $labels.instance }} cannot write its cache, which it needs to restart while the cluster is down"
           next_step: "Check the free space and the permissions of state_dir."
           runbook: docs/authorizer-reference.md#settings
+      - alert: MusterAuthorizerReloadFailed
+        expr: muster_authorizer_reload_failed == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The authorizer {{ $labels.instance }} does not run with the settings in its file"
+          next_step: "Its log names the invalid setting, or the one that needs a restart."
+          runbook: docs/authorizer-reference.md#settings
+      - alert: MusterAuthorizerPeerUnreachable
+        expr: increase(muster_authorizer_peer_failures_total[2m]) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "The relay of {{ $labels.instance }} cannot reach a peer, and closes streams whose sessions are renewed there"
+          next_step: "Its log names the peer. Check that authorizer, the firewall and relay.peers."
+          runbook: docs/stream-relay.md#several-authorizers
       - alert: MusterAuthorizerManyRefusals
         # More than one refusal a second, and more than a fifth of all checks and session requests.
         expr: >-

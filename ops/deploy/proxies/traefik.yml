@@ -10,10 +10,19 @@ http:
       service: authorizer
     # Traefik matches a path without decoding %2F, but many services decode it. Some also read a backslash as a slash,
     # or remove `;parameters` from each segment. Such paths get status 404.
+    # The first expression also matches the path without its final slash, such as /sports?id=1.
     sports:
-      rule: PathPrefix(`/sports/`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
+      rule: PathRegexp(`(?i)^/sports($|[/;])`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
       middlewares: [muster-sports]
       service: site
+    # Long responses and WebSockets, which the authorizer checks and relays to its `relay.upstream`. The longest rule wins.
+    live:
+      rule: PathRegexp(`(?i)^/live($|[/;])`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
+      service: relay
+    sports-live:
+      rule: PathRegexp(`(?i)^/sports/live($|[/;])`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
+      middlewares: [require-sports]
+      service: relay
     site:
       rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
       priority: 1
@@ -35,12 +44,26 @@ http:
         authResponseHeadersRegex: (?i)^Muster[^a-z0-9]
         trustForwardHeader: false
         maxResponseBodySize: 4096
+    require-sports:
+      headers:
+        customRequestHeaders: { Muster-Require: sports }
+
+  serversTransports:
+    # A player must have time to try again after an authorizer that hangs.
+    authorizer:
+      forwardingTimeouts: { dialTimeout: 1s, responseHeaderTimeout: 3s }
 
   services:
     authorizer:
       loadBalancer:
+        serversTransport: authorizer
+        healthCheck: { path: /health/live, interval: 2s, timeout: 1s }
         servers:
           - url: http://127.0.0.1:7600
+    relay:
+      loadBalancer:
+        servers:
+          - url: http://127.0.0.1:7601
     site:
       loadBalancer:
         servers:

@@ -5,8 +5,10 @@
 mod adoption;
 mod authorizer;
 mod authorizer_guide;
+mod authorizer_status;
 mod backup;
 mod command_line;
+mod credential_reload;
 mod deploy;
 mod desk;
 mod development_cluster;
@@ -37,6 +39,7 @@ mod restarts;
 mod sales;
 mod shell;
 mod starting_points;
+mod streaming;
 mod support;
 mod team;
 mod trace;

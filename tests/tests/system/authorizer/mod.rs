@@ -2,6 +2,7 @@
 
 mod changes;
 mod outages;
+mod relay;
 
 use crate::support::{CommandOutput, muster};
 use serde_json::Value;

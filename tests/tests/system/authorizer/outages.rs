@@ -48,6 +48,8 @@ async fn bad_requests_are_refused_with_a_reason() {
         ("GET /muster/session", "\r\n", ["405", "method_not_allowed"]),
         ("GET /muster/../metrics", "\r\n", ["404", "not_found"]),
         ("OPTIONS *", "\r\n", ["404", "not_found"]),
+        ("POST /peer/renewals", "Content-Length: 2\r\n\r\n[]", ["403", "unknown_peer"]),
+        ("POST /peer/renewals", "Content-Length: 70000\r\n\r\n", ["413", "too_large"]),
         ("PUT /check", "\r\n", ["401", "no_token"]),
         ("GET /nginx-check/sports", "Authorization: Bearer ü.ü.ü\r\n\r\n", ["401", "invalid_token"]),
     ] {
@@ -61,5 +63,6 @@ async fn bad_requests_are_refused_with_a_reason() {
                 && head.contains(&format!("Muster-Reason: {reason}")),
             "{start}: {head}"
         );
+        assert_eq!(head.contains("Allow: POST"), status == "405", "{start}: {head}");
     }
 }

@@ -56,6 +56,21 @@ tests:
       - { eval_time: 5m, expr: *firing }
       - { eval_time: 7m, expr: *firing, exp_samples: [{ labels: '{alertname="MusterAuthorizerCacheWritesFail"}', value: 1 }] }
       - { eval_time: 25m, expr: *firing }
+  - name: a failed reload
+    interval: 1m
+    input_series:
+      - { series: 'muster_authorizer_reload_failed{job="muster-authorizer", instance="a"}', values: 0x5 1x5 0x5 }
+    promql_expr_test:
+      - { eval_time: 7m, expr: *firing, exp_samples: [{ labels: '{alertname="MusterAuthorizerReloadFailed"}', value: 1 }] }
+      - { eval_time: 14m, expr: *firing }
+  - name: a peer that restarts is no alarm, but one that stays away is
+    interval: 1m
+    input_series:
+      - { series: 'muster_authorizer_peer_failures_total{job="muster-authorizer", instance="a"}', values: 0x2 5x7 65+60x10 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: *firing }
+      - { eval_time: 6m, expr: *firing }
+      - { eval_time: 16m, expr: *firing, exp_samples: [{ labels: '{alertname="MusterAuthorizerPeerUnreachable"}', value: 1 }] }
   - name: many refused checks
     interval: 1m
     input_series:

@@ -1,6 +1,8 @@
 //! Follows docs/authorizer.md as written, with real nginx and a real agent. The shipped nginx snippets then protect a
 //! second site, which has the settings that commonly break `auth_request`.
 
+mod playback;
+
 use crate::shell::{Shell, blocks};
 use axum::body::Bytes;
 use axum::extract::DefaultBodyLimit;
@@ -120,6 +122,15 @@ impl Site {
             "{seen}"
         );
         assert_eq!(self.request("/public/headers", &forged).json()["headers"], json!({}));
+        for token in [r#"-b "muster_token=$token""#, r#"-H "Muster-Token: $token""#] {
+            let seen = self
+                .request("/own-login", &format!("--data x -H 'Authorization: Bearer own' {token}"))
+                .json();
+            assert!(
+                seen["headers"]["muster-device"] == device && seen["headers"]["muster-token"].is_null(),
+                "{seen}"
+            );
+        }
         // Neither the cache nor `satisfy any` lets the next client in.
         self.request("/headers", &forged).assert_refused(401, "no_token");
     }
@@ -215,37 +226,62 @@ fn start_origin(runtime: &tokio::runtime::Runtime) -> String {
     address
 }
 
+/// A shell that has followed the guide up to playing the film.
+struct Guide {
+    shell: Shell,
+    authorizer: String,
+    site: String,
+    remaining_steps: Vec<String>,
+}
+
+impl Guide {
+    /// `settings` go at the top of the authorizer's file. Returns none if a program is missing.
+    fn set_up(settings: &str) -> Option<Self> {
+        let mut shell = Shell::start();
+        if !shell.run("type nginx curl ffmpeg >/dev/null || echo missing").is_empty() {
+            eprintln!("SKIPPED: a program is missing, so {GUIDE} was not tested (Debian: nginx curl ffmpeg)");
+            return None;
+        }
+        // Other tests and programs use the usual ports, so the commands and a copy of the examples get free ones.
+        let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
+        let [authorizer, relay, proxy, site, origin] = free_addresses();
+        shell.run(&format!(
+            "mkdir examples && cp -r '{}'/{{proxies,authorizer.toml}} examples
+            sed -i \"1s/.*/{settings}/\" examples/authorizer.toml
+            sed -i 's/^# listen/listen/; s/127.0.0.1:7600/{authorizer}/; s/127.0.0.1:7601/{relay}/' examples/{{authorizer.toml,proxies/nginx/*}}",
+            tests::root().join("ops/deploy").display()
+        ));
+        let localize = |block: &String| {
+            block
+                .replace("127.0.0.1:4222", &format!("127.0.0.1:{nats}"))
+                .replace("--nodes 1", &format!("--nodes 1 --peers-port {peers} --api-port {api}"))
+                .replace("/usr/share/doc/muster/examples", "$PWD/examples")
+                .replace("127.0.0.1:7600", &authorizer)
+                .replace("127.0.0.1:7610", &proxy)
+                .replace("127.0.0.1:8080", &site)
+                .replace("127.0.0.1:8081", &origin)
+        };
+        let steps = [blocks("docs/getting-started.md", "sh"), blocks(GUIDE, "sh")].concat();
+        let mut steps: Vec<_> = steps.iter().map(localize).collect();
+        let remaining_steps = steps.split_off(steps.len() - 3);
+        let output = shell.run(&steps.concat());
+        assert!(output.ends_with(&blocks(GUIDE, "text")[0]), "{output}");
+        Some(Guide { shell, authorizer, site, remaining_steps })
+    }
+}
+
+fn free_addresses<const N: usize>() -> [String; N] {
+    let free = testbed::ports::free(N).unwrap();
+    std::array::from_fn(|at| free[at].to_string())
+}
+
 #[test]
 fn the_guide_protects_an_nginx_site_and_its_snippets_survive_common_settings() {
-    let mut shell = Shell::start();
-    if !shell.run("type nginx curl >/dev/null || echo missing").is_empty() {
-        eprintln!("SKIPPED: nginx or curl is missing, so {GUIDE} was not tested (Debian: nginx curl)");
-        return;
-    }
-    // Other tests and programs use the usual ports, so the commands and a copy of the examples get free ones.
-    let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
-    let free: Vec<_> = testbed::ports::free(5).unwrap().iter().map(ToString::to_string).collect();
-    let [authorizer, site, origin, second_authorizer, second_site] = &free[..] else { unreachable!() };
-    shell.run(&format!(
-        "mkdir examples && cp -r '{}'/{{proxies,authorizer.toml}} examples
-        sed -i 's/^# listen/listen/; s/127.0.0.1:7600/{authorizer}/' examples/{{authorizer.toml,proxies/nginx/*}}",
-        tests::root().join("ops/deploy").display()
-    ));
-    let localize = |block: &String| {
-        block
-            .replace("127.0.0.1:4222", &format!("127.0.0.1:{nats}"))
-            .replace("--nodes 1", &format!("--nodes 1 --peers-port {peers} --api-port {api}"))
-            .replace("/usr/share/doc/muster/examples", "$PWD/examples")
-            .replace("127.0.0.1:7600", authorizer)
-            .replace("127.0.0.1:8080", site)
-            .replace("127.0.0.1:8081", origin)
-    };
-    let steps = [blocks("docs/getting-started.md", "sh"), blocks(GUIDE, "sh")].concat();
-    let steps: Vec<_> = steps.iter().map(localize).collect();
-    let [set_up @ .., play, revoke, add_rules] = &steps[..] else { panic!("too few blocks") };
-    let [played, revoked] = &blocks(GUIDE, "text")[..] else { panic!("the guide shows two outputs") };
+    let Some(Guide { mut shell, authorizer, remaining_steps, .. }) = Guide::set_up("") else { return };
+    let [play, revoke, add_rules] = &remaining_steps[..] else { unreachable!() };
+    let [_, played, revoked] = &blocks(GUIDE, "text")[..] else { panic!("the guide shows three outputs") };
+    let [second_authorizer, second_site] = &free_addresses();
 
-    shell.run(&set_up.concat());
     let device = shell.run("printf %s \"$device\"");
     assert_eq!(shell.run(play), played.replace("dev_…", &device));
 
@@ -270,5 +306,5 @@ fn the_guide_protects_an_nginx_site_and_its_snippets_survive_common_settings() {
     site.shell.run(&add_rules.replace(" --reason ", " --blind --reason "));
     assert_eq!(site.shell.run(LIST_SERVICE_RULES), shipped);
 
-    site.outages_give_503(second_authorizer, authorizer);
+    site.outages_give_503(second_authorizer, &authorizer);
 }
