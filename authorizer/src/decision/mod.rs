@@ -26,7 +26,7 @@ pub use nonce::{NONCE_RANDOM_BYTES, NONCE_SECONDS};
 pub use refusal::Refusal;
 pub use renewals::RENEWALS_BYTES_MAX;
 pub use session::{PendingSession, SESSION_BYTES_MAX, SessionGrant, SessionRequest};
-pub use streams::Stream;
+pub use streams::{Stream, StreamKind};
 
 use crate::config::{AuthorizerMode, Config};
 use activity::Activity;

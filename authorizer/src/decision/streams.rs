@@ -22,6 +22,12 @@ use tokio::sync::SetOnce;
 /// Entering the activation code also supersedes the owner's license token. The owner's player has this long to renew.
 const SUPERSEDED_GRACE_SECONDS: u32 = 10;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamKind {
+    Response,
+    WebSocket,
+}
+
 /// The relay's handle of an open stream. Dropping it frees the stream's slot.
 #[derive(Debug, Default)]
 pub struct Stream {
@@ -54,6 +60,7 @@ pub(super) struct StreamTable(Mutex<HashMap<DeviceId, Vec<Tracked>>>);
 /// Times are seconds since 1970.
 struct Tracked {
     handle: Weak<Stream>,
+    kind: StreamKind,
     session: SessionId,
     network: Network,
     entitlement: Option<String>,
@@ -77,6 +84,7 @@ impl Authorizer {
     /// Decides on a request like [`Authorizer::check`], applies the stream limit, and tracks the response.
     pub fn open_stream(
         &self,
+        kind: StreamKind,
         access_token: Option<&str>,
         entitlement: Option<&str>,
         client: IpAddr,
@@ -93,7 +101,7 @@ impl Authorizer {
             self.counters.stream_violations.fetch_add(1, Ordering::Relaxed);
             if let Err(refusal) = enforce(limit.mode, Refusal::TooManyStreams) {
                 let replaced =
-                    streams.remove(replaceable(streams, allowed.session, licensed).ok_or(refusal)?);
+                    streams.remove(replaceable(streams, kind, allowed.session, licensed).ok_or(refusal)?);
                 replaced.end(refusal);
                 let mut shard = self.devices.shard_of(&allowed.device);
                 if let Some(activity) = shard.get_mut(&allowed.device).and_then(|it| it.activity.as_mut()) {
@@ -103,6 +111,7 @@ impl Authorizer {
         }
         streams.push(Tracked {
             handle: Arc::downgrade(&handle),
+            kind,
             session: allowed.session,
             network: Network::of(client),
             entitlement: entitlement.map(str::to_owned),
@@ -208,11 +217,19 @@ impl Authorizer {
     }
 }
 
-/// The stream that gives way at the limit: the session's own oldest. A session without any, such as that of a restarted
-/// player, takes the oldest stream of a session that has several, or an older license token.
-fn replaceable(streams: &[Tracked], session: SessionId, licensed: Licensed) -> Option<usize> {
+/// The stream that gives way at the limit: the session's own oldest, preferably of the same kind, so that changing
+/// channels does not close the app's WebSocket. A restarted player's session has none. It replaces a stream with an older
+/// license token, or one of a session that has several.
+fn replaceable(
+    streams: &[Tracked],
+    kind: StreamKind,
+    session: SessionId,
+    licensed: Licensed,
+) -> Option<usize> {
     let has_several = |session| streams.iter().filter(|stream| stream.session == session).nth(1).is_some();
-    let own = streams.iter().position(|stream| stream.session == session);
+    let own = (0..streams.len())
+        .filter(|at| streams[*at].session == session)
+        .min_by_key(|at| streams[*at].kind != kind);
     own.or_else(|| {
         streams
             .iter()

@@ -74,7 +74,10 @@ impl Server {
         let cache = tokio::task::spawn_blocking(move || Cache::open(&dir, cluster, loaded)).await??;
         listener::raise_file_limit();
         let (mode, relay) = (authorizer.config().mode, authorizer.config().relay.address());
-        let (listener, relay) = (listener::bind(listen)?, relay.map(listener::bind).transpose()?);
+        let (listener, relay) = (
+            listener::bind(listen)?,
+            relay.map(listener::bind).transpose().context("setting `relay.listen`")?,
+        );
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared {
             address,

@@ -233,6 +233,9 @@ pub struct ProxyArgs {
     /// How long to retry a request while the site is unavailable, in seconds or as a duration such as 2min.
     #[arg(long, value_name = "SPAN", default_value_t = 30, value_parser = timeout)]
     pub retry_for: u64,
+    /// The size limit of a playlist or channel list, in MiB. Playlists can occupy six times as much memory.
+    #[arg(long, value_name = "MIB", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
+    pub max_playlist_mib: u8,
 }
 
 fn loopback(text: &str) -> Result<SocketAddr, &'static str> {

@@ -20,6 +20,7 @@ pub fn run(wanted: &ProxyArgs, config_file: &Path, output: Output) -> Result<(),
         listen: wanted.listen,
         url_file: wanted.url_file.clone(),
         retry_for: Duration::from_secs(wanted.retry_for),
+        playlist_bytes_max: usize::from(wanted.max_playlist_mib) << 20,
     };
     site::block_on(site::until_stopped(async {
         let proxy = LocalProxy::bind(settings).map_err(failure)?;

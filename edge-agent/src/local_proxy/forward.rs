@@ -3,7 +3,7 @@
 use super::body::{self, Body, Upload};
 use super::download::{Download, Span};
 use super::headers::{self, text};
-use super::playlist::{self, Buffer};
+use super::playlist::{self, Budget, Buffer};
 use super::pool::Outgoing;
 use super::problem::Problem;
 use super::retry::Upstream;
@@ -19,7 +19,6 @@ use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// How long the head of a response of unknown length is held back to see whether it is a playlist.
@@ -31,7 +30,7 @@ const RESTARTS_MAX: usize = 2;
 pub struct Forwarder {
     pub routes: Routes,
     pub upstream: Arc<Upstream>,
-    playlist_memory: Arc<Semaphore>,
+    playlists: Arc<Budget>,
 }
 
 enum Content {
@@ -43,9 +42,9 @@ enum Content {
 }
 
 impl Forwarder {
-    pub fn new(routes: Routes, upstream: Upstream) -> Self {
-        let playlist_memory = Arc::new(Semaphore::new(playlist::MEMORY_BYTES));
-        Forwarder { routes, upstream: Arc::new(upstream), playlist_memory }
+    pub fn new(routes: Routes, upstream: Upstream, playlist_bytes_max: usize) -> Self {
+        let playlists = Arc::new(Budget::new(playlist_bytes_max));
+        Forwarder { routes, upstream: Arc::new(upstream), playlists }
     }
 
     /// A WebSocket keeps `slot` until it closes.
@@ -174,7 +173,7 @@ impl Forwarder {
             false => Ok(Content::Opaque(start)),
             true if span.is_some_and(|span| Some(span.end) != span.total) => Ok(Content::PartialPlaylist),
             true => {
-                playlist::check_size(span.map_or(0, |span| span.end))?;
+                self.playlists.check_size(span.map_or(0, |span| span.end))?;
                 let read = timeout(PLAYLIST_TIMEOUT, self.read_playlist(download, start)).await;
                 playlist::rewrite(&read.map_err(|_| Problem::upstream_timeout())??, links)
                     .map(Content::Playlist)
@@ -183,11 +182,11 @@ impl Forwarder {
     }
 
     async fn read_playlist(&self, download: &mut Download, start: Bytes) -> Result<Buffer, Problem> {
-        let mut buffer = Buffer::new(&self.playlist_memory);
+        let mut buffer = Buffer::new(&self.playlists);
         buffer.push(&start)?;
         while let Some(chunk) = download.next().await? {
             buffer.push(&chunk)?;
-            playlist::check_size(buffer.as_ref().len() as u64)?;
+            self.playlists.check_size(buffer.as_ref().len() as u64)?;
         }
         Ok(buffer)
     }

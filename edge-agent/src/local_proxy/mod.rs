@@ -54,6 +54,7 @@ pub struct Settings {
     pub url_file: Option<PathBuf>,
     /// How long a request is retried.
     pub retry_for: Duration,
+    pub playlist_bytes_max: usize,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -79,7 +80,7 @@ pub struct LocalProxy {
 impl LocalProxy {
     /// Listens, and writes the URL file. Neither the agent nor the site has to be reachable.
     pub fn bind(settings: Settings) -> Result<Self, StartError> {
-        let Settings { exchange, origins, listen, url_file, retry_for } = settings;
+        let Settings { exchange, origins, listen, url_file, retry_for, playlist_bytes_max } = settings;
         let token_path = url_file.as_ref().map(|path| path.with_added_extension("token"));
         let token_file = TokenFile::new(exchange.clone(), token_path)?;
         let url_file =
@@ -90,7 +91,8 @@ impl LocalProxy {
         url_file.publish(address)?;
         let tokens = Arc::new(Tokens::default());
         let renewer = Renewer::new(tokens.clone(), token_file, exchange.socket.clone());
-        let forwarder = Arc::new(Forwarder::new(routes, Upstream::new(exchange, tokens, retry_for)));
+        let forwarder =
+            Arc::new(Forwarder::new(routes, Upstream::new(exchange, tokens, retry_for), playlist_bytes_max));
         Ok(LocalProxy { url_file, listener, address, forwarder, renewer })
     }
 

@@ -7,12 +7,9 @@ use hyper::header::{CONTENT_TYPE, HeaderMap};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The size limit of a playlist as the site sends it.
-const BYTES_MAX: u64 = 4 << 20;
-const REWRITTEN_BYTES_MAX: usize = 12 << 20;
+/// Local URLs may make a playlist this many times as large as the size limit.
+const GROWTH_MAX: usize = 3;
 const LINE_BYTES_MAX: usize = 64 << 10;
-/// The limit for all playlists that are being read or sent.
-pub const MEMORY_BYTES: usize = 24 << 20;
 const SIGNATURE: &[u8] = b"#EXTM3U";
 const BOM: &[u8] = b"\xef\xbb\xbf";
 const SNIFFED_BYTES_MAX: usize = 64;
@@ -41,30 +38,41 @@ pub fn invalid(why: &str) -> Problem {
     Problem::bad_gateway("invalid_playlist", format!("the site's playlist {why}"))
 }
 
-fn too_large() -> Problem {
-    Problem::bad_gateway("playlist_too_large", "the site's playlist exceeds 4 MiB, or 12 MiB with local URLs")
+/// Limits the size of one playlist, and the memory of all that are being read or sent.
+pub struct Budget {
+    bytes_max: usize,
+    memory: Semaphore,
 }
 
-pub fn check_size(bytes: u64) -> Result<(), Problem> {
-    if bytes > BYTES_MAX { Err(too_large()) } else { Ok(()) }
+impl Budget {
+    pub fn new(bytes_max: usize) -> Self {
+        Budget { bytes_max, memory: Semaphore::new(2 * GROWTH_MAX * bytes_max) }
+    }
+
+    pub fn check_size(&self, bytes: u64) -> Result<(), Problem> {
+        if bytes <= self.bytes_max as u64 {
+            return Ok(());
+        }
+        let message =
+            format!("the site's playlist is too large for --max-playlist-mib {}", self.bytes_max >> 20);
+        Err(Problem::bad_gateway("playlist_too_large", message))
+    }
 }
 
 /// Bytes that count against a shared memory budget until they are dropped.
 pub struct Buffer {
     bytes: Vec<u8>,
-    budget: Arc<Semaphore>,
+    budget: Arc<Budget>,
 }
 
 impl Buffer {
-    pub fn new(budget: &Arc<Semaphore>) -> Self {
+    pub fn new(budget: &Arc<Budget>) -> Self {
         Buffer { bytes: Vec::new(), budget: budget.clone() }
     }
 
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), Problem> {
-        if self.bytes.len() + bytes.len() > REWRITTEN_BYTES_MAX {
-            return Err(too_large());
-        }
-        let permit = self.budget.try_acquire_many(bytes.len() as u32);
+        self.budget.check_size((self.bytes.len() + bytes.len()).div_ceil(GROWTH_MAX) as u64)?;
+        let permit = self.budget.memory.try_acquire_many(bytes.len() as u32);
         permit
             .map_err(|_| Problem::unavailable("busy", "the proxy holds too many large playlists"))?
             .forget();
@@ -81,7 +89,7 @@ impl AsRef<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        self.budget.add_permits(self.bytes.len());
+        self.budget.memory.add_permits(self.bytes.len());
     }
 }
 
@@ -92,7 +100,7 @@ pub fn rewrite(playlist: &Buffer, links: &Links) -> Result<Buffer, Problem> {
             return Err(invalid("contains a NUL byte, or a line longer than 64 KiB"));
         }
         let content = line.trim_ascii();
-        if content.starts_with(b"#EXT-X-") {
+        if content.starts_with(b"#EXT") {
             push_tag(&mut output, content, links)?;
         } else if content.starts_with(b"#") {
             output.push(content)?;
@@ -110,7 +118,13 @@ fn push_tag(output: &mut Buffer, tag: &[u8], links: &Links) -> Result<(), Proble
     while let Some(before) = parts.next() {
         output.push(before)?;
         let value = parts.next().unwrap_or_default();
-        if before.ends_with(b"URI=\"") || before.ends_with(b"X-ASSET-LIST=\"") {
+        let is_url = if tag.starts_with(b"#EXT-X-") {
+            before.ends_with(b"URI=\"") || before.ends_with(b"X-ASSET-LIST=\"")
+        } else {
+            // IPTV channel lists have no standard for attribute names, such as `tvg-logo`.
+            value.starts_with(b"http") && value.ends_with(b"\"")
+        };
+        if is_url {
             let url =
                 value.strip_suffix(b"\"").ok_or_else(|| invalid("has a URI without a closing quote"))?;
             push_url(output, url, links)?;
@@ -123,6 +137,33 @@ fn push_tag(output: &mut Buffer, tag: &[u8], links: &Links) -> Result<(), Proble
 }
 
 fn push_url(output: &mut Buffer, url: &[u8], links: &Links) -> Result<(), Problem> {
-    let text = str::from_utf8(url).map_err(|_| invalid("has a URL that is not UTF-8"))?;
-    output.push(links.rewrite(text).as_ref().map_or(url, String::as_bytes))
+    // Older channel lists are not UTF-8. Percent-encoding gives the site the same bytes.
+    let mut text = String::new();
+    for chunk in url.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(url::form_urlencoded::byte_serialize(chunk.invalid()));
+    }
+    output.push(links.rewrite(&text).as_ref().map_or(url, String::as_bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local_proxy::routes::Routes;
+
+    #[test]
+    fn the_guide_logos_and_latin_1_urls_of_a_channel_list_lead_through_the_proxy() {
+        let routes = Routes::new(&"https://tv".parse().unwrap(), &[], "S").unwrap();
+        let links = Links { base: routes.resolve("/S/list.m3u").unwrap(), routes: &routes, host: "h".into() };
+        let tags = |root| {
+            format!(
+                "#EXTM3U url-tvg=\"{root}/guide.xml\"\n#EXTINF:-1 group-title=\"/News\" tvg-logo=\"{root}/1.png\" \
+                 catchup-source=\"{root}/1-{{utc}}-${{duration}}.ts\",12\" vinyl\n"
+            )
+        };
+        let mut list = Buffer::new(&Arc::new(Budget::new(1_000)));
+        list.push(&[tags("https://tv").as_bytes(), b"/caf\xe9.ts"].concat()).unwrap();
+        let rewritten = rewrite(&list, &links).unwrap();
+        assert_eq!(String::from_utf8_lossy(&rewritten.bytes), tags("http://h/S") + "http://h/S/caf%E9.ts");
+    }
 }

@@ -80,9 +80,9 @@ impl Links<'_> {
         let Some(mut local) = self.routes.local_path(&self.base.join(path).ok()?) else {
             return path.starts_with("//").then(|| format!("{}:{reference}", self.base.scheme()));
         };
-        // The player substitutes HLS variables.
-        if path.contains("{$") {
-            local = local.replace("%7B$", "{$").replace("%7D", "}");
+        // The player substitutes HLS variables, and the placeholders of catch-up URLs.
+        if path.contains('{') {
+            local = local.replace("%7B", "{").replace("%7D", "}");
         }
         Some(format!("http://{}{local}{query}", self.host))
     }

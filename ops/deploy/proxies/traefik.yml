@@ -18,10 +18,11 @@ http:
     # Long responses and WebSockets, which the authorizer checks and relays to its `relay.upstream`. The longest rule wins.
     live:
       rule: PathRegexp(`(?i)^/live($|[/;])`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
+      middlewares: [next-relay]
       service: relay
     sports-live:
       rule: PathRegexp(`(?i)^/sports/live($|[/;])`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
-      middlewares: [require-sports]
+      middlewares: [require-sports, next-relay]
       service: relay
     site:
       rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
@@ -44,6 +45,9 @@ http:
         authResponseHeadersRegex: (?i)^Muster[^a-z0-9]
         trustForwardHeader: false
         maxResponseBodySize: 4096
+    # Tries another relay if one refuses the connection.
+    next-relay:
+      retry: { attempts: 3 }
     require-sports:
       headers:
         customRequestHeaders: { Muster-Require: sports }
@@ -62,6 +66,7 @@ http:
           - url: http://127.0.0.1:7600
     relay:
       loadBalancer:
+        healthCheck: { path: /muster/health, interval: 2s, timeout: 1s }
         servers:
           - url: http://127.0.0.1:7601
     site:

@@ -9,15 +9,14 @@ use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
 const HOP_BY_HOP: [&str; 6] =
     ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"];
 
-/// Returns true if the request opens a WebSocket. No other upgrade is passed on: after one to HTTP/2, the client could send
-/// requests that nobody checks.
-pub(super) fn prepare_request<B>(
-    request: &mut Request<B>,
-    server: &HttpServer,
-    identity: &HeaderMap,
-) -> bool {
+/// No upgrade other than WebSocket is passed on: after one to HTTP/2, the client could send requests that nobody checks.
+pub(super) fn is_websocket<B>(request: &Request<B>) -> bool {
     let protocol = request.headers().get(UPGRADE).filter(|_| request.method() == Method::GET);
-    let is_websocket = protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"));
+    protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
+pub(super) fn prepare_request<B>(request: &mut Request<B>, server: &HttpServer, identity: &HeaderMap) {
+    let is_websocket = is_websocket(request);
     *request.version_mut() = Version::HTTP_11;
     let headers = request.headers_mut();
     prepare(headers, is_websocket);
@@ -26,7 +25,6 @@ pub(super) fn prepare_request<B>(
     }
     let known = identity.iter().filter(|(_, value)| !value.is_empty());
     headers.extend(known.map(|(name, value)| (name.clone(), value.clone())));
-    is_websocket
 }
 
 pub(super) fn prepare_response<B>(response: &mut Response<B>, identity: &HeaderMap) {

@@ -8,10 +8,12 @@ mod peers;
 mod upstream;
 
 use super::request::{access_token, client_address, required_entitlement};
+use super::routes::RENEWALS_ROUTE;
 use super::{Shared, listener, response};
 use crate::config::AuthorizerMode;
-use crate::decision::{Refusal, Stream};
+use crate::decision::{Refusal, Stream, StreamKind};
 use bytes::Bytes;
+use events::ids::DeviceId;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
@@ -35,6 +37,8 @@ use upstream::UpstreamBody;
 
 /// The size of each buffer of a stream, and so the limit for request and response headers.
 const BUFFER_BYTES: usize = 32 * 1024;
+/// No service has this path, because the reverse proxy sends `/muster/` to the authorizer.
+const HEALTH_ROUTE: &str = "/muster/health";
 const HEADERS_WITHIN: Duration = Duration::from_secs(10);
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
 /// Connections beyond `max_streams`, so that further requests are refused instead of waiting.
@@ -87,7 +91,7 @@ struct Exchange {
 
 struct Admitted {
     /// None if the request was allowed only because of shadow mode.
-    stream: Option<Arc<Stream>>,
+    stream: Option<(DeviceId, Arc<Stream>)>,
     _slot: StreamSlot,
 }
 
@@ -125,7 +129,8 @@ impl Exchange {
             Err(error) => return Err(error.into()),
         };
         let Some(upstream) = self.websocket.lock().take() else { return Ok(linger(socket).await?) };
-        let stream = self.admitted.get().and_then(|admitted| admitted.stream.as_ref());
+        let stream =
+            self.admitted.get().and_then(|admitted| admitted.stream.as_ref()).map(|(_, stream)| stream);
         let mut upstream =
             InspectReader::new(TokioIo::new(upstream), |_| stream.iter().for_each(|it| it.record_traffic()));
         upstream.write_all(&already_read).await?;
@@ -134,9 +139,14 @@ impl Exchange {
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Response<Either<UpstreamBody, Full<Bytes>>> {
-        let mut response = match self.forward(request).await {
-            Ok(response) => response.map(Either::Left),
-            Err(refusal) => response::refused(refusal).map(Either::Right),
+        let mut response = match request.uri().path() {
+            HEALTH_ROUTE => response::json(&serde_json::json!({ "live": true })).map(Either::Right),
+            // A peer was given the wrong port. Its queries must neither count as requests nor reach the service.
+            RENEWALS_ROUTE => response::refused(Refusal::NotFound).map(Either::Right),
+            _ => match self.forward(request).await {
+                Ok(response) => response.map(Either::Left),
+                Err(refusal) => response::refused(refusal).map(Either::Right),
+            },
         };
         response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
         response
@@ -149,7 +159,8 @@ impl Exchange {
         }
         let server = config.relay.upstream_for(uri.path()).ok_or(Refusal::NotFound)?;
         let (identity, stream) = self.admit(&request)?;
-        let is_websocket = headers::prepare_request(&mut request, server, &identity);
+        let is_websocket = headers::is_websocket(&request);
+        headers::prepare_request(&mut request, server, &identity);
         let send = async {
             let mut response = upstream::send(server, request, stream).await?;
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -186,22 +197,27 @@ impl Exchange {
         let _slot = slot.inspect_err(|refusal| metrics.count_refused(*refusal))?;
         let token = access_token(headers, request.uri().query(), |token| authorizer.recognizes(token));
         let client = client_address(headers, self.peer, &config.trusted_proxies);
+        let kind = if headers::is_websocket(request) { StreamKind::WebSocket } else { StreamKind::Response };
         let opened = required_entitlement(headers).and_then(|needed| {
-            authorizer.open_stream(token.as_deref(), needed.as_deref(), client, clock.now())
+            authorizer.open_stream(kind, token.as_deref(), needed.as_deref(), client, clock.now())
         });
-        let stream = opened.as_ref().ok().map(|(_, stream)| stream.clone());
+        let stream = opened.as_ref().ok().map(|(allowed, stream)| (allowed.device, stream.clone()));
         let identity = self.shared.apply_mode(opened.map(|(allowed, _)| allowed), token.as_deref())?;
         let admitted = self.admitted.set(Admitted { stream: stream.clone(), _slot });
         admitted.map_err(|_| Refusal::Malformed("the relay accepts one request per connection"))?;
-        Ok((identity, stream))
+        Ok((identity, stream.map(|(_, stream)| stream)))
     }
 
     /// In shadow mode, a stream that would be refused or closed stays open until the mode changes.
     async fn must_end(&self) {
         let mode = || self.shared.authorizer.config().mode;
-        if let Some(stream) = &self.admitted.wait().await.stream {
+        if let Some((device, stream)) = &self.admitted.wait().await.stream {
             let reason = stream.ended().await;
             self.shared.metrics.count_closed_stream(reason, mode());
+            // A client can replace its streams as often as it likes, which must not fill the log.
+            if reason != Refusal::TooManyStreams {
+                tracing::info!(%device, reason = reason.reason(), mode = ?mode(), "a stream is no longer authorized");
+            }
         }
         let _ = self.shared.reloads.subscribe().wait_for(|()| mode() == AuthorizerMode::Enforce).await;
     }

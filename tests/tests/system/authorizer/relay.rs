@@ -79,11 +79,13 @@ async fn the_relay_passes_requests_on_refuses_bad_ones_and_closes_revoked_stream
         ("/", "no header\r\n", "400"),
         ("/", &format!("Cookie: {}\r\n", "a".repeat(200_000)), "431"),
         ("/socket", "", "502 upstream_failed"),
+        ("/peer/renewals", "", "404 not_found"),
         ("/down/", "", "502 upstream_failed"),
     ] {
         assert_eq!(get(path, headers).outcome(), expected, "{path}");
     }
     assert_eq!(Connection::get(relay, "/metrics", "").outcome(), "401 no_token");
+    assert_eq!(Connection::get(relay, "/muster/health", "").outcome(), "200");
 
     let (mut socket, mut neighbor, unread) =
         (websocket(relay, &token), websocket(relay, &of_neighbor), get("/endless", ""));
@@ -108,6 +110,7 @@ async fn the_relay_passes_requests_on_refuses_bad_ones_and_closes_revoked_stream
     assert!(neighbor.echoes());
     drop(neighbor);
     site.authorizers[0].stop().await.unwrap();
+    assert!(std::fs::read_to_string(site.authorizers[0].log()).unwrap().contains(&site.device(0)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

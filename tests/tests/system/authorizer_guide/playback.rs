@@ -90,4 +90,5 @@ fn nginx_fails_no_request_while_authorizers_restart_in_turn_or_hang() {
     assert_eq!(shell.run("status /api; status /live/channel.ts"), "503\n503\n");
     shell.run(&format!("sed -i 's/default 0;/default 1;/' site/muster-http.conf\n{reload_nginx}"));
     assert_eq!(shell.run("curl -s -H 'Muster-Device: forged' $site/api"), "hello \n");
+    shell.run("until grep -q '/api .* 200 .*unavailable' site/access.log; do sleep 0.1; done");
 }

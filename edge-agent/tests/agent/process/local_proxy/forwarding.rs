@@ -163,6 +163,14 @@ fn malformed_and_oversized_playlists_are_refused() {
 }
 
 #[test]
+fn the_playlist_limit_can_be_raised() {
+    let rig = Rig::without_agent_with(&["--max-playlist-mib=5"]);
+    let (list, mut player) = (format!("#EXTM3U\n{}", "live/1.ts\n".repeat(500_000)), rig.get("/all.m3u"));
+    rig.serve(&ok(&list));
+    assert_eq!(player.message().body.len(), list.len());
+}
+
+#[test]
 fn redirects_cookies_and_cors_work_and_the_site_never_sees_the_secret() {
     let rig = Rig::without_agent();
     let answer =

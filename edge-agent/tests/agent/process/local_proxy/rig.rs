@@ -26,7 +26,11 @@ pub struct Rig {
 
 impl Rig {
     pub fn without_agent() -> Self {
-        Rig::start(Path::new("absent.sock"), Authorizer::start(None), &[])
+        Rig::without_agent_with(&[])
+    }
+
+    pub fn without_agent_with(flags: &[&str]) -> Self {
+        Rig::start(Path::new("absent.sock"), Authorizer::start(None), flags)
     }
 
     pub fn start(socket: &Path, authorizer: Authorizer, flags: &[&str]) -> Self {
