@@ -56,6 +56,9 @@ http:
     # A player must have time to try again after an authorizer that hangs.
     authorizer:
       forwardingTimeouts: { dialTimeout: 1s, responseHeaderTimeout: 3s }
+    # Raise this timeout if the service takes longer to start a response, as with long polling.
+    relay:
+      forwardingTimeouts: { dialTimeout: 1s, responseHeaderTimeout: 10s }
 
   services:
     authorizer:
@@ -66,6 +69,7 @@ http:
           - url: http://127.0.0.1:7600
     relay:
       loadBalancer:
+        serversTransport: relay
         healthCheck: { path: /muster/health, interval: 2s, timeout: 1s }
         servers:
           - url: http://127.0.0.1:7601
