@@ -35,8 +35,7 @@ use tokio::time::sleep;
 use tokio_util::io::InspectReader;
 use upstream::UpstreamBody;
 
-/// The size of each buffer of a stream, and so the limit for request and response headers.
-const BUFFER_BYTES: usize = 32 * 1024;
+const HEADER_BYTES_MAX: usize = 32 * 1024;
 /// No service has this path, because the reverse proxy sends `/muster/` to the authorizer.
 const HEALTH_ROUTE: &str = "/muster/health";
 const HEADERS_WITHIN: Duration = Duration::from_secs(10);
@@ -118,7 +117,7 @@ impl Exchange {
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEADERS_WITHIN)
-            .max_buf_size(BUFFER_BYTES)
+            .max_buf_size(HEADER_BYTES_MAX)
             .preserve_header_case(true)
             .title_case_headers(true)
             .serve_connection(TokioIo::new(&mut *socket), service);

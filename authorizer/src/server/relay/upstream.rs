@@ -1,7 +1,6 @@
 //! Sends one request on a new connection. The response body drives that connection, so a stream is a single task, reads only
 //! as fast as its client does, and disconnects when it is dropped.
 
-use super::BUFFER_BYTES;
 use crate::config::HttpServer;
 use crate::decision::Stream;
 use anyhow::{Context as _, Result};
@@ -14,17 +13,34 @@ use hyper_util::rt::TokioIo;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::PollSemaphore;
 
+/// Also the limit for response headers. A larger buffer saves CPU time, but every open stream has one.
+const BUFFER_BYTES: usize = 16 * 1024;
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) struct UpstreamBody {
     body: Incoming,
     connection: Connection,
     stream: Option<Arc<Stream>>,
-    error: Option<hyper::Error>,
+    /// The next chunk is read only once the previous one is written. A stream therefore queues nothing, and no data is
+    /// lost when hyper discards its write queue after an error.
+    in_flight: PollSemaphore,
+}
+
+struct Chunk {
+    data: Bytes,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
 }
 
 /// None once it has finished. Its errors also reach the response or the body.
@@ -63,7 +79,8 @@ pub(super) async fn send(
         .await?;
     let mut connection = Connection(Some(Box::pin(connection.with_upgrades())));
     let response = connection.wait_for(sender.send_request(request)).await?;
-    Ok(response.map(|body| UpstreamBody { body, connection, stream, error: None }))
+    let in_flight = PollSemaphore::new(Arc::new(Semaphore::new(1)));
+    Ok(response.map(|body| UpstreamBody { body, connection, stream, in_flight }))
 }
 
 pub(super) async fn upgrade(response: &mut Response<UpstreamBody>) -> hyper::Result<Upgraded> {
@@ -76,20 +93,11 @@ impl Body for UpstreamBody {
     type Error = hyper::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let UpstreamBody { body, connection, stream, error } = self.get_mut();
-        if let Some(error) = error.take() {
-            return Poll::Ready(Some(Err(error)));
-        }
-        let frame =
-            std::task::ready!(connection.drive(context, |context| Pin::new(&mut *body).poll_frame(context)));
-        if let Some(Err(failure)) = frame {
-            // hyper discards its write buffer on an error. Yielding once lets it send the data before the error.
-            *error = Some(failure);
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
+        let UpstreamBody { body, connection, stream, in_flight } = self.get_mut();
+        let _permit = ready!(in_flight.poll_acquire(context));
+        let frame = ready!(connection.drive(context, |context| Pin::new(&mut *body).poll_frame(context)));
         stream.iter().for_each(|stream| stream.record_traffic());
-        Poll::Ready(frame)
+        Poll::Ready(frame.map(|frame| Ok(frame?.map_data(|data| Bytes::from_owner(Chunk { data, _permit })))))
     }
 
     fn is_end_stream(&self) -> bool {
