@@ -16,6 +16,11 @@ jobs:
     strategy:
       matrix:
         target: [host, armv7, aarch64]
+        include:
+          - target: armv7
+            triple: armv7-unknown-linux-musleabihf
+          - target: aarch64
+            triple: aarch64-unknown-linux-musl
     steps:
       - uses: actions/checkout@v4
         with:
@@ -26,9 +31,9 @@ jobs:
       - if: matrix.target == 'host'
         run: ./ops/package
       - if: matrix.target != 'host'
-        run: ./ops/package --for "$BOARD"
+        run: rustup target add "$TRIPLE" && ./ops/package --for "$TRIPLE"
         env:
-          BOARD: ${{ matrix.target }}
+          TRIPLE: ${{ matrix.triple }}
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
