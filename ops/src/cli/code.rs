@@ -1,6 +1,7 @@
 //! `muster code`: activation codes.
 
 mod batches;
+mod reference_file;
 mod sale;
 mod unsent;
 
@@ -26,6 +27,7 @@ use nodes::api::shapes::{
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
+use reference_file::ReferenceFile;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use unsent::UnsentNote;
@@ -111,7 +113,7 @@ pub(crate) struct IssueArguments {
     /// Output file for the codes; must not exist
     #[arg(long, value_name = "FILE", required_unless_present = "resume")]
     out: Option<PathBuf>,
-    /// Resume an interrupted run: register the codes in this file with their original terms and reference
+    /// Register the codes in this file with their original terms and reference, after an interruption or a restore
     #[arg(long, value_name = "FILE", conflicts_with_all = ["count", "out"])]
     resume: Option<PathBuf>,
     /// The plan that each code grants [default: basic]
@@ -138,7 +140,7 @@ pub(crate) struct IssueArguments {
     /// Reseller that sells the codes [default: direct]
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
-    /// Customer or order reference; can be changed or erased later
+    /// Customer or order reference; can be changed or erased later. It is also saved in FILE.reference, for --resume
     #[arg(long, value_name = "TEXT")]
     reference: Option<String>,
     /// Start the file with a byte-order mark, so that spreadsheets display characters such as ü correctly
@@ -248,14 +250,33 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         _ => return Err(usage("specify --count and --out, or --resume")),
     };
     let earlier = UnsentNote::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
+    let was_confirmed = arguments.resume.is_some() && earlier.is_none();
     let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
+    let needs_reference = was_confirmed && reference.is_none();
+    let saved = if needs_reference { ReferenceFile::read(&file, codes.batch)? } else { None };
     let what_to_do = how_to_resume(global, &file, reference.as_deref());
     let unsent = UnsentNote { what_to_do, batch: codes.batch, reference };
     if arguments.resume.is_none() {
         unsent.write(&file).context(unsent.what_to_do.clone())?;
     }
-    let done = interrupt.or_result_of(register_codes(&api, &codes, unsent.reference)).await;
+    let done = match &saved {
+        Some(saved) => interrupt.or_result_of(saved.register(&api, &codes)).await,
+        None => interrupt.or_result_of(register_codes(&api, &codes, unsent.reference.clone())).await,
+    };
     let done = done.context(unsent.what_to_do)?;
+    if let Some(reference) = unsent.reference {
+        if let Err(error) = (ReferenceFile { batch: codes.batch, reference }).write(&file) {
+            say(&format!(
+                "muster: warning: the reference is registered, but was not saved for --resume: {error:#}"
+            ));
+        }
+    } else if needs_reference && saved.is_none() && !done.duplicate {
+        say(&format!(
+            "muster: warning: found no {} for these codes; if they were sold with a reference, run the command again \
+             with --reference",
+            ReferenceFile::path(&file).display()
+        ));
+    }
     UnsentNote::remove(&file);
     warn_of_short_lease(&api, &codes.sold.plan).await;
     let (batch, count, Done { index, duplicate, .. }) = (codes.batch, codes.codes.len(), done);

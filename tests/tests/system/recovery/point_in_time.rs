@@ -120,7 +120,17 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
         status.stdout.replace(' ', "").contains("\"licensed\":true")
     };
     until("a token", || has_token().then_some(())).await;
+    let sell = |name| format!("code issue --count 1 --out {name}.csv --reference {name}");
+    cluster.json(&sell("erased"));
+    let code = provisioning::codes::read_codes(&cluster.dir().join("erased.csv")).unwrap().remove(0);
+    let erasure = format!("code,reference\n{code},\n");
+    control::files::write_secret(&cluster.dir().join("erasure.csv"), erasure.as_bytes()).unwrap();
+    cluster.json("code reference --list erasure.csv --yes");
     cluster.json("cluster backup --config cluster/nodes/1/node.toml --to backups");
+    for name in ["lost", "released"] {
+        cluster.json(&sell(name));
+    }
+    std::fs::remove_file(cluster.dir().join("released.csv.reference")).unwrap();
     cluster.json(&format!("license reissue {license} --out reissued.csv --reason test"));
     cluster.json(&format!("license suspend {license} --reason test"));
     until("the token to be deleted", || (!has_token()).then_some(())).await;
@@ -152,6 +162,21 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
     cluster.staged.stage.cluster.launch().await.unwrap();
     until("a new token", || has_token().then_some(())).await;
     cluster.assert_refused("code issue --resume reissued.csv", 2, "a second license");
+    for (name, flags, duplicate, found) in [
+        ("erased", "", true, 0),
+        ("lost", "", false, 1),
+        ("released", "", false, 0),
+        ("released", " --reference released", true, 1),
+    ] {
+        assert_eq!(
+            cluster.json(&format!("code issue --resume {name}.csv{flags}"))["duplicate"],
+            duplicate,
+            "{name}"
+        );
+        let listed = cluster.json(&format!("code list --reference {name}"));
+        assert_eq!(listed.as_array().unwrap().len(), found, "{name}{flags}");
+    }
+    assert_eq!(cluster.json("code void --reference lost --reason refund --yes")["codes"], 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
