@@ -152,6 +152,25 @@ impl Authority {
     }
 }
 
+/// Creates a key, and a certificate signing request for an external CA. Returns the request and the key, both PEM. The
+/// first name is also the subject.
+pub(super) fn signing_request(names: &[String]) -> Result<(String, Zeroizing<String>)> {
+    let mut params = CertificateParams::new(names)
+        .with_context(|| format!("`{}`: one of these is not a host name", names.join(", ")))?;
+    params.distinguished_name.push(DnType::CommonName, names.first().context("a certificate needs a name")?);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    let key = KeyPair::generate().context("generating a certificate's key")?;
+    let request = params.serialize_request(&key).and_then(|request| request.pem());
+    Ok((request.context("creating a certificate signing request")?, Zeroizing::new(key.serialize_pem())))
+}
+
+/// Whether a CA certificate (DER) has the name that `cluster init` gives to the members' CA.
+pub(super) fn is_built_in(cluster: ClusterId, certificate: &[u8]) -> bool {
+    holds(certificate, members_name(cluster).as_bytes())
+}
+
 fn members_name(cluster: ClusterId) -> String {
     format!("muster {cluster}")
 }

@@ -1,15 +1,17 @@
 //! `muster cluster certify` and `enrol`: issue more certificates from the CA that `cluster init` created.
 
-use super::certificates::{Authority, CertificateWithKey};
+use super::certificates::{Authority, CertificateWithKey, is_built_in, node_name, signing_request};
 use super::nats_servers::certify_region;
 use super::regions::Regions;
 use crate::context::{ClientCertificate, Context};
 use crate::exit::usage;
 use crate::files::{create_dir, read_pem, read_text, write_public, write_secret};
 use anyhow::{Context as _, Result};
-use events::ids::{NodeId, RegionName};
+use events::ids::{ClusterId, NodeId, RegionName};
 use events::time::{DAY_MILLIS, Timestamp};
-use nodes::config::AccessRole;
+use nodes::config::{AccessRole, NodeConfig};
+use nodes::tls::certificates;
+use serde::Serialize;
 use std::path::{Path, PathBuf};
 
 /// The base names of the two CAs' files, without `.pem` and `.key`.
@@ -18,6 +20,64 @@ const OF_NATS: &str = "nats-ca";
 
 /// 9999-12-31
 const LAST_DAY: Timestamp = Timestamp::from_millis(253_402_214_400_000);
+
+/// A certificate that the operator must get from an external CA.
+#[derive(Serialize)]
+pub struct CertificateRequest {
+    /// The certificate signing request.
+    pub request: PathBuf,
+    /// Where the node expects the certificate.
+    pub certificate: PathBuf,
+    /// The subject alternative names that it needs.
+    pub names: Vec<String>,
+}
+
+/// Which certificates of a node come from an external CA.
+pub(super) struct ExternalCertificates {
+    cluster: ClusterId,
+    pub peers: bool,
+    /// The API has a separate certificate, and its clients do not trust the built-in CA.
+    pub api: bool,
+}
+
+impl ExternalCertificates {
+    /// Decides by the CAs that the template node and the context trust.
+    pub fn of(dir: &Path, like: &NodeConfig, context: &Context, this_year: i32) -> Result<Self> {
+        let built_in = |file: &Path| -> Result<Vec<bool>> {
+            // A configured path may exist only on another host.
+            let trusted = certificates(file).or_else(|_| certificates(&dir.join("ca.pem"))).map_err(usage)?;
+            Ok(trusted.iter().map(|ca| is_built_in(like.cluster, ca)).collect())
+        };
+        let of_peers = built_in(&like.peers.authority)?;
+        let can_sign = of_peers.contains(&true) && authority_in(dir, OF_MEMBERS, this_year).is_ok();
+        Ok(ExternalCertificates {
+            cluster: like.cluster,
+            peers: of_peers.contains(&false) && !can_sign,
+            api: like.api.certificate != like.peers.certificate && !built_in(&context.ca)?.contains(&true),
+        })
+    }
+
+    /// Writes a key and a signing request for each external certificate to `out`. The returned paths are in `installed`.
+    pub fn request(
+        &self,
+        node: NodeId,
+        host: &str,
+        out: &Path,
+        installed: &Path,
+    ) -> Result<Vec<CertificateRequest>> {
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let peers = self.peers.then(|| ("node", vec![node_name(self.cluster, node), host.clone()]));
+        let mut requests = Vec::new();
+        for (name, names) in peers.into_iter().chain(self.api.then(|| ("api", vec![host]))) {
+            let (request, key) = signing_request(&names).map_err(usage)?;
+            write_secret(&out.join(name).with_extension("key"), key.as_bytes())?;
+            write_public(&out.join(name).with_extension("csr"), request.as_bytes())?;
+            let [request, certificate] = ["csr", "pem"].map(|kind| installed.join(name).with_extension(kind));
+            requests.push(CertificateRequest { request, certificate, names });
+        }
+        Ok(requests)
+    }
+}
 
 /// Writes `node.pem` and `node.key` into `out`, and returns their paths. Existing files are renamed to `.old`.
 pub fn renew_certificate(

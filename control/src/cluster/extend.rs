@@ -59,6 +59,18 @@ pub struct ExtensionFiles {
 
 /// Writes `DIR/nodes/N` according to the cluster's description, and adds the node's URL to the context.
 pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> Result<ExtensionFiles> {
+    extend_with(wanted, entropy, this_year, |node, out| {
+        renew_certificate(wanted.dir, node, wanted.host, out, this_year).map(drop)
+    })
+}
+
+/// Like [`extend`], but `certify` writes the node's TLS files to the given directory.
+pub(super) fn extend_with(
+    wanted: &Extension<'_>,
+    entropy: &dyn Entropy,
+    this_year: i32,
+    certify: impl FnOnce(NodeId, &Path) -> Result<()>,
+) -> Result<ExtensionFiles> {
     let like = read_node_config(wanted.like)?;
     // Two concurrent commands would choose the same ID and ports.
     let _lock = provisioning::files::lock_folder(wanted.dir)?;
@@ -93,8 +105,8 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     let unfinished = tempfile::Builder::new().prefix(".unfinished-").tempdir_in(&nodes);
     let unfinished = unfinished.with_context(|| format!("creating a directory in {}", nodes.display()))?;
     let begun = unfinished.path();
-    renew_certificate(wanted.dir, node, wanted.host, begun, this_year)?;
-    copy_own_files(&text, wanted.like.parent().unwrap_or(Path::new("")), begun)?;
+    certify(node, begun)?;
+    copy_contained(&named_files(&text)?, wanted.like.parent().unwrap_or(Path::new("")), begun)?;
     write_secret(&begun.join("node.toml"), text.as_bytes())?;
     write_birth_file(like.cluster, node, begun, entropy)?;
     // Checks the configuration as the node does at its start.
@@ -151,12 +163,14 @@ fn are_one_host(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other) || is_this_machine(one) && is_this_machine(other)
 }
 
-/// Copies the secrets and CA certificates that are next to the template. Other paths remain valid in the new directory.
-fn copy_own_files(text: &str, from: &Path, to: &Path) -> Result<()> {
+/// The paths of the secrets and CA certificates in a `node.toml`, as written there.
+pub(super) fn named_files(text: &str) -> Result<Vec<PathBuf>> {
     fn named<'a>(item: &'a Value, files: &mut Vec<&'a str>) {
         match item {
             Value::Table(table) => table.iter().for_each(|(key, value)| match value.as_str() {
-                Some(file) if key.ends_with("_file") || key.ends_with("authority") => files.push(file),
+                Some(file) if key.ends_with("_file") || key.ends_with("authority") || key == "keyring" => {
+                    files.push(file)
+                }
                 _ => named(value, files),
             }),
             Value::Array(list) => list.iter().for_each(|value| named(value, files)),
@@ -165,9 +179,14 @@ fn copy_own_files(text: &str, from: &Path, to: &Path) -> Result<()> {
     }
     let (document, mut files) = (Value::Table(text.parse()?), Vec::new());
     named(&document, &mut files);
+    Ok(files.into_iter().map(PathBuf::from).collect())
+}
+
+/// Copies those of `files` that are inside `from`. Other paths remain valid in the new directory.
+pub(super) fn copy_contained(files: &[impl AsRef<Path>], from: &Path, to: &Path) -> Result<()> {
     for file in files {
         let (there, here) = (from.join(file), to.join(file));
-        let is_beside = Path::new(file).components().all(|part| matches!(part, Component::Normal(_)));
+        let is_beside = file.as_ref().components().all(|part| matches!(part, Component::Normal(_)));
         if is_beside && there.is_file() && !here.exists() {
             here.parent().map_or(Ok(()), create_dir)?;
             std::fs::copy(&there, &here).with_context(|| format!("copying {}", there.display()))?;

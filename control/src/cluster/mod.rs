@@ -24,8 +24,8 @@ mod node_config;
 pub mod regions;
 mod replace;
 
-pub use certify::{enrol, renew_authorities, renew_certificate, renew_nats_certificate};
+pub use certify::{CertificateRequest, enrol, renew_authorities, renew_certificate, renew_nats_certificate};
 pub use description::{RegionAdditions, node_configs};
 pub use extend::{Extension, ExtensionFiles, extend};
 pub use init::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
-pub use replace::{Replacement, replace};
+pub use replace::{Replacement, ReplacementNode, replace};

@@ -5,7 +5,7 @@ use crate::cli::Global;
 use crate::cli::answer::fields;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::{Replacement, replace};
+use control::cluster::{CertificateRequest, Replacement, replace};
 use control::output::shell_word;
 use control::times::this_year;
 use nodes::entropy::OsEntropy;
@@ -16,9 +16,12 @@ use std::path::PathBuf;
 /// You can use any number of new hosts. The cluster keeps its ID, keys, credentials and NATS servers. The
 /// nodes get new IDs, new certificates, and a configuration based on that of an old node. They can start only
 /// after `muster cluster restore --until latest`. DIR is not modified. See docs/recovery.md.
+///
+/// If the nodes' certificates come from your own CA, the command writes keys and certificate signing requests
+/// instead of certificates.
 #[derive(Args)]
 pub(crate) struct ReplaceArguments {
-    /// Your copy of the directory that `muster cluster init` created, including `ca.key`
+    /// Your copy of the directory that `muster cluster init` created, including `ca.key` unless you use your own CA
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Directory to create; use it instead of DIR from now on
@@ -49,8 +52,27 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
         peers_port: arguments.peers_port,
         api_port: arguments.api_port,
     };
-    let (nodes, context) = (replace(&wanted, &OsEntropy, this_year())?, arguments.out.join("context.json"));
+    let (created, context) = (replace(&wanted, &OsEntropy, this_year())?, arguments.out.join("context.json"));
+    let nodes = Vec::from_iter(created.iter().map(|node| node.config.clone()));
+    let certificate_requests = Vec::from_iter(created.iter().flat_map(|node| &node.certificate_requests));
     let mut lines = Vec::from_iter(even(nodes.len()));
+    for node in &created {
+        lines.push(format!("{}: peers {}, API {}", node.config.display(), node.peers_address, node.api_url));
+    }
+    if !certificate_requests.is_empty() {
+        lines.push(
+            "The cluster uses your own CA. Have it sign these requests before you restore (docs/keys.md):"
+                .to_owned(),
+        );
+    }
+    for CertificateRequest { request, certificate, names } in &certificate_requests {
+        lines.push(format!(
+            "  {} for {}; save as {}",
+            request.display(),
+            names.join(" and "),
+            certificate.display()
+        ));
+    }
     lines.push(
         "Copy each node's directory and the shared files to its host, and restore it there:".to_owned(),
     );
@@ -62,5 +84,5 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
         "Then start all nodes, and check their status:\n  muster cluster status --context {}",
         shell_word(&context)
     ));
-    global.answer(fields! { nodes, context }, &lines.join("\n"))
+    global.answer(fields! { nodes, context, certificate_requests }, &lines.join("\n"))
 }
