@@ -8,6 +8,7 @@
 //! | `MUSTER_BACKUP_REMOTE` | the off-site store; a local folder without it |
 
 use super::flip_bit;
+use super::replace::keep_essential_files;
 use crate::released::programs::Cluster;
 use crate::shell::{Shell, blocks};
 use control::api::Api;
@@ -67,10 +68,10 @@ impl Drill {
         }
         let context = dir.join("edge/context.json");
         fs::create_dir(dir.join("edge")).unwrap();
-        Context::load(Some(&cluster.staged.stage.cluster.authorizer_context()))
-            .unwrap()
-            .save(&context)
-            .unwrap();
+        // The authorizer has its own copy of its token, which survives the disaster.
+        let issued = Context::load(Some(&cluster.staged.stage.cluster.authorizer_context())).unwrap();
+        fs::copy(issued.token.as_ref().unwrap(), dir.join("edge/token")).unwrap();
+        Context { token: Some("token".into()), ..issued }.save(&context).unwrap();
         let authorizer =
             AuthorizerProcess::start(&programs.muster, &context, &dir.join("edge"), "").await.unwrap();
         shell.run(&format!(
@@ -208,7 +209,8 @@ impl Drill {
 
     fn destroy_nodes(&mut self) {
         (1..=3).for_each(|node| self.cluster.staged.stage.cluster.kill(node).unwrap());
-        self.shell.run("rm -r local cluster/nodes/*/{data,archive}");
+        self.shell.run("rm -r local");
+        keep_essential_files(&self.cluster.dir().join("cluster"));
     }
 
     /// Returns the last index that the restore promised to keep.

@@ -3,6 +3,7 @@
 mod drill;
 mod losses;
 mod point_in_time;
+mod replace;
 mod upload;
 
 use crate::released::programs::Cluster;
