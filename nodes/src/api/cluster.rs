@@ -57,7 +57,8 @@ pub(super) async fn transfer_leader(
     };
     let Some(mut asked) = asked else {
         return Err(unavailable(
-            "there is no leader, or no other voter to transfer leadership to".to_owned(),
+            "there is no leader, or no other voter to transfer leadership to: the new leader must be a voter \
+             that is reachable, has an up-to-date log, and has no clock skew".to_owned(),
         ));
     };
     // The transfer has already begun, so returning an error would make clients request another one.

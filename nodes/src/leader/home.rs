@@ -5,13 +5,13 @@
 //! moved the leadership, it stays there for the duration that the operator specified.
 
 use super::room::has_room;
-use super::transfer;
+use super::transfer::{self, BEHIND_MAX};
 use crate::clock_guard::ClockVerdict;
 use crate::peers::watch::PeerReports;
 use crate::peers::{PeerTransport, Roster};
 use crate::raft::MusterRaft;
 use crate::raft_types::TypeConfig;
-use events::ids::{LogIndex, NodeId, RegionName};
+use events::ids::{NodeId, RegionName};
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -22,8 +22,6 @@ use tokio::time::Instant;
 
 /// How long a region must be healthy before it gets the leadership, since each change of leader interrupts verdicts.
 const WELL_FOR: Duration = Duration::from_secs(20);
-/// A successor may be at most this many entries behind, so that it can lead at once.
-const BEHIND_MAX: LogIndex = 500;
 
 /// The rank of a region in the order of preference. Unlisted regions come last.
 pub(super) fn place_of(region: &str, order: &[RegionName]) -> usize {

@@ -75,7 +75,7 @@ impl ReportMonitor {
         }
         // Repeated in every round, since it may have become leader meanwhile, or no member could take over before.
         if now.is_off() && self.raft.is_leader() {
-            transfer::hand_over(&self.raft, reports).await;
+            transfer::hand_over_for_skew(&self.raft, reports).await;
         }
     }
 }

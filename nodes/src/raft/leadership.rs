@@ -2,10 +2,12 @@
 
 use super::MusterRaft;
 use crate::peers::PeerAddress;
-use crate::raft_types::TypeConfig;
+use crate::raft_types::{TypeConfig, Vote, log_id};
+use events::ids::NodeId;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
+use openraft::raft::VoteRequest;
 use openraft::type_config::alias::{CommittedLeaderIdOf, WatchReceiverOf};
 use openraft::vote::RaftLeaderId;
 use std::time::Duration;
@@ -56,6 +58,19 @@ impl Leadership {
     pub fn is_here(&self) -> bool {
         matches!(self, Leadership::Here { .. } | Leadership::HereSoon)
     }
+}
+
+/// Moves this node to `term` as a follower without a leader. Returns false if it has already voted for a member in that
+/// term, or is in a later one.
+pub(crate) async fn vote_for_nobody(raft: &MusterRaft, term: u64) -> bool {
+    /// No member has this ID.
+    const NOBODY: NodeId = 0;
+    let vote = VoteRequest {
+        vote: Vote::new(term, NOBODY),
+        last_log_id: Some(log_id(term, 0)),
+        leadership_transfer: true,
+    };
+    raft.vote(vote).await.is_ok_and(|answer| answer.vote_granted)
 }
 
 /// Notifies only of changes of leadership. openraft's own metrics change several times with each entry and would wake

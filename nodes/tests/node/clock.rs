@@ -3,11 +3,13 @@
 use crate::support::members::{Members, lot_created};
 use crate::support::{PATIENCE, in_time};
 use events::ids::NodeId;
+use futures::future::BoxFuture;
 use nodes::clock_guard::ClockVerdict;
 use nodes::leader::transfer::hand_over_to;
-use nodes::peers::{PeerAddress, PeerReply, PeerRequest};
+use nodes::peers::{PeerAddress, PeerReply, PeerRequest, PeerService};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
+use std::sync::Arc;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_10_a_leader_whose_clock_jumps_transfers_leadership_and_logs_no_wrong_timestamp() {
@@ -101,4 +103,64 @@ async fn rule_10_a_jump_of_all_clocks_does_not_reach_the_log_whoever_leads() {
         assert!(stamp.millis_since(before) < 120_000, "{stamp}");
         core.step_down(PATIENCE).await;
     }
+}
+
+/// The leader and the two followers.
+async fn roles(members: &Members) -> [NodeId; 3] {
+    for (_, core) in members.all() {
+        in_time("a verdict", core.clock_guard().judged()).await;
+    }
+    let leader = members.leader().await;
+    [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_is_refused_if_one_follower_is_down_and_the_other_has_clock_skew() {
+    for detects_own_skew in [true, false] {
+        let mut members = Members::start(3).await;
+        let [leader, off, down] = roles(&members).await;
+        if detects_own_skew {
+            set_off(&members, leader, off).await;
+        }
+        members.kill(down).await;
+        members.clocks[&off].set_ahead(600_000);
+        let core = members.core(leader);
+        let mut reports = core.reports();
+        // The second round ends at least a second after the changes.
+        reports.mark_unchanged();
+        for _ in 0..2 {
+            in_time("a round of reports", reports.changed()).await.unwrap();
+        }
+        let reports = reports.borrow().clone();
+        for to in [None, Some(down), Some(off)] {
+            assert_eq!(hand_over_to(core.raft(), &reports, to).await, None, "{to:?}, {detects_own_skew}");
+        }
+        core.proposer().propose_events(&[lot_created(1)]).await.unwrap();
+    }
+}
+
+/// A member that never receives the request to take over.
+struct MissesTransfer(Arc<dyn PeerService>);
+
+impl PeerService for MissesTransfer {
+    fn answer(&self, from: NodeId, request: PeerRequest) -> BoxFuture<'_, PeerReply> {
+        match request {
+            PeerRequest::TransferLeader(_) => {
+                Box::pin(std::future::ready(PeerReply::Refused("lost".to_owned())))
+            }
+            request => self.0.answer(from, request),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_resume_if_the_transfer_target_dies_and_the_other_follower_has_clock_skew() {
+    let mut members = Members::start_behind(3, |service| Arc::new(MissesTransfer(service))).await;
+    let [leader, off, target] = roles(&members).await;
+    set_off(&members, leader, off).await;
+    let reports = members.core(leader).reports().borrow().clone();
+    assert_eq!(hand_over_to(members.core(leader).raft(), &reports, None).await, Some(target));
+    members.kill(target).await;
+    members.core(leader).proposer().propose_events(&[lot_created(1)]).await.unwrap();
+    assert_eq!(members.leader().await, leader);
 }

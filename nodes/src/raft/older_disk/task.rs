@@ -6,7 +6,8 @@ use crate::peers::message::DiskReport;
 use crate::peers::watch::{ASK_EVERY, PeerReports};
 use crate::peers::{PeerAddress, PeerReply, PeerRequest};
 use crate::raft::MusterRaft;
-use crate::raft_types::{LogId, Vote, log_id};
+use crate::raft::leadership::vote_for_nobody;
+use crate::raft_types::{LogId, Vote};
 use crate::storage::backup::RESTORED_FILE;
 use crate::storage::json_file;
 use events::ids::NodeId;
@@ -31,8 +32,6 @@ const WAIT_FOR_ALL: Duration = Duration::from_secs(10);
 /// The number of terms that such a majority skips. An absent voter cannot have reached the new term, so it cannot
 /// replace the new leader.
 const TERMS_SKIPPED: u64 = 1_000;
-/// No member has this id, so a vote for it elects nobody.
-const NOBODY: NodeId = 0;
 
 pub struct DiskTask {
     pub guard: Arc<DiskGuard>,
@@ -143,12 +142,7 @@ impl DiskTask {
         let (terms, logs): (Vec<u64>, Vec<_>) = answers.into_iter().flatten().unzip();
         let highest = terms.into_iter().fold(self.guard.held().term, u64::max);
         let term = highest.saturating_add(if silent.is_empty() { 1 } else { TERMS_SKIPPED });
-        let vote = VoteRequest {
-            vote: Vote::new(term, NOBODY),
-            last_log_id: Some(log_id(term, 0)),
-            leadership_transfer: true,
-        };
-        if !self.raft.vote(vote).await.is_ok_and(|answer| answer.vote_granted) {
+        if !vote_for_nobody(&self.raft, term).await {
             return;
         }
         self.guard.sightings.lock().without.extend(silent);

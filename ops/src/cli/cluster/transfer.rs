@@ -6,7 +6,8 @@ use clap::Args;
 use control::exit::usage;
 use control::times;
 use events::ids::{NodeId, RegionName};
-use nodes::api::shapes::{LeaderTransfer, Status, TransferLeader};
+use nodes::api::shapes::{LeaderTransfer, MemberStanding, Status, TransferLeader};
+use nodes::clock_guard::CLOCK_APART_MILLIS_MAX;
 use std::time::Duration;
 
 /// Transfer leadership to another node, for example before maintenance in a region
@@ -32,9 +33,13 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
         None => arguments.to,
         Some(region) => {
             let status = api.get::<Status>("/v1/status").await?;
-            let mut there = status.members.iter().filter(|member| member.region == region.as_str());
-            let well = there.clone().find(|member| member.reachable).or_else(|| there.next());
-            let node = well.ok_or_else(|| usage(format!("the cluster has no node in region {region}")))?;
+            let there = status.members.iter().filter(|member| member.region == region.as_str());
+            let best = there.min_by_key(|member| {
+                let cannot_lead = member.standing.is_some_and(|standing| standing != MemberStanding::Voter);
+                let is_skewed = member.ahead_millis.unwrap_or(0).unsigned_abs() > CLOCK_APART_MILLIS_MAX;
+                (cannot_lead, !member.reachable, is_skewed)
+            });
+            let node = best.ok_or_else(|| usage(format!("the cluster has no node in region {region}")))?;
             Some(node.id)
         }
     };
