@@ -11,6 +11,7 @@
 mod claims;
 mod config;
 mod health;
+mod id_token;
 mod login;
 mod oidc;
 mod sessions;

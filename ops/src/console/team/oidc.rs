@@ -6,24 +6,23 @@
 
 use super::claims::Claims;
 use super::config::OidcConfig;
+use super::id_token::IdToken;
 use anyhow::{Context as _, Result, ensure};
 use control::exit::usage;
 use control::files::{read_one_secret, read_pem};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use nodes::api::shapes::Person;
-use openidconnect::core::{
-    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreIdToken, CoreJwsSigningAlgorithm,
-    CoreProviderMetadata,
-};
+use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreProviderMetadata};
 use openidconnect::{
     AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, ClientSecret, CsrfToken,
     EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, Nonce,
-    OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
+    OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, Scope,
 };
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -34,16 +33,6 @@ const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 const METADATA_KEPT_FOR: Duration = Duration::from_secs(60);
 /// A signature by an unknown key makes the console read the keys again, at most this often.
 const KEYS_READ_EVERY: Duration = Duration::from_secs(5);
-/// Only asymmetric algorithms, which need the provider's private key.
-const SIGNATURES: [CoreJwsSigningAlgorithm; 7] = [
-    CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha256,
-    CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha384,
-    CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha512,
-    CoreJwsSigningAlgorithm::RsaSsaPssSha256,
-    CoreJwsSigningAlgorithm::EcdsaP256Sha256,
-    CoreJwsSigningAlgorithm::EcdsaP384Sha384,
-    CoreJwsSigningAlgorithm::EdDsa,
-];
 
 type Client = CoreClient<
     EndpointSet,
@@ -110,20 +99,24 @@ impl Provider {
 
     /// Redeems an authorization code, and returns the user and their account ID.
     pub(super) async fn finish(&self, secret: &str, code: &str) -> Result<(Person, String)> {
-        let (client, send) = (self.client().await?, |request| send(self.http.clone(), request));
+        let (client, id_token) = (self.client().await?, Arc::new(Mutex::new(None)));
+        let send = |request| request_tokens(self.http.clone(), request, id_token.clone());
         let request = client.exchange_code(AuthorizationCode::new(code.to_owned()))?;
         let tokens = request.set_pkce_verifier(verifier(secret)).request_async(&send).await;
         let tokens = tokens.context("the identity provider did not accept the authorization code")?;
-        let id_token = tokens.id_token().context("the identity provider sent no ID token")?;
-        let mut subject = self.verify(&client, id_token, secret);
-        if matches!(subject, Err(ClaimsVerificationError::SignatureVerification(_))) {
+        let id_token = id_token.lock().take().context("the identity provider sent no ID token")?;
+        let invalid = "the identity provider's ID token is not valid";
+        let id_token = IdToken::parse(&id_token).context(invalid)?;
+        let nonce = Nonce::new(derived("nonce", secret));
+        let verify =
+            |client: &Client| id_token.verify(client.id_token_verifier(), &self.config.client_id, &nonce);
+        let mut verified = verify(&client);
+        if matches!(verified, Err(ClaimsVerificationError::SignatureVerification(_))) {
             self.forget_keys();
-            subject = self.verify(&self.client().await?, id_token, secret);
+            verified = verify(&self.client().await?);
         }
-        let subject = subject.context("the identity provider's ID token is not valid")?;
-        let payload =
-            BASE64URL_NOPAD.decode(id_token.to_string().split('.').nth(1).unwrap_or_default().as_bytes())?;
-        let mut claims = Claims { signed: serde_json::from_slice(&payload)?, user_info: Map::new() };
+        let (subject, signed) = verified.context(invalid)?;
+        let mut claims = Claims { signed, user_info: Map::new() };
         let mut failure = None;
         if let Some(url) = client.user_info_url().filter(|_| claims.are_incomplete(&self.config)) {
             match self.user_info(url.as_str(), tokens.access_token().secret()).await {
@@ -144,24 +137,6 @@ impl Provider {
         })?;
         let account = Sha256::digest(format!("{}\0{subject}", self.config.issuer.as_str()));
         Ok((person, HEXLOWER.encode(&account)))
-    }
-
-    /// Verifies the signature, issuer, audiences, expiration and nonce of the ID token, and returns its subject.
-    fn verify(
-        &self,
-        client: &Client,
-        id_token: &CoreIdToken,
-        secret: &str,
-    ) -> Result<String, ClaimsVerificationError> {
-        let checks =
-            client.id_token_verifier().set_allowed_algs(SIGNATURES).set_other_audience_verifier_fn(|_| true);
-        let claims = id_token.claims(&checks, &Nonce::new(derived("nonce", secret)))?;
-        let is_for_us = claims.authorized_party().is_some_and(|party| **party == self.config.client_id);
-        if claims.audiences().len() > 1 && !is_for_us {
-            let why = "it has additional audiences, and `azp` is not this client";
-            return Err(ClaimsVerificationError::InvalidAudience(why.to_owned()));
-        }
-        Ok(claims.subject().to_string())
     }
 
     fn forget_keys(&self) {
@@ -211,6 +186,24 @@ fn derived(purpose: &str, secret: &str) -> String {
 
 fn verifier(secret: &str) -> PkceCodeVerifier {
     PkceCodeVerifier::new(derived("verifier", secret))
+}
+
+/// Moves the response's ID token into `id_token`, so that [`IdToken`] parses it instead of the library.
+async fn request_tokens(
+    http: reqwest::Client,
+    request: HttpRequest,
+    id_token: Arc<Mutex<Option<String>>>,
+) -> io::Result<HttpResponse> {
+    let mut response = send(http, request).await?;
+    *id_token.lock() = take_id_token(&mut response);
+    Ok(response)
+}
+
+fn take_id_token(response: &mut HttpResponse) -> Option<String> {
+    let mut fields: Map<String, Value> = serde_json::from_slice(response.body()).ok()?;
+    let id_token = fields.remove("id_token")?.as_str()?.to_owned();
+    *response.body_mut() = Value::Object(fields).to_string().into_bytes();
+    Some(id_token)
 }
 
 async fn send(http: reqwest::Client, request: HttpRequest) -> io::Result<HttpResponse> {

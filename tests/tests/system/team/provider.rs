@@ -244,6 +244,14 @@ async fn the_variations_of_common_oidc_providers_are_supported() {
             json!({ "sub": "7", "email": kim, "email_verified": "true", "realm": roles }),
             "",
         ),
+        ("Auth0", json!({ "updated_at": "2026-01-01T10:59:07.841Z" }), Value::Null, ""),
+        (
+            "unused claims of any type",
+            json!({ "address": "Main St", "amr": "pwd", "acr": 1, "auth_time": "now", "locale": {}, "name": [] }),
+            Value::Null,
+            "",
+        ),
+        ("a used claim of the wrong type", json!({ "exp": "never" }), Value::Null, "is not valid"),
         ("Cognito, federated", json!({ "email_verified": "true" }), Value::Null, ""),
         (
             "no overwriting",
