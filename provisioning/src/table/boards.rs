@@ -4,12 +4,15 @@
 //! converted to the kernel's notation, and the list is rejected if a spreadsheet or a user seems to have altered any
 //! other value.
 
+mod titles;
+
 use super::{Records, Row, SEPARATORS, TableError, find_head, is_comment, name_of, read};
 use crate::saved_value::{self, UnlikelyValue};
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint, FingerprintError};
 use events::text::{bare, with_plain_signs};
 use events::vocabulary::shared::ComponentKind;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use titles::{is_label, is_outlier, pattern};
 
 /// Common names of the serial number column, as normalized by [`name_of`].
 const SERIAL_NAMES: [&str; 10] = [
@@ -66,6 +69,11 @@ pub enum BoardListError {
          are the real values"
     )]
     Rounded { first: usize, line: usize, kind: ComponentKind },
+    #[error(
+        "line {line} looks like a title, because it is unlike the values below it. Delete it, or add the header \
+         `{kind}` above it if it is a board"
+    )]
+    Title { line: usize, kind: ComponentKind },
     #[error("the lot does not use `{0}`")]
     NotOfLot(ComponentKind),
     #[error("it contains no boards")]
@@ -122,8 +130,16 @@ pub fn read_boards(
     for (place, &kind) in kinds.iter().enumerate() {
         let cells = rows.iter().map(|row| row.cell(place));
         let column: Vec<_> = cells.map(|cell| if raw { cell.to_owned() } else { tidy(kind, cell) }).collect();
-        if !raw && let Some((at, why)) = first_doubt(kind, &column) {
-            return Err(BoardListError::Doubtful { line: rows[at].line, kind, why });
+        let may_have_title = list.columns.is_empty()
+            && column.split_first().is_some_and(|(first, others)| is_outlier(first, others));
+        match first_doubt(kind, &column) {
+            _ if raw => {}
+            // A long title makes the values below it look shortened, so report the title first.
+            None | Some((1.., Doubt::Shortened)) if may_have_title => {
+                return Err(BoardListError::Title { line: rows[0].line, kind });
+            }
+            Some((at, why)) => return Err(BoardListError::Doubtful { line: rows[at].line, kind, why }),
+            None => {}
         }
         values.push(column);
     }
@@ -198,17 +214,28 @@ fn names_of(kind: ComponentKind, kinds: &[ComponentKind]) -> impl Iterator<Item 
 fn one_a_line(text: &str, skipped: &mut Vec<usize>) -> Option<Vec<Row>> {
     let lines = || text.lines().filter(|line| !is_comment(line));
     let is_used = |separator: &u8| lines().any(|line| line.as_bytes().contains(separator));
-    let (mut rows, mut titles) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
     for record in Records::new(text, SEPARATORS.into_iter().find(is_used).unwrap_or(SEPARATORS[0])) {
         let mut record = record.ok()?;
         record.cells.retain(|cell| !cell.is_empty());
         match &record.cells[..] {
             _ if is_comment(record.text) => {}
-            [title] if rows.is_empty() && is_title(title) => {
-                titles.push(Row { line: record.line, cells: record.cells })
-            }
-            [_] => rows.push(Row { line: record.line, cells: record.cells }),
+            [_] => all.push(Row { line: record.line, cells: record.cells }),
             _ => return None,
+        }
+    }
+    let values = all.iter().map(|row| bare(row.cell(0))).filter(|cell| !is_title(cell) && !is_label(cell));
+    let patterns: BTreeSet<_> = values.map(pattern).collect();
+    let is_series_of_labels = patterns.is_empty() && all.len() > 1;
+    let (mut rows, mut titles) = (Vec::new(), Vec::new());
+    for row in all {
+        let cell = bare(row.cell(0));
+        if is_label(cell) && !is_series_of_labels && !patterns.contains(&pattern(cell)) {
+            skipped.push(row.line);
+        } else if rows.is_empty() && is_title(row.cell(0)) {
+            titles.push(row);
+        } else {
+            rows.push(row);
         }
     }
     // A serial number without digits looks like a title word, so recognize it by having the same shape as the next
@@ -225,6 +252,7 @@ fn one_a_line(text: &str, skipped: &mut Vec<usize>) -> Option<Vec<Row>> {
         rows.insert(0, value);
     }
     skipped.extend(titles.iter().map(|title| title.line));
+    skipped.sort_unstable();
     Some(rows)
 }
 
@@ -371,6 +399,35 @@ mod tests {
         assert!(matches!(refused, Err(BoardListError::Doubtful { line: 1, .. })), "{refused:?}");
         let columns = read_boards("Customer,S/N\nKim,4f3c\n", &serial_only(), &[], false).unwrap().columns;
         assert_eq!(columns, [(SocSerial, "s/n".to_owned())]);
+    }
+
+    #[test]
+    fn a_title_with_digits_is_skipped_or_refused_with_its_line() {
+        assert_eq!(names("Column1\n", &serial_only()), Err(BoardListError::Empty));
+        for values in ["00aa11bb\n00aa11bc\n", "7XK2M93\n8HK2M94\n", "1234567020\n1234567021\n"] {
+            let read = |title: &str| read_boards(&format!("{title}\n{values}"), &serial_only(), &[], false);
+            for title in ["Column1", "COLUMN1", "Serial1", "Spalte1", "2026-12-29", "29.12.2026", "12/29/26"]
+            {
+                let list = read(title).unwrap();
+                assert_eq!((list.boards.len(), list.skipped), (2, vec![1]), "{title}");
+            }
+            for title in ["Batch7", "Q4-2026", "29-Dec-26", "export_2026.csv"] {
+                assert_eq!(
+                    read(title).err(),
+                    Some(BoardListError::Title { line: 1, kind: SocSerial }),
+                    "{title}"
+                );
+            }
+            assert_eq!(read("soc-serial\nBatch7").unwrap().boards.len(), 3);
+        }
+        for text in [
+            "serial1\nserial2\nserial3",
+            "box9\nbox10\nbox11",
+            "2024-01-31\n2024-01-32\n2024-01-33",
+            "JKXWQR3\n7XK2M93\n8HK2M94",
+        ] {
+            assert_eq!(names(text, &serial_only()).unwrap().len(), 3, "{text}");
+        }
     }
 
     #[test]
