@@ -1,6 +1,7 @@
 //! `muster license`: manages the licenses that redeemed codes create.
 
 pub(super) mod change_list;
+mod date_column;
 mod renew;
 mod subscription;
 

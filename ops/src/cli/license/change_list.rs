@@ -1,5 +1,6 @@
 //! `muster license change`: changes many licenses at once, from a list or for a whole order or batch.
 
+use super::date_column::{DateOrder, year_first};
 use crate::cli::lists::{Consent, by_reason, fail_if_refused};
 use crate::cli::{Global, Signature, now};
 use anyhow::Result;
@@ -31,6 +32,9 @@ pub(crate) struct ChangeArguments {
     /// options below
     #[arg(long, value_name = "FILE", conflicts_with_all = ["action", "ends", "plan"])]
     list: Option<PathBuf>,
+    /// The order of day and month in the list's dates, such as 01/02/2028 [default: the only order that fits all dates]
+    #[arg(long, value_name = "ORDER", ignore_case = true, conflicts_with_all = ["reference", "batch"])]
+    date_order: Option<DateOrder>,
     /// All licenses with this exact order or customer reference
     #[arg(long, value_name = "TEXT", requires = "action")]
     reference: Option<String>,
@@ -65,9 +69,10 @@ struct LineResult {
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) -> Result<()> {
-    let ChangeArguments { list, reference, batch, action, ends, plan, consent, signature } = arguments;
+    let ChangeArguments { list, date_order, reference, batch, action, ends, plan, consent, signature } =
+        arguments;
     let lines = match (list, reference.map(Sale::Order).or(batch.map(Sale::Batch))) {
-        (Some(list), _) => read_list(&list)?,
+        (Some(list), _) => read_list(&list, date_order)?,
         (None, Some(sale)) => {
             let [action, ends, plan] = [action, ends, plan].map(Option::unwrap_or_default);
             let change = read_change(LicenseId::from_bytes([0; LicenseId::BYTES]), &action, &ends, &plan);
@@ -154,16 +159,23 @@ async fn send(
     fail_if_refused(refused().count(), results.len(), if is_file { "line" } else { noun })
 }
 
-fn read_list(list: &Path) -> Result<Vec<NumberedRow>> {
+fn read_list(list: &Path, date_order: Option<DateOrder>) -> Result<Vec<NumberedRow>> {
     let text = control::files::read_list(list)?;
     let has_plan = table::has_column(&text, "plan");
     let rows = table::read(&text, &["license", "action", "ends", "plan"][..3 + usize::from(has_plan)]);
+    let rows = rows.map_err(|error| usage(format!("{}: {error}", list.display())))?;
+    let ends: Vec<_> = rows.iter().map(|row| (row.line, row.cell(2))).collect();
+    let (ends, order) =
+        year_first(&ends, date_order).map_err(|error| usage(format!("{}, {error}", list.display())))?;
+    if let Some(order) = order {
+        say(&format!("muster: reading the dates in {} as {}", list.display(), order.in_words()));
+    }
     let (mut lines, mut seen) = (Vec::new(), BTreeSet::new());
-    for row in rows.map_err(|error| usage(format!("{}: {error}", list.display())))? {
+    for (row, ends) in rows.iter().zip(&ends) {
         let wrong = |why: String| usage(format!("{}, line {}: {why}", list.display(), row.line));
         let license =
             bare(row.cell(0)).to_ascii_lowercase().parse().map_err(|why| wrong(format!("{why}")))?;
-        let change = read_change(license, row.cell(1), row.cell(2), if has_plan { row.cell(3) } else { "" });
+        let change = read_change(license, row.cell(1), ends, if has_plan { row.cell(3) } else { "" });
         if !seen.insert(license) {
             return Err(wrong(format!("{license} appears twice")));
         }
