@@ -19,7 +19,9 @@ use axum::extract::Extension;
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use events::ids::LogIndex;
+use events::ids::SourceId;
 use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed, WriteSubject};
 use projector::Projector;
 use projector::policy::{Policy, PolicyTargets};
@@ -200,14 +202,7 @@ pub(super) async fn allow(
         let what_to_do = "write the name as it appears in flags and in `muster device explain`";
         return Err(Refused::conflict("unknown_subject", why, what_to_do));
     }
-    let warning = allow.until.and_then(|_| {
-        let is_banned = |source: &events::ids::SourceId| {
-            let banned = FlagSubject::Source(source.clone());
-            banned == subject || banned.device().is_some_and(|device| subject == FlagSubject::Device(device))
-        };
-        let source = state.read(|fold| fold.bans().map(|ban| ban.source.clone()).find(is_banned))?;
-        Some(format!("{source} is still banned; lift the ban with `muster source unban {source} --reason …`"))
-    });
+    let warning = allow.until.and_then(|_| state.read(|fold| remaining_measures(fold, &subject)));
     let subject = subject.to_string();
     let (by, reason) = author_and_reason(&caller, Some(allow.by), allow.reason)?;
     let event: Event = match allow.until {
@@ -224,6 +219,41 @@ pub(super) async fn allow(
             false => refused,
         }
     })
+}
+
+/// An allowance lifts nothing. Names the bans and the restriction that still affect its subject, and how to lift them.
+fn remaining_measures(fold: &Projector, subject: &FlagSubject) -> Option<String> {
+    const BANS_NAMED: usize = 3;
+    let device_of = |subject: &FlagSubject| fold.device(fold.slot_of(&subject.device()?)?);
+    let device = device_of(subject);
+    let affects_subject = |source: &&SourceId| {
+        let banned = FlagSubject::Source((*source).clone());
+        match subject {
+            FlagSubject::Region(region) => source.region() == Some(region.as_str()),
+            FlagSubject::Lot(lot) => {
+                source.at_gate() == Some(lot.to_string().as_str())
+                    || device_of(&banned).is_some_and(|device| device.lot() == *lot)
+            }
+            _ => {
+                banned == *subject
+                    || banned.device().is_some_and(|device| subject.device() == Some(device))
+                    || device.as_ref().is_some_and(|device| device.source() == Some(*source))
+            }
+        }
+    };
+    let mut banned = fold.bans().map(|ban| &ban.source).filter(affects_subject);
+    let ban = |source| {
+        format!("{source} is still banned; lift the ban with `muster source unban {source} --reason …`")
+    };
+    let mut notes: Vec<_> = banned.by_ref().take(BANS_NAMED).map(ban).collect();
+    notes.extend(banned.next().map(|_| "`muster source bans` lists the other bans".to_owned()));
+    let is_restricted = device.as_ref().is_some_and(|device| device.legitimacy() == Legitimacy::Restricted);
+    notes.extend(subject.device().filter(|_| is_restricted).map(|id| {
+        format!(
+            "{id} is still restricted; lift the restriction with `muster device reinstate {id} --reason …`"
+        )
+    }));
+    (!notes.is_empty()).then(|| notes.join(". "))
 }
 
 /// Parses a scenario set. Scenarios that are already active may stay unchanged. Also returns the names of those that

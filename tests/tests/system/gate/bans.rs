@@ -88,6 +88,15 @@ async fn a_policy_disconnects_a_flooding_gateway_and_no_other_terminal() {
     let [ban] = &page.bans[..] else { panic!("one ban: {:?}", page.bans) };
     assert_eq!(ban.source, "home.garage".parse().unwrap());
     assert!(matches!(ban.cause, Cause::Flag(_)) && ban.until > ban.at, "{ban:?}");
+    for (subject, is_banned) in
+        [("source home.garage", true), ("region home", true), (&format!("device {device}"), false)]
+    {
+        let allow =
+            serde_json::json!({ "subject": subject, "until": ban.until, "by": "kim", "reason": "ours" });
+        let done: Done = world.cluster.api.post("/v1/allowances", &allow).await.unwrap();
+        let names_ban = done.warning.map(|warning| warning.contains("muster source unban home.garage"));
+        assert_eq!(names_ban, is_banned.then_some(true), "{subject}");
+    }
     beside.client.flush().await.unwrap();
     let events = std::iter::from_fn(|| beside.said.try_recv().ok());
     assert!(!events.into_iter().any(|event| matches!(event, Event::Disconnected)), "the terminal stays");
