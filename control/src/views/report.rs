@@ -38,6 +38,8 @@ pub struct FindingSummary {
     /// The description of this kind of flag, if it applies to all of them.
     pub means: Option<&'static str>,
     pub findings: usize,
+    /// How many of the flags were raised before the period.
+    pub earlier: usize,
     /// The number of flags that are still open.
     pub open: usize,
     pub first: Timestamp,
@@ -87,28 +89,39 @@ pub struct OrderSummary {
 
 /// Reads what happened from this moment on.
 pub async fn read(api: &Api, since: Moment) -> Result<Report> {
-    let asks = [("asks", "true".to_owned())];
-    let (mut flags, waiting, mut cases, held, orders, bans) = tokio::try_join!(
+    let (mut flags, held, orders, bans) = tokio::try_join!(
         flags(api, since),
-        pages::all::<CasePage>(api, "/v1/cases", &asks),
-        latest::<CasePage>(api, "/v1/cases", |case| since.is_after(case.opened, case.opened_at)),
         pages::all::<HeldPage>(api, "/v1/operations/held", &[]),
         latest::<OperationPage>(api, "/v1/operations", |order| {
             since.is_after(order.directive.id.index, order.ordered_at)
         }),
         pages::all::<BanPage>(api, "/v1/bans", &[])
     )?;
-    // A flag from before the period counts if it is waiting for an operator, or led to an action during the period.
-    cases.extend(waiting.into_iter().filter(|case| since.is_after(case.opened, case.opened_at)));
+    let bans: Vec<_> = bans.into_iter().filter(|ban| !since.is_after(ban.index, ban.at)).collect();
+    // A flag from before the period counts if it is waiting for an operator, or was acted on during the period.
+    let causes = orders.iter().map(|order| &order.cause).chain(bans.iter().map(|ban| &ban.cause));
+    let acted_on = causes.filter_map(|cause| match cause {
+        Cause::Flag(flag) => Some(*flag),
+        Cause::Operator { .. } => None,
+    });
     let mut older: BTreeSet<_> =
-        cases.iter().map(|case| case.flag).chain(held.iter().map(|step| step.flag)).collect();
+        acted_on.chain(held.iter().map(|step| step.flag)).chain(flags.iter().map(|flag| flag.id)).collect();
+    let mut cases = Vec::new();
+    pages::read::<CasePage>(api, "/v1/cases", &[], usize::MAX, |page| {
+        cases.extend(page.into_iter().filter(|case| older.contains(&case.flag) || is_current(case, since)));
+        Ok(true)
+    })
+    .await?;
+    older.extend(cases.iter().map(|case| case.flag));
     flags.iter().for_each(|flag| _ = older.remove(&flag.id));
     if !older.is_empty() {
         let all = pages::all::<FlagPage>(api, "/v1/flags", &[("since_index", "0".to_owned())]).await?;
         flags.extend(all.into_iter().filter(|flag| older.contains(&flag.id)));
     }
+    flags.sort_by_key(|flag| std::cmp::Reverse(flag.raised));
     let kinds: BTreeSet<FlagKind> = flags.iter().map(|flag| flag.kind).collect();
-    let mut found: Vec<_> = kinds.into_iter().filter_map(|kind| found(kind, &flags, &cases, &held)).collect();
+    let mut found: Vec<_> =
+        kinds.into_iter().filter_map(|kind| found(kind, since, &flags, &cases, &held)).collect();
     found.sort_by_key(|(found, _)| std::cmp::Reverse((found.devices, found.findings)));
     for (found, devices) in &mut found {
         let flagged = flagged(api, found.kind.as_str(), devices, READ_FOR).await?;
@@ -119,8 +132,7 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
     let orders = orders
         .iter()
         .map(|order| (order.directive.kind, &order.cause, order.device.to_string(), order.ordered_at));
-    let bans = bans.iter().filter(|ban| !since.is_after(ban.index, ban.at));
-    let bans = bans.map(|ban| (OperationKind::BanSource, &ban.cause, ban.source.to_string(), ban.at));
+    let bans = bans.iter().map(|ban| (OperationKind::BanSource, &ban.cause, ban.source.to_string(), ban.at));
     let ordered = by_people(orders.chain(bans));
     Ok(Report { found: found.into_iter().map(|(found, _)| found).collect(), ordered })
 }
@@ -130,10 +142,15 @@ async fn flags(api: &Api, since: Moment) -> Result<Vec<FlagView>> {
         Moment::Index(index) => ("since_index", index.to_string()),
         Moment::Time(time) => ("since", time.as_millis().to_string()),
     };
-    // The filter also matches flags that were raised earlier and have been closed since.
-    let mut flags = pages::all::<FlagPage>(api, "/v1/flags", &[condition]).await?;
-    flags.retain(|flag| !since.is_after(flag.raised, flag.raised_at));
-    Ok(flags)
+    // The filter also matches flags that were raised earlier and have been decided since.
+    pages::all::<FlagPage>(api, "/v1/flags", &[condition]).await
+}
+
+/// Whether the case awaits approval, or was opened, decided or ended during the period.
+fn is_current(case: &CaseView, since: Moment) -> bool {
+    case.standing == CaseStanding::Asks
+        || !since.is_after(case.opened, case.opened_at.max(case.ended_at))
+        || case.decision.as_ref().is_some_and(|decision| !since.is_after(decision.index, decision.at))
 }
 
 /// Reads a list that is sorted newest first, until the items become too old.
@@ -155,6 +172,7 @@ async fn latest<P: pages::Page>(
 /// Summarizes the flags of one kind, and their devices.
 fn found(
     kind: FlagKind,
+    since: Moment,
     flags: &[FlagView],
     cases: &[CaseView],
     held: &[HeldStep],
@@ -183,6 +201,7 @@ fn found(
             .all(|flag| flag.shown_kind().is_some())
             .then(|| events::case_notice::reason(kind)),
         findings: flags.len(),
+        earlier: flags.iter().filter(|flag| since.is_after(flag.raised, flag.raised_at)).count(),
         open: flags.iter().filter(|flag| flag.cleared.is_none()).count(),
         first: flags.iter().map(|flag| flag.raised_at).min()?,
         last: flags.iter().map(|flag| flag.raised_at).max()?,

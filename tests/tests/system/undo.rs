@@ -96,3 +96,49 @@ async fn one_command_undoes_automated_actions_on_many_devices_and_a_list_is_appl
     assert_eq!((sum("found"), sum("honest_hit_now")), (30, 0), "{month}");
     assert!(sum("honest_hit") >= taken as u64, "{month}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_report_includes_older_flags_that_await_approval_or_were_acted_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 60, 30).await.unwrap();
+    let context = cluster.context_file.display().to_string();
+    let run = |line: &str| -> Value {
+        let words: Vec<_> =
+            ["--context", context.as_str(), "--json"].into_iter().chain(line.split(' ')).collect();
+        let ran = muster(dir.path(), &words);
+        assert_eq!(ran.code, 0, "{line}: {}", ran.stdout);
+        serde_json::from_str(&ran.stdout).unwrap()
+    };
+    let next_index =
+        async || cluster.api.get::<Value>("/v1/status").await.unwrap()["applied"].as_u64().unwrap() + 1;
+    let clones = |since: u64| {
+        let report = run(&format!("flag report --since {since}"));
+        report["found"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|found| found["kind"] == "clone")
+            .cloned()
+            .unwrap_or_default()
+    };
+    let policy =
+        "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1h\", approvals = 1 }]\n";
+    std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
+    run("policy adopt policy.toml --blind --reason test");
+    let waiting = || run("case list --asks")[0]["case"].as_str().map(ToOwned::to_owned);
+    let case = tests::wait::until("a request for approval", waiting).await;
+
+    let since = next_index().await;
+    let before = clones(since);
+    assert!(before["asks"].as_u64() > Some(0) && before["earlier"] == before["findings"], "{before}");
+    let restricted = |found: &Value| found["taken"]["restrict"]["cases"].as_u64().unwrap_or(0);
+    run(&format!("operation approve {case} --reason test"));
+    tests::wait::until("the approved step", || {
+        (restricted(&clones(since)) > restricted(&before)).then_some(())
+    })
+    .await;
+
+    let since = next_index().await;
+    run(&format!("case decide {case} --reverse --reason test"));
+    assert_eq!(clones(since)["taken"]["restrict"]["reversed"], 1);
+}

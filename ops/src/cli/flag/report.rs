@@ -82,6 +82,13 @@ fn in_words(report: &Report) -> String {
     }
     for found in found {
         say("found", of_kind(found));
+        if found.earlier > 0 {
+            let flags = counted(found.earlier, "flag");
+            say(
+                "  earlier",
+                format!("{flags} from before the period, acted on during it or awaiting an operator"),
+            );
+        }
         found.means.iter().for_each(|means| say("  means", (*means).to_owned()));
         found.latest.iter().for_each(|latest| say("  latest", one(latest)));
         if found.flagged > 0 {
