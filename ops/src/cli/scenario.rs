@@ -1,6 +1,7 @@
 //! `muster scenario`: detection rules in files, which can be tested on history before they are adopted.
 
 mod adopt;
+mod tuning;
 
 use super::adoption::set_of;
 use super::{Global, Signature};
@@ -94,10 +95,11 @@ pub(crate) struct AdoptArguments {
 
 #[derive(Args)]
 pub(crate) struct AddArguments {
-    /// A .toml file, or a directory of .toml files
-    path: PathBuf,
     #[command(flatten)]
-    how: AdoptionArguments,
+    source: AdoptArguments,
+    /// Keep the active scenarios that you have edited, and replace only unmodified defaults of any release
+    #[arg(long)]
+    keep_tuned: bool,
 }
 
 #[derive(Args)]
@@ -140,11 +142,14 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
             let set = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
             adopt::adopt(global, &how, |_| Ok(set.clone())).await
         }
-        ScenarioCommand::Add(AddArguments { path, how }) => {
-            let more = scenarios::read(&path)?;
-            // Parse the combined set again, because the limits apply to the whole set.
+        ScenarioCommand::Add(AddArguments { source: AdoptArguments { path, how, .. }, keep_tuned }) => {
+            let more = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
             let add = |set: ScenarioSet| {
-                ScenarioSet::read_adopted(&set.with(&more).text())
+                let kept = if keep_tuned { tuning::tuned(&set) } else { Vec::new() };
+                let combined = set.with(&more.without(&kept));
+                adopt::report_kept(&combined, &more);
+                // Parse the combined set again, because the limits apply to the whole set.
+                ScenarioSet::read_adopted(&combined.text())
                     .map_err(|error| usage(format!("combined with the active scenarios: {}", error.what)))
             };
             adopt::adopt(global, &how, add).await

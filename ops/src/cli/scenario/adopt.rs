@@ -1,7 +1,7 @@
 //! `muster scenario adopt`, `add` and `remove`: previews a change to the scenarios, tests it if needed, and adopts it.
 
 use crate::cli::adoption::{
-    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
+    FieldChange, Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
 use crate::cli::back_test::{SignalOptions, back_test, back_test_from_state};
 use crate::cli::back_test_text::{fullest, human_report};
@@ -14,7 +14,7 @@ use clap::Args;
 use control::api::Api;
 use control::exit::{REFUSED, code_of, in_words, refusal_of, refused};
 use control::offline::{Moment, Span};
-use control::output::{Format, counted, line};
+use control::output::{Format, counted, joined, line, say};
 use control::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use nodes::api::shapes::{
@@ -32,6 +32,8 @@ use std::path::PathBuf;
 
 /// How many flags are shown for a new scenario.
 const FOUND_SHOWN: usize = 3;
+/// If more scenarios than this are only reworded, the preview lists just their names.
+const REWORDED_SHOWN: usize = 3;
 
 #[derive(Args)]
 #[command(mut_arg("reason", |reason| reason.required(false).default_value("adopted")))]
@@ -202,6 +204,33 @@ fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
     set.iter().map(|scenario| (scenario.name.clone(), fields(scenario))).collect()
 }
 
+/// Whether the field is text for people, which does not affect detection.
+fn is_wording(change: &FieldChange) -> bool {
+    matches!(change.field.as_str(), "says" | "tell_customer" | "honest")
+}
+
+/// The changes to show in full, changed behavior first, and the names of the remaining, reworded scenarios.
+fn by_importance(changes: &[RuleChange]) -> (Vec<RuleChange>, Vec<String>) {
+    let is_reworded = |change: &RuleChange| !change.fields.is_empty() && change.fields.iter().all(is_wording);
+    let (mut reworded, mut detailed): (Vec<_>, Vec<_>) = changes.iter().cloned().partition(is_reworded);
+    detailed.sort_by_key(|change| change.change == "new");
+    detailed.iter_mut().for_each(|change| change.fields.sort_by_key(is_wording));
+    if reworded.len() <= REWORDED_SHOWN {
+        detailed.append(&mut reworded);
+    }
+    (detailed, reworded.into_iter().map(|change| change.name).collect())
+}
+
+/// Names the scenarios of `set` that were not replaced by their version in `offered`, with the differences in behavior.
+pub(super) fn report_kept(set: &ScenarioSet, offered: &ScenarioSet) {
+    for mut kept in changes(&fields(set), &fields(&set.with(offered))) {
+        kept.fields.retain(|field| !is_wording(field));
+        let skipped =
+            if kept.fields.is_empty() { "other wording".to_owned() } else { joined(&kept.fields, "; ") };
+        say(&format!("muster: keeping the tuned scenario {}; not applied: {skipped}", kept.name));
+    }
+}
+
 /// Everything that an operator needs to decide whether to adopt the set.
 fn human_plan(
     said: &ScenarioPlan,
@@ -211,8 +240,16 @@ fn human_plan(
 ) -> String {
     let ScenarioPlan { back_test, not_tested, honest_fleet, changes, report, .. } = said;
     let mut text = String::new();
-    for change in changes {
+    let (detailed, reworded) = by_importance(changes);
+    for change in &detailed {
         text.push_str(&human_change(change, set.get(&change.name), known, said));
+    }
+    if !reworded.is_empty() {
+        let names = reworded.join(", ");
+        text.push_str(&format!(
+            "{} scenarios are only reworded (--json shows how): {names}\n",
+            reworded.len()
+        ));
     }
     let same = set.len() - changes.iter().filter(|change| set.get(&change.name).is_some()).count();
     if same > 0 {
@@ -349,6 +386,22 @@ mod tests {
         }
         let asked = AdoptionArguments { dry_run: true, ..how() };
         assert_eq!(needs_test(&before, &set(&[("a", "stable")]), &asked), Some(false), "somebody wants one");
+    }
+
+    #[test]
+    fn the_preview_puts_changed_behavior_before_new_and_reworded_scenarios() {
+        let before = set(&["b", "c", "d", "e", "z"].map(|name| (name, "stable")));
+        let edit = |old: &Scenario| {
+            Scenario { says: "reworded".into(), capacity: if old.name == "z" { 9 } else { 5 }, ..old.clone() }
+                .text()
+        };
+        let now = ScenarioSet::read(&before.iter().map(edit).collect::<String>())
+            .unwrap()
+            .with(&set(&[("a", "stable")]));
+        let (detailed, reworded) = by_importance(&changes(&fields(&before), &fields(&now)));
+        assert_eq!(Vec::from_iter(detailed.iter().map(|change| change.name.as_str())), ["z", "a"]);
+        assert_eq!(detailed[0].fields[0].field, "capacity");
+        assert_eq!(reworded, ["b", "c", "d", "e"]);
     }
 
     #[test]

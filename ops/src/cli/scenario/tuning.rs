@@ -1,0 +1,59 @@
+//! Tells scenarios that an operator has tuned from the unmodified defaults of any release.
+
+use data_encoding::HEXLOWER;
+use projector::scenario::{Scenario, ScenarioSet, shipped};
+use sha2::{Digest as _, Sha256};
+
+/// One [`fingerprint`] per line.
+const RELEASED_DEFAULTS: &str = include_str!("released-defaults.txt");
+
+fn fingerprint(scenario: &Scenario) -> String {
+    format!("{} {}", scenario.name, HEXLOWER.encode(&Sha256::digest(scenario.text())[..8]))
+}
+
+fn is_released(scenario: &Scenario) -> bool {
+    let fingerprint = fingerprint(scenario);
+    RELEASED_DEFAULTS.lines().any(|line| line == fingerprint)
+}
+
+/// The names of the active scenarios that are not a default of this version or an earlier one.
+pub(super) fn tuned(active: &ScenarioSet) -> Vec<String> {
+    let defaults = shipped();
+    let is_tuned =
+        |scenario: &&Scenario| defaults.get(&scenario.name) != Some(*scenario) && !is_released(scenario);
+    active.iter().filter(is_tuned).map(|scenario| scenario.name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    /// The defaults of each recorded release, as its CLI first sent them.
+    fn recorded_defaults() -> Vec<ScenarioSet> {
+        let releases = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released")).unwrap();
+        let defaults = |requests: String| {
+            let mut requests = requests.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+            let check = requests.find(|request| request["path"] == "/v1/scenarios/check").unwrap();
+            let body: Value = serde_json::from_str(check["body"].as_str().unwrap()).unwrap();
+            ScenarioSet::read_adopted(body["text"].as_str().unwrap()).unwrap()
+        };
+        let files = releases.map(|release| release.unwrap().path().join("requests.jsonl"));
+        files.filter_map(|file| std::fs::read_to_string(file).ok()).map(defaults).collect()
+    }
+
+    #[test]
+    fn only_an_edited_default_of_any_release_counts_as_tuned() {
+        let releases = recorded_defaults();
+        assert!(releases.len() >= 3);
+        for defaults in releases {
+            let missing: Vec<_> = defaults.iter().filter(|one| !is_released(one)).map(fingerprint).collect();
+            assert!(missing.is_empty(), "add to released-defaults.txt:\n{}", missing.join("\n"));
+            let edited = Scenario { capacity: 77, ..defaults.get("forgery").unwrap().clone() };
+            assert_eq!(
+                tuned(&defaults.with(&ScenarioSet::read_adopted(&edited.text()).unwrap())),
+                ["forgery"]
+            );
+        }
+    }
+}
