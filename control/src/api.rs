@@ -16,6 +16,7 @@ mod avoided_nodes;
 mod callers;
 pub mod confirmation;
 mod freshness;
+mod older_nodes;
 mod transport;
 pub mod uploads;
 
@@ -140,6 +141,11 @@ impl Api {
     #[must_use]
     pub fn old_state(&self) -> Option<OldState> {
         self.freshness.old.lock().clone()
+    }
+
+    /// Prefers other nodes for a while to the one that sent the last response.
+    pub fn avoid_last_node(&self) {
+        self.freshness.distrust_last();
     }
 
     /// Sends a GET request to each node in turn until one responds.
@@ -398,7 +404,7 @@ impl Api {
         let status = response.status();
         let age = response.headers().get(STATE_AGE_HEADER).and_then(|age| age.to_str().ok()?.parse().ok());
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
-        let answer = confirmation::read_answer(status, bytes);
+        let answer = self.reclassify(url, body.as_deref(), confirmation::read_answer(status, bytes)).await;
         match answer {
             NodeResponse::Unavailable(_, None) => self.silent.note(url, true),
             NodeResponse::Value(_) | NodeResponse::Refused(..) if *kind != RequestKind::OfEachNode => {

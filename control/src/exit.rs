@@ -184,6 +184,15 @@ pub fn refusal_of(error: &anyhow::Error) -> Option<RefusalCode> {
     find(error).and_then(|coded| coded.refusal)
 }
 
+/// The error code for a command's JSON output. A route that no node has yet is reported as unavailable.
+#[must_use]
+pub fn reported_refusal(error: &anyhow::Error) -> Option<RefusalCode> {
+    match refusal_of(error) {
+        Some(RefusalCode::NotFound) if code_of(error) == UNREACHABLE => Some(RefusalCode::Unavailable),
+        other => other,
+    }
+}
+
 /// Separates a cluster refusal, as a message, from other errors, for callers that continue after a refusal.
 pub fn catch_refusal<T>(answer: anyhow::Result<T>) -> anyhow::Result<Result<T, String>> {
     match answer {

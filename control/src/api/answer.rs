@@ -8,6 +8,9 @@ use nodes::api::shapes::RefusalCode;
 use reqwest::StatusCode;
 use std::time::Duration;
 
+pub(super) const OLDER_NODE: &str =
+    "UNAVAILABLE: this node runs an older version, which does not support this request; upgrade all members";
+
 pub(super) enum NodeResponse {
     Value(Bytes),
     /// A value or a refusal that the node computed from stale state, with the age of that state.
@@ -34,17 +37,16 @@ impl NodeResponse {
         };
         match status {
             // The proxy passed the request on, and gave up waiting.
-            StatusCode::GATEWAY_TIMEOUT => NodeResponse::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
+            StatusCode::GATEWAY_TIMEOUT => {
+                NodeResponse::Unavailable(why, code.or(Some(RefusalCode::Unknown)))
+            }
             // Another node may support the route. Keep the error code, for callers that have a fallback.
-            StatusCode::NOT_FOUND if why.contains("there is no such path") => NodeResponse::Unavailable(
-                "UNAVAILABLE: this node runs an older version, which does not support this request; upgrade all members".to_owned(),
-                code,
-            ),
-            StatusCode::UNPROCESSABLE_ENTITY if why.contains("unknown field") => NodeResponse::Refused(
-                format!("the cluster refused: {why}. This node may run an older version, which does not support one of the options; upgrade all members"),
-                code,
-            ),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => NodeResponse::Unavailable(why, code),
+            StatusCode::NOT_FOUND if why.contains("there is no such path") => {
+                NodeResponse::Unavailable(OLDER_NODE.to_owned(), code)
+            }
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => {
+                NodeResponse::Unavailable(why, code)
+            }
             _ if status.is_server_error() => NodeResponse::Unavailable(why, code),
             _ => match refusal {
                 Ok(refusal) if code.is_none() => NodeResponse::UnknownRefusal(refusal),

@@ -74,6 +74,33 @@ async fn a_request_unknown_to_an_older_node_goes_to_the_next_node_or_is_unavaila
         crate::exit::code_of(&error) == UNREACHABLE && format!("{error:#}").contains("UNAVAILABLE"),
         "{error:#}"
     );
+    assert_eq!(crate::exit::reported_refusal(&error), Some(RefusalCode::Unavailable));
+}
+
+#[tokio::test]
+async fn syntax_that_an_older_node_does_not_know_is_unavailable_instead_of_malformed() {
+    use RefusalCode::{Malformed, Unavailable};
+    let (new, _asked) = node().await;
+    let rule = projector::scenario::shipped().get("service-flood").unwrap().text();
+    for (level, text, message, code) in [
+        (Some(11), "", "body: unknown field `top_up`, expected `plan`", Unavailable),
+        (None, "", "body: unknown variant `pause`, expected `renew`", Unavailable),
+        (Some(11), rule.as_str(), "`text`: line 4: unknown signal", Unavailable),
+        (Some(11), "a typo", "`text`: line 1: expected `=`", Malformed),
+        (Some(11), "", "`reason` has 0 characters", Malformed),
+        (Some(projector::SNAPSHOT_VERSION), "", "body: unknown field `color`, expected `plan`", Malformed),
+    ] {
+        let body = serde_json::json!({ "text": text });
+        let refusal =
+            serde_json::json!({ "code": "MALFORMED", "message": message, "what_to_do": "correct it" });
+        let status = axum::routing::get(async move || Json(serde_json::json!({ "level": level })));
+        let refuse = async move || (StatusCode::UNPROCESSABLE_ENTITY, Json(refusal));
+        let urls = [serve(Router::new().route("/v1/status", status).fallback(refuse)).await, new.clone()];
+        let error = patient_api(&urls[..1]).post::<_, u32>("/", &body).await.unwrap_err();
+        assert_eq!(refusal_of(&error), Some(code), "{message}");
+        let fails_over = patient_api(&urls).post_once::<_, u32>("/", &body).await.is_ok();
+        assert_eq!(fails_over, code == Unavailable, "{message}");
+    }
 }
 
 #[tokio::test]
