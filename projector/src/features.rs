@@ -74,3 +74,5 @@ pub const HEARTBEAT_INTERVAL: u16 = 12;
 
 /// The addresses from which a device plays are learned, and a site that loses NATS is not mistaken for a simulator.
 pub const SERVICE_ADDRESSES: u16 = 13;
+/// Undoing the refund of a top-up reports its code as restored.
+pub const RESTORED_TOP_UPS: u16 = 13;

@@ -181,7 +181,7 @@ impl Step<'_> {
         }
     }
 
-    fn report_code(&mut self, at: u32, replaced_by: Option<u32>, reason: &str) {
+    pub(crate) fn report_code(&mut self, at: u32, replaced_by: Option<u32>, reason: &str) {
         let Some(&Code { digest, batch, status }) = self.state.codes.get(at) else { return };
         let Some(batch) = self.state.code_batches.get(batch) else { return };
         self.changed(Change::Code {

@@ -8,6 +8,7 @@ use super::outcome::{Decline, Outcome};
 use super::pause::shifted;
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::license::{CodeStatus, LicenseChange};
 use crate::state::subscription::{ChangeDetail, Terms};
 use crate::vocabulary::{LicenseMove, LicenseState};
@@ -202,6 +203,10 @@ impl Step<'_> {
         for (code, status) in codes {
             match status {
                 CodeStatus::Void => self.void_for_good(code, edit.reason),
+                CodeStatus::ToppedUp(_) if self.state.has_level(features::RESTORED_TOP_UPS) => {
+                    self.set_code_status(code, status);
+                    self.report_code(code, None, edit.reason);
+                }
                 _ => self.set_code_status(code, status),
             }
         }

@@ -10,7 +10,7 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::*;
 use projector::view::{CodeState, LicenseState, LicenseView, NextActionKind, ServiceReason};
-use projector::{Decline, Outcome};
+use projector::{Change, Decline, Outcome};
 
 /// The license of the first terminal.
 fn id() -> LicenseId {
@@ -118,6 +118,23 @@ fn a_top_up_extends_from_the_paid_expiry_and_its_refund_removes_only_its_own_tim
     world.accept(signed!(SaleVoided { codes: vec![code(5_000)] }));
     assert_eq!((license(&world).expires, world.fold.code(&code(5_000))), (paid, CodeState::Void));
     assert!(!world.fold.is_restorable(&code(5_000)));
+}
+
+#[test]
+fn undoing_the_refund_of_a_top_up_reports_its_code_as_restored_from_level_13() {
+    for (level, expected) in [(12, &[true][..]), (13, &[true, false])] {
+        let mut world = World::of_level(level);
+        Terminal::alive(&mut world, 1);
+        top_up_card(&mut world, 5_000, "basic", false);
+        world.accept(signed!(LicenseToppedUp { license: id(), code: code(5_000) }));
+        world.accept(signed!(SaleVoided { codes: vec![code(5_000)] }));
+        assert_eq!(undo(&mut world), Outcome::Accepted);
+        let reported = world.changes.iter().filter_map(|change| match change {
+            Change::Code { is_void, .. } => Some(*is_void),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(reported), expected, "level {level}");
+    }
 }
 
 #[test]
