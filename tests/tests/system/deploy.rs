@@ -222,3 +222,13 @@ fn the_three_region_container_setup_has_every_mount_and_hostname_that_it_needs()
         }
     }
 }
+
+#[test]
+fn the_release_workflow_installs_the_targets_that_it_packages() {
+    let (workflow, package) = (text(".github/workflows/release.yml"), text("ops/package"));
+    let triples: Vec<_> = workflow.lines().filter_map(|line| line.trim().strip_prefix("triple: ")).collect();
+    assert!(!triples.is_empty() && workflow.contains("rustup target add"));
+    for triple in triples {
+        assert!(package.contains(&format!("triple={triple} ")), "{triple}");
+    }
+}
