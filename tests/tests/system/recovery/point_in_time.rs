@@ -180,8 +180,9 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn one_backup_that_was_made_by_the_released_program_rebuilds_the_cluster() {
-    let Some(programs) = released() else { return };
+    let programs = released().expect("MUSTER_RELEASED is set");
     let mut cluster = Cluster::start(&programs).await;
     cluster.shorten_history(&programs).await;
     cluster.purge().await;

@@ -1,4 +1,4 @@
-//! Tests released programs with current ones. `MUSTER_RELEASED` names their folder; without it the tests do nothing.
+//! Tests released programs with current ones. `MUSTER_RELEASED` names their folder; `./ops/test released` runs them.
 
 use super::{recorded, releases_with, text_of};
 use crate::support::ran;
@@ -243,8 +243,9 @@ impl Cluster {
 }
 
 #[tokio::test]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_roll_back_until_its_last_node() {
-    let Some(released) = released() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
     cluster.shorten_history(&released).await;
     cluster.purge().await;
@@ -273,8 +274,9 @@ async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_roll_back_
 }
 
 #[tokio::test]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn a_member_that_was_down_catches_up_by_snapshot_from_a_leader_of_the_other_version() {
-    let Some(released) = released() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
     cluster.shorten_history(&released).await;
     for (leader, away, programs) in [(3, 1, &today), (1, 3, &released)] {
@@ -341,20 +343,23 @@ async fn clients_are_served(nodes: &Programs, clients: &Programs) {
 }
 
 #[tokio::test]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn released_clients_work_with_todays_cluster() {
-    let Some(released) = released() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     clients_are_served(&tests::programs(), &released).await;
 }
 
 #[tokio::test]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn todays_clients_work_with_a_released_cluster() {
-    let Some(released) = released() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     clients_are_served(&released, &tests::programs()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn the_released_command_line_keeps_the_service_rules_when_it_changes_others() {
-    let Some(released) = released() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     let cluster = Cluster::start(&tests::programs()).await;
     let service_rules = || {
         let text = cluster.run(&tests::muster(), "scenario show");
@@ -384,7 +389,8 @@ fn recording_of(released: &Programs) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn the_released_command_line_gets_its_recorded_answers_from_todays_node() {
-    let Some(released) = released() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     recorded::play_session(&recording_of(&released), released.muster.parent().unwrap()).await;
 }
