@@ -25,6 +25,7 @@ mod rewrite;
 mod signals;
 mod start;
 pub mod story;
+pub mod unshared;
 pub mod what_if;
 
 pub use affected::items_about;

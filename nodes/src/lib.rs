@@ -25,6 +25,7 @@
 //! | [`clock_guard`] | whether this node's clock may timestamp log entries |
 //! | [`applied_tree`] | the Merkle tree of the applied entries |
 //! | [`shared_projector`] | the projector, shared among its readers |
+//! | [`fence`] | whether this node's history may serve, or a restore has replaced it |
 //! | [`peers`] | the transport between members: gRPC over mutual TLS, with identity checked first |
 //! | [`raft_types`], [`raft_format`], [`raft`] | openraft: types, their serialized form, log, state machine, network |
 //! | [`history`] | rereads this node's log for queries that the state cannot answer |
@@ -54,6 +55,7 @@ mod dial;
 pub mod egress;
 pub mod entropy;
 pub mod feed;
+pub mod fence;
 pub mod gate;
 pub mod history;
 pub mod ingress;

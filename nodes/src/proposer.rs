@@ -14,11 +14,13 @@
 //! - Only a node whose clock agrees with a majority timestamps entries (protocol.md rule 10).
 //! - No event is committed before its feature level is active, whatever proposed it, because older members would halt
 //!   on it.
+//! - While the fence is closed, only the start of a generation is proposed.
 //! - `Unavailable` means that the batch was certainly not proposed, `Unknown` that it may have been.
 //! - Batches in one sequence are proposed one at a time, since the projector treats a lower number as a duplicate.
 
 use crate::clock_guard::ClockGuard;
 use crate::entropy::Entropy;
+use crate::fence::{Closed, Fence};
 pub use crate::peers::ProposeError;
 use crate::peers::message::ForwardedBatch;
 use crate::peers::{PeerAddress, PeerError, PeerReply, PeerRequest, PeerTransport};
@@ -54,6 +56,7 @@ pub struct ProposerDeps {
     pub projector: SharedProjector,
     pub transport: Arc<dyn PeerTransport>,
     pub clock_guard: Arc<ClockGuard>,
+    pub fence: Arc<Fence>,
     /// The timeout of a proposal.
     pub within: Duration,
     /// The timeout of one attempt to reach the leader.
@@ -85,6 +88,18 @@ impl Proposer {
         };
         let (in_turn, lanes) = (lane(0), (1..=LANES).map(lane).collect());
         Proposer(Arc::new(Inner { deps, in_turn, lanes, free_lanes: Semaphore::new(LANES) }))
+    }
+
+    #[must_use]
+    pub fn fence(&self) -> &Arc<Fence> {
+        &self.0.deps.fence
+    }
+
+    fn blocking_fence(&self, batch: &[u8]) -> Option<Closed> {
+        let closed = self.fence().closed()?;
+        let starts_generation = |event| matches!(event, Ok(Event::ClusterCreated(_)));
+        (!batch::access(batch).is_ok_and(|batch| batch.decode_events().any(starts_generation)))
+            .then_some(closed)
     }
 
     /// Commits events of this node itself in one batch, such as those that a leader must propose. Only one such batch is in
@@ -145,7 +160,12 @@ impl Proposer {
         let batch = Bytes::from(batch);
         let deadline = Instant::now() + self.0.deps.within;
         let mut perhaps_proposed = None;
+        self.fence().listened().await;
         loop {
+            // A restore ends by itself, so the batch waits for that as it does for an election.
+            if let Some(why) = self.blocking_fence(&batch).filter(|why| *why != Closed::Restoring) {
+                return Err(perhaps_proposed.unwrap_or(ProposeError::Unavailable { why: why.to_string() }));
+            }
             let error = match self.attempt(batch.clone(), deadline).await {
                 Ok(outcomes) => return decode(&outcomes),
                 Err(error) => error,
@@ -249,6 +269,9 @@ impl Proposer {
             return Err(ProposeError::Unavailable { why });
         }
         deps.clock_guard.judged().await;
+        if let Some(why) = self.blocking_fence(batch) {
+            return Err(ProposeError::Unavailable { why: why.to_string() });
+        }
         let stamp = deps.clock_guard.stamp(deps.projector.read(|fold| fold.stamp()));
         let stamp = stamp.map_err(|e| ProposeError::Unavailable { why: e.to_string() })?;
         let payload = Payload(Bytes::from(batch::stamped(stamp, batch)));

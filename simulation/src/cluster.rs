@@ -250,6 +250,7 @@ pub(crate) const LIMITS: Limits = Limits {
     disk_reserve_bytes: 0,
     checkpoint_ms: 0,
     danger_explain_refusals: false,
+    danger_disable_fencing: false,
     adopt_shipped: true,
     logins_per_second: None,
 };

@@ -6,12 +6,13 @@
 
 use crate::decision::{Authorizer, KeySet};
 use anyhow::{Context as _, Result, bail};
-use events::ids::ClusterId;
+use events::ids::{ClusterId, Generation};
 use events::time::Timestamp;
 use fileio::atomic_file::{self, NewFile};
 use nodes::api::shapes::{AuthorizationPage, AuthorizerKeys};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -39,7 +40,8 @@ struct Record {
 
 pub struct Cache {
     cluster: ClusterId,
-    cursor: Option<String>,
+    /// The last page that was loaded, without its devices.
+    last: AuthorizationPage,
     shared: Arc<Shared>,
     /// None once the cache is dropped.
     writer: Option<(SyncSender<Record>, JoinHandle<()>)>,
@@ -67,9 +69,9 @@ impl Cache {
             }
             Err(TryLockError::Error(error)) => return Err(error).with_context(advice),
         }
-        let cursor = load(dir, cluster, &authorizer).unwrap_or_else(|error| {
+        let last = load(dir, cluster, &authorizer).unwrap_or_else(|error| {
             tracing::warn!("ignoring the cache in {}: {error:#}", dir.display());
-            None
+            AuthorizationPage::default()
         });
         let (shared, (sender, records)) = (Arc::<Shared>::default(), sync_channel(QUEUE_MAX));
         let writer = Writer {
@@ -78,18 +80,24 @@ impl Cache {
             shared: shared.clone(),
             log: None,
             written: Timestamp::ZERO,
+            replaced: 0,
         };
         let thread = std::thread::Builder::new().name("cache".to_owned()).spawn(move || {
             writer.run(&records);
             drop(lock);
         })?;
-        Ok(Cache { cluster, cursor, shared, writer: Some((sender, thread)) })
+        Ok(Cache { cluster, last, shared, writer: Some((sender, thread)) })
     }
 
     /// The feed cursor of the loaded state.
     #[must_use]
     pub fn cursor(&self) -> Option<String> {
-        self.cursor.clone()
+        Some(self.last.cursor.clone()).filter(|cursor| !cursor.is_empty())
+    }
+
+    #[must_use]
+    pub fn replaced_generations(&self) -> BTreeSet<Generation> {
+        self.last.replaced_generations.clone()
     }
 
     /// Counts failed writes.
@@ -122,18 +130,18 @@ impl Drop for Cache {
     }
 }
 
-/// Returns the cursor of the last page.
-fn load(dir: &Path, cluster: ClusterId, authorizer: &Authorizer) -> Result<Option<String>> {
+/// Returns the last page, without its devices.
+fn load(dir: &Path, cluster: ClusterId, authorizer: &Authorizer) -> Result<AuthorizationPage> {
     let keys = match std::fs::read(dir.join(KEYS_FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(AuthorizationPage::default()),
         read => read?,
     };
     // The parser's message could quote a secret.
     let keys: AuthorizerKeys = serde_json::from_slice(&keys).ok().context("keys.json is corrupt")?;
     anyhow::ensure!(keys.cluster == cluster, "it belongs to cluster {}", keys.cluster);
     authorizer.set_keys(KeySet::new(&keys)?);
-    let (mut reader, mut line, mut cursor) =
-        (BufReader::new(File::open(dir.join(DEVICES_FILE))?), Vec::new(), None);
+    let (mut reader, mut line, mut last) =
+        (BufReader::new(File::open(dir.join(DEVICES_FILE))?), Vec::new(), AuthorizationPage::default());
     while reader.read_until(b'\n', &mut line)? > 0 {
         let Some(Record { page, received, .. }) = decode(&line).filter(|record| record.cluster == cluster)
         else {
@@ -143,10 +151,10 @@ fn load(dir: &Path, cluster: ClusterId, authorizer: &Authorizer) -> Result<Optio
             break;
         };
         authorizer.apply(&page, received);
-        cursor = Some(page.cursor).filter(|cursor| !cursor.is_empty());
+        last = AuthorizationPage { devices: Vec::new(), ..page };
         line.clear();
     }
-    Ok(cursor)
+    Ok(last)
 }
 
 fn decode(line: &[u8]) -> Option<Record> {
@@ -170,6 +178,8 @@ struct Writer {
     log: Option<Log>,
     /// The receive time of the last page for which a write was attempted.
     written: Timestamp,
+    /// The number of replaced generations in that page.
+    replaced: usize,
 }
 
 struct Log {
@@ -216,8 +226,12 @@ impl Writer {
             self.shared.keys.lock().get_or_insert(keys);
             return Err(error);
         }
-        let (has_changes, is_complete) =
-            (!record.page.devices.is_empty() || record.page.reset, record.page.as_of.is_some());
+        let replaced = record.page.replaced_generations.len();
+        let has_takeover = std::mem::replace(&mut self.replaced, replaced) != replaced;
+        let (has_changes, is_complete) = (
+            has_takeover || !record.page.devices.is_empty() || record.page.reset,
+            record.page.as_of.is_some(),
+        );
         match &mut self.log {
             Some(log) if log.is_complete && is_complete && !has_changes && !is_due => self.written = previous,
             Some(log) if log.room > 0 || !is_complete => {

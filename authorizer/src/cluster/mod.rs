@@ -7,15 +7,16 @@ pub use cache::Cache;
 pub use identity::ProcessIdentity;
 
 use crate::decision::{Authorizer, KeySet};
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use control::api::Api;
 use control::exit::{UNREACHABLE, coded, refusal_of};
-use events::ids::{ClusterId, LogIndex};
+use events::ids::{ClusterId, Generation, LogIndex};
 use nodes::api::shapes::{
     AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, RefusalCode, RotateAuthorizerKeys,
     UsageReceipt, UsageReport,
 };
 use nodes::clock::Clock;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub struct Follower {
     clock: Arc<dyn Clock>,
     cache: Option<Cache>,
     cursor: Option<String>,
+    /// The histories that this authorizer must never follow again.
+    replaced: BTreeSet<Generation>,
     /// None until the keys were fetched by this process.
     keys_version: Option<LogIndex>,
 }
@@ -45,6 +48,7 @@ impl Follower {
         // Feed requests use short timeouts, so that a hung node delays a revocation less.
         Follower {
             api: api.clone().for_pages(),
+            replaced: cache.as_ref().map(Cache::replaced_generations).unwrap_or_default(),
             cluster,
             authorizer,
             clock,
@@ -57,7 +61,7 @@ impl Follower {
     /// Fetches and applies one page. Waits up to a second if nothing changed. Returns true if the state is current now.
     pub async fn step(&mut self) -> Result<bool> {
         let query = Vec::from_iter(self.cursor.clone().map(|cursor| ("cursor", cursor)));
-        let page: AuthorizationPage =
+        let mut page: AuthorizationPage =
             self.api.get_where("/v1/authorizer/devices", &query).await.map_err(|error| {
                 if refusal_of(&error) == Some(RefusalCode::Malformed) {
                     // The cursor was issued by a different version.
@@ -66,6 +70,14 @@ impl Follower {
                 explain(error)
             })?;
         ensure!(self.api.old_state().is_none(), "no node with a quorum is reachable");
+        if let Some(generation) = page.generation().filter(|generation| self.replaced.contains(generation)) {
+            self.api.avoid_last_node();
+            bail!(
+                "ignoring a node of generation {generation}, which a restore has replaced (docs/fencing.md)"
+            );
+        }
+        self.replaced.append(&mut page.replaced_generations);
+        page.replaced_generations.clone_from(&self.replaced);
         // A restore can change the keys without changing their version.
         if page.reset || self.keys_version != Some(page.keys_version) {
             let keys = fetch_keys(&self.api, self.cluster).await?;

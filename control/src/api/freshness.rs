@@ -45,6 +45,10 @@ impl Freshness {
         *self.proven.lock() = is_current.then(|| url.to_owned());
     }
 
+    pub(super) fn distrust_last(&self) {
+        self.proven.lock().take().iter().for_each(|url| self.behind.note(url, true));
+    }
+
     /// The next read needs a new proof.
     pub(super) fn forget_proof(&self) {
         *self.proven.lock() = None;

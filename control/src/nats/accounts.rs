@@ -3,6 +3,7 @@
 
 use super::config::{INBOXES, NOWHERE, Permissions, User};
 use super::config_string::ConfigString;
+use nodes::bus::HISTORY_SUBJECT;
 use nodes::gate::{ACCOUNT, CALLOUT, GatePublic, NETWORKS, WHO_IS_CONNECTED};
 
 /// The system account, which accepts commands for servers.
@@ -70,7 +71,9 @@ fn permissions(region: &str, may: &Permissions, gate: bool) -> String {
              subscribe: {{ allow: [\"muster.v1.*.up.>\", \"{CALLOUT}\", \"{NETWORKS}\", \"_INBOX_gate.>\"] }}"
         ),
         Permissions::Nodes => {
-            format!("publish: {{ allow: [{INBOXES}] }}, subscribe: {{ allow: [\"muster.v1.*.up.>\"] }}")
+            format!(
+                "publish: {{ allow: [{INBOXES}] }}, subscribe: {{ allow: [\"muster.v1.*.up.>\", \"{HISTORY_SUBJECT}\"] }}"
+            )
         }
         Permissions::Source { source, inbox } => format!(
             "publish: {{ allow: [\"muster.v1.{region}.up.{source}.>\"] }}, subscribe: {{ allow: [{}] }}",

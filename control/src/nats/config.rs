@@ -28,7 +28,7 @@ const NO_MEMORY_OF_SUBJECTS: &str = "disable_sublist_cache: true";
 const TLS_SECONDS: u32 = 5;
 
 /// Per-connection limits. A muster message needs 2 KiB plus its headers, an agent needs one subscription, and a node
-/// needs six. The server disconnects clients that exceed the limits. It cannot limit the number of connections per
+/// needs seven. The server disconnects clients that exceed the limits. It cannot limit the number of connections per
 /// user.
 const PAYLOAD_BYTES_MAX: u32 = 8_192;
 const SUBSCRIPTIONS_MAX: u32 = 64;

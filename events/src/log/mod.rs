@@ -15,6 +15,7 @@
 //!   proof.rs       inclusion and consistency proofs
 //!   prover.rs      builds such proofs; proof_file.rs writes and verifies them as text
 //!   checkpoint.rs  a signed tree head
+//!   takeover.rs    the identity of a history, and the statement that it replaces others
 //!   leaf.rs        the encoding of a committed entry as a leaf
 //! ```
 //!
@@ -35,3 +36,4 @@ pub mod record;
 pub mod segment;
 pub mod snapshot;
 pub mod standing;
+pub mod takeover;

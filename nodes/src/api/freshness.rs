@@ -35,7 +35,7 @@ pub(super) async fn mark_old_answers(state: ApiState, request: Request, next: Ne
         }
         Some(_) | None => is_in_touch(&state),
     };
-    let age = (!is_current).then(|| age_seconds(&state));
+    let age = (!is_current || state.deps.generations.fence.closed().is_some()).then(|| age_seconds(&state));
     let mut response = next.run(request).await;
     if let Some(seconds) = age {
         response.headers_mut().insert(STATE_AGE_HEADER, HeaderValue::from(seconds));
@@ -87,10 +87,10 @@ fn age_seconds(state: &ApiState) -> u64 {
     state.deps.clock_guard.now().millis_since(state.read(|fold| fold.stamp())) / 1_000
 }
 
-/// Whether this node is the leader with a quorum, or keeps up with a leader. Always true for a node without peers.
+/// Whether this node is the leader with a quorum, or keeps up with a leader. A node without peers needs neither.
 fn is_in_touch(state: &ApiState) -> bool {
     let is_serving = *state.deps.serving.borrow();
-    is_serving || state.deps.roster.peers().is_empty()
+    is_serving || (state.deps.roster.peers().is_empty() && state.deps.generations.fence.closed().is_none())
 }
 
 async fn is_in_touch_within(state: &ApiState, time: Duration) -> bool {

@@ -1,13 +1,12 @@
-//! Endpoints for membership changes and for declaring a restore from a backup. They write the decision to the log, and
-//! the leader carries it out ([`crate::leader::membership`]).
+//! Endpoints for membership changes. They write the decision to the log, and the leader carries it out
+//! ([`crate::leader::membership`]).
 
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{AddMember, DeclareRestore, Done, RemoveMember};
+use super::shapes::{AddMember, Done, RemoveMember};
 use super::write::{author_and_reason, commit, words};
 use crate::config::{MEMBERS_MAX, is_address};
-use crate::leader::after_restore::new_generation;
 use events::ids::NodeId;
 use events::vocabulary::{MemberAdded, MemberPlace, MemberRemoved};
 
@@ -19,6 +18,8 @@ pub(super) async fn add(
     state: ApiState,
     Write { body: add, caller, key, .. }: Write<AddMember>,
 ) -> ApiResult<Done> {
+    // The new node would not know that it must stay away from NATS.
+    super::takeover::refuse_rehearsal(&state)?;
     let AddMember { id, name, region, address, votes, by, reason } = add;
     if id == 0 || !is_address(&address) {
         let why =
@@ -61,16 +62,4 @@ pub(super) async fn remove(
     }
     let (by, reason) = author_and_reason(&caller, remove.by, remove.reason)?;
     commit(&state, key, MemberRemoved { node, by, reason }.into()).await
-}
-
-/// Records that the nodes' data was restored from a backup. The cluster starts a new generation, so that
-/// terminals with newer sessions can resume or re-key without being flagged as clones (protocol.md rule 7).
-#[utoipa::path(post, path = "/v1/restored", tag = "cluster", request_body = DeclareRestore,
-    responses((status = 200, body = Done)))]
-pub(super) async fn restored(
-    state: ApiState,
-    Write { key, body: DeclareRestore {}, .. }: Write<DeclareRestore>,
-) -> ApiResult<Done> {
-    let (cluster, now) = (state.deps.config.cluster, state.deps.clock_guard.now());
-    commit(&state, key, state.read(|fold| new_generation(fold, cluster, now))).await
 }

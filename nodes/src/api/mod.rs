@@ -67,6 +67,7 @@ mod standings;
 mod status;
 mod steering;
 mod subscriptions;
+mod takeover;
 mod theft;
 mod troubles;
 mod unknown_items;
@@ -95,6 +96,7 @@ use crate::history::PastChanges;
 use crate::ingress::IngressLevels;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
+use crate::leader::generation::Generations;
 use crate::leader::home::LeadershipHold;
 use crate::peers::watch::PeerReports;
 use crate::peers::{PeerCounters, PeerTransport, Roster};
@@ -146,6 +148,7 @@ pub struct ApiDeps {
     pub clock_guard: Arc<ClockGuard>,
     pub disk_guard: Arc<DiskGuard>,
     pub held: LeadershipHold,
+    pub generations: Generations,
     pub peer_counters: Arc<PeerCounters>,
     /// Whether this node can currently get events committed.
     pub serving: watch::Receiver<bool>,

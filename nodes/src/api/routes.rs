@@ -9,8 +9,8 @@ use super::{
     ApiState, access, audit, bans, batches, breaker, cases, clock_times, cluster, codes, connections,
     evidence, factory, findings, freshness, hardware_keys, health, heartbeat_interval, held_steps, import,
     large_changes, licenses, live, logins, members, metrics, naming, openapi, orders, own_writes,
-    past_events, policies, reads, report, sales, scenarios, search, status, steering, subscriptions, theft,
-    unread_body, updates, whole_story, write_request,
+    past_events, policies, reads, report, sales, scenarios, search, status, steering, subscriptions,
+    takeover, theft, unread_body, updates, whole_story, write_request,
 };
 use crate::config::Right;
 use axum::Router;
@@ -225,7 +225,8 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 logins::restore,
                 members::add,
                 members::remove,
-                members::restored
+                takeover::restored,
+                takeover::take_over
             ],
         ),
     ]

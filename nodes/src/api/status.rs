@@ -23,7 +23,6 @@ use openraft::{RaftMetrics, ServerState};
 use projector::view::RestoreProgress;
 use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 /// Returns this node's view of itself and its cluster.
 #[utoipa::path(get, path = "/v1/status", tag = "cluster", responses((status = 200, body = Status)))]
@@ -48,7 +47,7 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
     let reports = deps.reports.borrow().clone();
     // The restored log may contain the record of an earlier restore.
     let is_latest = |restore: &RestoreProgress| {
-        !deps.measures.restore_is_pending.load(Ordering::Relaxed)
+        !deps.generations.fence.is_restoring()
             && restore.generation == deps.projector.read(Projector::generation)
     };
     let own = deps.config.own_member();

@@ -32,6 +32,10 @@ use tokio::sync::watch;
 /// The queue group of all nodes.
 pub const QUEUE_GROUP: &str = "muster-nodes";
 
+/// The subject on which nodes announce their history. Its prefix is one that the NATS configurations of earlier versions
+/// already allow for nodes, if they use auth callout.
+pub const HISTORY_SUBJECT: &str = "_INBOX_gate.history";
+
 /// An incoming message. Only its subject can be trusted so far, since the server checked the sender's permission to
 /// publish on it.
 #[derive(Clone, Debug)]

@@ -8,7 +8,9 @@ use super::relay::Relay;
 use super::sanitize::Writers;
 use super::trust::Trust;
 use super::unsubscribe::{LEFT, NOW};
-use super::{Bus, BusError, BusHealth, BusProbe, Message, Outgoing, Subscription, UsedServer};
+use super::{
+    Bus, BusError, BusHealth, BusProbe, HISTORY_SUBJECT, Message, Outgoing, Subscription, UsedServer,
+};
 use crate::config::NatsConfig;
 use crate::rare_log::RareLog;
 use async_nats::connection::State;
@@ -307,6 +309,12 @@ async fn watch_connection(
         let health = match event {
             Event::Connected => after_connect(&client).await,
             Event::Disconnected | Event::Closed | Event::Draining => BusHealth::Disconnected,
+            // The node works without this subject, and reports its absence separately.
+            Event::ServerError(ServerError::Other(text))
+                if text.to_ascii_lowercase().contains(&HISTORY_SUBJECT.to_ascii_lowercase()) =>
+            {
+                continue;
+            }
             Event::ServerError(error) if is_forbidden_answer(&error) => {
                 dropped_answer.store(true, Ordering::Relaxed);
                 continue;

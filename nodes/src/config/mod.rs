@@ -263,6 +263,8 @@ pub struct Limits {
     /// Makes rejections name the check that failed. This helps when developing an agent, and must not be used where
     /// attacks are possible.
     pub danger_explain_refusals: bool,
+    /// Keeps the node serving after a restore has replaced its history. Two clusters then confirm conflicting changes.
+    pub danger_disable_fencing: bool,
     /// Whether a cluster that has never adopted policies starts with the shipped defaults.
     pub adopt_shipped: bool,
     /// The combined login throughput of this region's NATS servers. Defaults to the typical rate for each server in
@@ -281,6 +283,7 @@ impl Default for Limits {
             disk_reserve_bytes: 268_435_456,
             checkpoint_ms: 300_000,
             danger_explain_refusals: false,
+            danger_disable_fencing: false,
             adopt_shipped: false,
             logins_per_second: None,
         }

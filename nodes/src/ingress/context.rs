@@ -25,10 +25,14 @@ use crate::gate::Networks;
 use crate::shared_projector::SharedProjector;
 use bytes::Bytes;
 use events::envelope::ResumptionSecret;
+use events::envelope::Ticket;
 use events::identity::key::PreSharedKey;
 use events::identity::lot::TamperKey;
-use events::ids::{CodeDigest, DeviceId, Epoch, LogIndex, LotId, NodeId, Sequence, Slot, SourceId};
+use events::ids::{
+    CodeDigest, DeviceId, Epoch, Generation, LogIndex, LotId, NodeId, Sequence, Slot, SourceId,
+};
 use events::keyring::{Keyring, Purpose};
+use events::limits::TICKET_MILLIS_MAX;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::signal::RefusedCode;
@@ -300,6 +304,19 @@ impl IngressContext {
         wrapped: Option<&Wrapped>,
     ) -> Result<PreSharedKey, NoKey> {
         self.unwrap_secret((Purpose::PreSharedKey, device.as_bytes(), 0), wrapped, PreSharedKey::BYTES)
+    }
+
+    /// Records an authentic ticket of another generation, if it is recent and was issued after this one started.
+    pub fn note_foreign_ticket(&self, ticket: &Ticket, own: Generation) {
+        if ticket.generation == own {
+            return;
+        }
+        let (now, started) = self.projector.read(|fold| (fold.stamp(), fold.restored_at()));
+        let is_new = Some(ticket.stamp) > started && ticket.stamp.millis_since(now) <= TICKET_MILLIS_MAX;
+        if is_new && ticket.verify(&self.keyring.ticket_key, ticket.generation, now).is_ok() {
+            let seen = (ticket.generation, tokio::time::Instant::now());
+            *self.projector.measures().foreign_ticket.lock() = Some(seen);
+        }
     }
 
     pub fn resumption_secret(

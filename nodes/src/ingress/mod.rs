@@ -170,6 +170,7 @@ impl From<&Limits> for IngressLimits {
             logins_per_second,
             // Ingress does not use these. The node reads them for the leader's duties and the disk.
             heartbeat_ms: _,
+            danger_disable_fencing: _,
             checkpoint_ms: _,
             adopt_shipped: _,
             disk_reserve_bytes: _,

@@ -129,6 +129,7 @@ impl Resumes {
         let refused = |error: EnvelopeError| Failure::Refused(error.reason());
         let ticket_key = &self.context.keyring.ticket_key;
         let parsed = ReceivedResume::parse(&received.payload).map_err(refused)?;
+        self.context.note_foreign_ticket(&parsed.head().ticket, view.generation);
         let ticketed = parsed.check_ticket(ticket_key, view.generation, view.stamp).map_err(refused)?;
         let secret =
             self.context.resumption_secret(&device, from_epoch, view.from.as_ref().map(|from| &from.1));

@@ -5,60 +5,33 @@
 //!   has a longer log.
 //! - A rebuilt node also waits until all voters have been rebuilt with the same members, and then logs the removal of
 //!   the other members.
-//! - The node then starts a new generation. Until then it serves no terminals, since it would mistake the sessions lost
-//!   in the restore for clones.
+//! - One member then starts a new generation, unless the predecessor is still running. Until then the node serves no
+//!   terminals, since it would mistake the sessions lost in the restore for clones.
 
-use crate::clock_guard::ClockGuard;
-use crate::peers::{PeerReply, PeerRequest, PeerTransport, Roster};
+use super::generation::Generations;
+use crate::peers::{PeerReply, PeerRequest};
 use crate::proposer::Proposer;
 use crate::raft::MusterRaft;
+use crate::raft::leadership::{Leadership, LeadershipWatch};
 use crate::raft_types::Vote;
-use crate::shared_projector::SharedProjector;
-use crate::storage::backup::{REBUILD_TERMS, RestoreNote, generation_at};
-use crate::storage::disk::Disk;
-use crate::storage::json_file;
-use crate::telemetry::measures::Measures;
+use crate::storage::backup::{REBUILD_TERMS, RESTORED_FILE, RestoreNote, generation_at};
 use crate::troubles::RESTORE_WAITS;
-use events::ids::{ClusterId, NodeId};
-use events::time::Timestamp;
-use events::vocabulary::{ClusterCreated, Event, MemberRemoved};
+use events::ids::{Generation, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
-use projector::Projector;
-use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::time::Instant;
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A follower proposes only after this many checks with a leader present, so that a restored leader goes first and only
-/// one generation starts.
-const FOLLOWER_CHECKS: u64 = 20;
-
-/// The event that starts a new generation.
-#[must_use]
-pub fn new_generation(fold: &Projector, cluster: ClusterId, now: Timestamp) -> Event {
-    let generation = generation_at(now).max(fold.generation().saturating_add(1));
-    ClusterCreated { cluster, generation, heartbeat_millis: fold.heartbeat_millis() }.into()
-}
+/// A follower waits this long before it starts the generation, so that it knows the state of the other members.
+const FOLLOWER_WAITS: Duration = Duration::from_secs(2);
 
 pub struct AfterRestore {
-    /// The marker file that the restore wrote.
-    pub file: PathBuf,
-    /// True until the generation has started.
-    pub is_pending: Arc<AtomicBool>,
-    pub cluster: ClusterId,
-    pub node: NodeId,
+    pub generations: Generations,
     pub raft: MusterRaft,
-    pub roster: Arc<Roster>,
-    pub transport: Arc<dyn PeerTransport>,
+    pub leadership: LeadershipWatch,
     pub proposer: Proposer,
-    pub projector: SharedProjector,
-    pub clock_guard: Arc<ClockGuard>,
-    pub disk: Arc<dyn Disk>,
-    pub measures: Arc<Measures>,
 }
 
 /// How the logs of the other voters compare with this node's.
@@ -74,43 +47,82 @@ struct PeerLogs {
 
 impl AfterRestore {
     pub async fn run(self) {
+        let Generations { config, fence, projector, clock_guard, disk, .. } = &self.generations;
         // A damaged marker file, or a clock set back since the restore, must not keep the node from serving.
-        let now = generation_at(self.clock_guard.now());
-        let note = json_file::read::<RestoreNote>(&*self.disk, &self.file).ok().flatten();
-        let note = note.unwrap_or(RestoreNote { generation: now, ..RestoreNote::default() });
-        let mut checks_with_leader = 0;
-        self.measures.troubles.set(
-            &RESTORE_WAITS,
-            Some("it was restored from a backup, and is contacting the other members".to_owned()),
-        );
-        while self.projector.read(Projector::generation) < note.generation.min(now) {
+        let now = generation_at(clock_guard.now());
+        let note =
+            self.generations.restore_note().unwrap_or(RestoreNote { generation: now, ..Default::default() });
+        let note = RestoreNote { generation: note.generation.min(now), ..note };
+        let (troubles, parent) = (&projector.measures().troubles, fence.generation());
+        let usual = || "it was restored from a backup, and is contacting the other nodes".to_owned();
+        troubles.set(&RESTORE_WAITS, Some(usual()));
+        let (mut responsible_since, mut chosen) = (None, None);
+        while !self.has_new_generation(&note) {
             let peers = self.compare_logs(&note).await;
             let obstacle = peers.obstacle();
             self.allow_election(obstacle.is_none() && !peers.is_any_longer);
-            self.measures.troubles.set(&RESTORE_WAITS, obstacle);
-            checks_with_leader += u64::from(self.raft.metrics().borrow_watched().current_leader.is_some());
-            if self.raft.is_leader() || checks_with_leader >= FOLLOWER_CHECKS {
-                checks_with_leader = 0;
-                self.start_generation(&note).await;
+            troubles.set(&RESTORE_WAITS, Some(obstacle.unwrap_or_else(usual)));
+            responsible_since = self.is_responsible().then(|| responsible_since.unwrap_or_else(Instant::now));
+            let is_due =
+                responsible_since.is_some_and(|it| self.raft.is_leader() || it.elapsed() >= FOLLOWER_WAITS);
+            if is_due && fence.may_start_generation() && !self.has_new_generation(&note) {
+                // A retry proposes the same generation, which the projector then ignores.
+                let generation = chosen.filter(|it| Some(it) >= fence.known_generations().last());
+                self.start(*chosen.insert(generation.unwrap_or_else(|| self.generations.next(&note))), &note)
+                    .await;
             }
             tokio::time::sleep(CHECK_EVERY).await;
         }
         tracing::info!("the restored cluster has a new generation");
-        self.measures.troubles.set(&RESTORE_WAITS, None);
+        fence.propose_takeover(self.generations.takeover(parent, &note).await);
+        troubles.set(&RESTORE_WAITS, None);
         self.allow_election(true);
-        self.is_pending.store(false, Ordering::Relaxed);
-        if let Err(error) = self.disk.remove(&self.file) {
-            tracing::warn!(%error, file = %self.file.display(), "cannot remove the restore marker file");
+        if let Err(error) =
+            fence.save().await.and_then(|()| disk.remove(&config.data_directory.join(RESTORED_FILE)))
+        {
+            tracing::warn!(%error, "cannot record the end of the restore");
         }
+    }
+
+    /// A surviving member may have a generation that the restore did not find. Unless the log was rebuilt, only the time
+    /// of the restore shows that such a generation is not the new one.
+    fn has_new_generation(&self, note: &RestoreNote) -> bool {
+        let own = self.generations.fence.generation();
+        let ignores_time = note.rebuilt_in_term.is_some() || self.generations.clock_guard.verdict().is_off();
+        match note.seen.last() {
+            Some(seen) => own > *seen && (ignores_time || own >= note.generation),
+            None => own >= note.generation,
+        }
+    }
+
+    /// A restored leader starts the generation. Under any other leader, the restored member with the lowest ID does.
+    fn is_responsible(&self) -> bool {
+        let Generations { config, fence, roster, reports, .. } = &self.generations;
+        let leader = match Leadership::now(&self.raft) {
+            Leadership::Here { .. } => return true,
+            Leadership::HereSoon | Leadership::Nobody => return false,
+            Leadership::Elsewhere(leader) => leader.node,
+        };
+        // The restored vote names the leader at the time of the backup.
+        let report = reports.borrow().get(&leader).filter(|report| report.reachable).cloned();
+        let is_elected = report.and_then(|report| report.status).is_some_and(|it| it.leader == Some(leader));
+        let (own, peers) = (fence.generation(), roster.peers());
+        let sightings = fence.sightings.lock();
+        let mut members = peers.iter().filter_map(|peer| sightings.member(peer.node));
+        is_elected
+            && !members.any(|it| {
+                it.generation > own || it.is_restoring && (it.node == leader || it.node < config.node)
+            })
     }
 
     /// A pre-vote changes nothing, and its answer names the peer's last entry.
     async fn compare_logs(&self, note: &RestoreNote) -> PeerLogs {
+        let Generations { config, roster, transport, .. } = &self.generations;
         let own = self.raft.data_metrics().borrow_watched().last_log;
-        let (voters, mut peers) = (self.roster.voters(), PeerLogs::default());
-        for peer in self.roster.peers().iter().filter(|peer| voters.contains(&peer.node)) {
-            let request = PeerRequest::PreVote(VoteRequest::new(Vote::new(0, self.node), None));
-            match self.transport.call(peer, request, ANSWER_WITHIN).await {
+        let (voters, mut peers) = (roster.voters(), PeerLogs::default());
+        for peer in roster.peers().iter().filter(|peer| voters.contains(&peer.node)) {
+            let request = PeerRequest::PreVote(VoteRequest::new(Vote::new(0, config.node), None));
+            match transport.call(peer, request, ANSWER_WITHIN).await {
                 Ok(PeerReply::Vote(answer)) => {
                     let term = answer.last_log_id.map_or(0, |last| last.leader_id.term);
                     match note.rebuilt_in_term {
@@ -132,25 +144,22 @@ impl AfterRestore {
     }
 
     fn allow_election(&self, is_allowed: bool) {
-        self.raft.runtime_config().elect(is_allowed && !self.clock_guard.verdict().is_off());
+        self.raft.runtime_config().elect(is_allowed && !self.generations.clock_guard.verdict().is_off());
     }
 
-    async fn start_generation(&self, note: &RestoreNote) {
-        let (mut events, voters) = (Vec::new(), self.roster.voters());
-        self.projector.read(|fold| {
-            if note.rebuilt_in_term.is_some() {
-                let added = fold.members().filter(|(_, place)| place.is_some()).map(|(node, _)| node);
-                let former: BTreeSet<_> = added.chain(note.former_members.iter().copied()).collect();
-                events.extend(former.difference(&voters).map(|&node| {
-                    let (by, reason) =
-                        ("restore".to_owned(), "not a member of the restored cluster".to_owned());
-                    Event::from(MemberRemoved { node, by, reason })
-                }));
+    async fn start(&self, generation: Generation, note: &RestoreNote) {
+        let (events, mut leadership) = (self.generations.events(generation, note), self.leadership.clone());
+        let commit = async {
+            if let Ok(outcomes) = self.proposer.propose_events(&events).await {
+                let _ =
+                    self.generations.projector.applied().wait_for(|applied| *applied >= outcomes.index).await;
             }
-            events.push(new_generation(fold, self.cluster, self.clock_guard.now()));
-        });
-        if let Ok(outcomes) = self.proposer.propose_events(&events).await {
-            let _ = self.projector.applied().wait_for(|applied| *applied >= outcomes.index).await;
+        };
+        tokio::select! {
+            biased;
+            // The next leader starts a generation itself, so this one must not be forwarded to it.
+            _ = leadership.follows(), if self.leadership.is_here() => {}
+            () = commit => {}
         }
     }
 }
@@ -171,7 +180,7 @@ impl PeerLogs {
                 )
             }
             (mismatched, _) => format!(
-                "node {} was not restored with the same `--until` and `[[members]]`; restore it that way, and pass its old data \
+                "node {} was not restored with the same `--until`, `--rehearsal` and `[[members]]`; restore it that way, and pass its old data \
                  directory as `--also`",
                 list(mismatched)
             ),

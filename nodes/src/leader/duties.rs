@@ -51,12 +51,16 @@ impl Duties {
     pub async fn run(mut self) {
         while self.leadership.leads().await {
             tracing::info!("this node is now the leader");
-            self.lead(self.leadership.clone()).await;
+            let mut leadership = self.leadership.clone();
+            tokio::select! {
+                () = async { loop { self.proposer.fence().while_open(self.lead()).await } } => {}
+                _ = leadership.follows() => {}
+            }
             tracing::info!("this node is no longer the leader");
         }
     }
 
-    async fn lead(&self, mut leadership: LeadershipWatch) {
+    async fn lead(&self) {
         let mut effects = self.projector.effects();
         self.name_the_cluster().await;
         self.order(self.projector.read(all_wanted)).await;
@@ -87,7 +91,6 @@ impl Duties {
                         self.tick().await;
                     }
                 }
-                _ = leadership.follows() => return,
             }
         }
     }

@@ -20,6 +20,7 @@ pub mod checkpoint_signer;
 pub mod distance;
 pub mod duties;
 pub mod founding;
+pub mod generation;
 pub mod home;
 mod lag;
 pub mod levels;

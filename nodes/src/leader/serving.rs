@@ -3,6 +3,7 @@
 
 use super::lag::Lag;
 use crate::clock_guard::{ClockGuard, ClockVerdict};
+use crate::fence::Fence;
 use crate::peers::watch::PeerReports;
 use crate::raft::MusterRaft;
 use crate::raft::leadership::{Leadership, LeadershipWatch};
@@ -13,7 +14,6 @@ use events::ids::LogIndex;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,8 +22,7 @@ use tokio::time::Instant;
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 pub struct ServingMonitor {
-    /// The node was restored, and the new generation has not started yet.
-    pub restore_is_pending: Arc<AtomicBool>,
+    pub fence: Arc<Fence>,
     pub raft: MusterRaft,
     pub leadership: LeadershipWatch,
     pub clock_guard: Arc<ClockGuard>,
@@ -42,12 +41,15 @@ impl ServingMonitor {
         let (metrics, mut lag) = (self.raft.metrics(), Lag::default());
         loop {
             let now = metrics.borrow_watched().clone();
-            let serving = self.judge(&now, &mut lag);
+            // After a reconnect to NATS, the proposer does the waiting, so that the node stays in the queue group.
+            let may_serve = *publish.borrow() || !self.fence.is_listening();
+            let serving = self.judge(&now, &mut lag) && may_serve;
             publish.send_if_modified(|before| std::mem::replace(before, serving) != serving);
             let goes_on = tokio::select! {
                 goes_on = self.leadership.changed() => goes_on,
                 changed = self.reports.changed() => changed.is_ok(),
                 changed = self.disk_space.changed() => changed.is_ok(),
+                () = self.fence.until_closed(), if serving => true,
                 // None of these signals a lost majority or a changed clock, so it is checked at an interval too.
                 () = tokio::time::sleep(if serving { self.quorum_within } else { LOOK_AGAIN_AFTER }) => true,
             };
@@ -59,8 +61,10 @@ impl ServingMonitor {
     }
 
     fn judge(&self, metrics: &RaftMetrics<TypeConfig>, lag: &mut Lag) -> bool {
-        let is_restoring = self.restore_is_pending.load(Ordering::Relaxed);
-        if is_restoring || metrics.running_state.is_err() || !self.disk_space.borrow().is_enough() {
+        if self.fence.closed().is_some()
+            || metrics.running_state.is_err()
+            || !self.disk_space.borrow().is_enough()
+        {
             return false;
         }
         if *self.disk_state.borrow() != DiskState::Current {

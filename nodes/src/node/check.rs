@@ -20,6 +20,7 @@ use std::sync::Arc;
 /// Loads each file as node startup does. The error names the first missing or invalid file. Returns warnings, which do
 /// not prevent startup.
 pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
+    let config = &super::rehearsal::effective_config(config.clone());
     let keyring = load_files(config)?;
     let roster = Roster::open(config, Arc::new(OsDisk));
     let mut warnings = belong_together(config, &keyring, (&OsDisk, &roster), usize::MAX)?;

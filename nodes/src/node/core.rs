@@ -17,6 +17,7 @@ use crate::leader::after_restore::AfterRestore;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::duties::Duties;
+use crate::leader::generation::Generations;
 use crate::leader::home::{LeaderHome, LeadershipHold};
 use crate::leader::membership::MembershipKeeper;
 use crate::leader::report_monitor::ReportMonitor;
@@ -35,7 +36,6 @@ use crate::raft::older_disk::{DiskGuard, DiskTask};
 use crate::raft::purging::{PurgeTask, Transfers};
 use crate::raft::snapshotting::{LogGrowth, SnapshotTask};
 use crate::shared_projector::SharedProjector;
-use crate::storage::backup::RESTORED_FILE;
 use crate::storage::disk::Disk;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::error::PoisonError;
@@ -99,7 +99,6 @@ pub struct Core {
     roster: Arc<Roster>,
     held: LeadershipHold,
     heard: LeaderHeard,
-    measures: Arc<Measures>,
 }
 
 impl Core {
@@ -107,8 +106,6 @@ impl Core {
     pub fn run(&self) {
         let mut tasks = self.tasks.lock();
         let after_restore = self.after_restore();
-        let restore_is_pending =
-            after_restore.as_ref().map(|task| task.is_pending.clone()).unwrap_or_default();
         self.raft.run();
         if let Some(task) = after_restore {
             tasks.spawn(task.run());
@@ -137,7 +134,7 @@ impl Core {
         };
         tasks.spawn(self.must_not_end("membership", keeper.run()));
         let serving = ServingMonitor {
-            restore_is_pending,
+            fence: self.proposer.fence().clone(),
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             clock_guard: self.clock_guard.clone(),
@@ -212,24 +209,35 @@ impl Core {
 
     /// The task that runs after a restore. A restored node does not stand for election at first.
     fn after_restore(&self) -> Option<AfterRestore> {
-        let file = self.config.data_directory.join(RESTORED_FILE);
-        self.disk.open_read(&file).ok()?;
-        self.raft.runtime_config().elect(false);
-        self.measures.restore_is_pending.store(true, std::sync::atomic::Ordering::Relaxed);
-        Some(AfterRestore {
-            file,
-            is_pending: self.measures.restore_is_pending.clone(),
-            cluster: self.config.cluster,
-            node: self.config.node,
-            raft: self.raft.clone(),
+        self.proposer.fence().is_restoring().then(|| {
+            self.raft.runtime_config().elect(false);
+            AfterRestore {
+                generations: self.generations(),
+                raft: self.raft.clone(),
+                leadership: self.leadership.clone(),
+                proposer: self.proposer.clone(),
+            }
+        })
+    }
+
+    #[must_use]
+    pub fn generations(&self) -> Generations {
+        Generations {
+            config: self.config.clone(),
+            fence: self.proposer.fence().clone(),
             roster: self.roster.clone(),
             transport: self.transport.clone(),
-            proposer: self.proposer.clone(),
+            reports: self.reports(),
             projector: self.projector.clone(),
             clock_guard: self.clock_guard.clone(),
             disk: self.disk.clone(),
-            measures: self.measures.clone(),
-        })
+            history: self.history.clone(),
+        }
+    }
+
+    /// Adds a task that [`Core::run`] starts, and that must run as long as the core.
+    pub(super) fn add_task(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.maintenance.lock().push((name, task));
     }
 
     /// Stops the node if the task exits or panics. Otherwise a leader that no longer runs its duties would look

@@ -22,6 +22,7 @@ mod check;
 pub mod core;
 mod disk_forecast;
 mod error;
+mod fencing;
 mod form;
 mod history_verifier;
 mod keyring;
@@ -32,8 +33,10 @@ mod peer_ranking;
 mod ranges;
 mod recent_changes;
 mod refold;
+pub mod rehearsal;
 pub mod repair;
 mod restore_check;
+mod restore_keys;
 pub mod retention;
 mod running;
 mod scrubbing;
@@ -48,8 +51,10 @@ pub use check::check;
 pub use error::NodeError;
 pub use keyring::load_keys;
 pub use restore_check::{
-    RunningLeader, check_before_restore, configured_membership, members_of, running_leader,
+    RunningLeader, check_before_restore, configured_membership, members_of, recorded_members, roster_of,
+    running_leader,
 };
+pub use restore_keys::{MissingKeys, missing_keys};
 pub use running::{Node, NodeDeps};
 
 use crate::config::NodeConfig;

@@ -118,6 +118,15 @@ impl PeerHandler {
                 Ok(()) => PeerReply::AuthorizersMerged,
                 Err(error) => PeerReply::Refused(error.to_string()),
             },
+            PeerRequest::Announce(theirs) => {
+                // A node of another cluster can have a member's ID, so only replies from a member's address identify it.
+                let fence = self.proposer.fence();
+                fence.learn(&theirs, false);
+                match fence.save().await {
+                    Ok(()) => PeerReply::Announce(fence.announcement()),
+                    Err(error) => PeerReply::Refused(error.to_string()),
+                }
+            }
             PeerRequest::DiskSpace => {
                 PeerReply::DiskSpace { is_enough: self.disk_space.borrow().is_enough() }
             }
@@ -269,6 +278,7 @@ fn speaks_for(request: &PeerRequest) -> Option<NodeId> {
         | PeerRequest::WebhookCursors(_)
         | PeerRequest::Disks(_)
         | PeerRequest::Authorizers(_)
+        | PeerRequest::Announce(_)
         | PeerRequest::DiskSpace => None,
     }
 }

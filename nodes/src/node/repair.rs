@@ -261,6 +261,7 @@ impl PeerService for RepairService {
                 | PeerRequest::WebhookCursors(_)
                 | PeerRequest::Disks(_)
                 | PeerRequest::Authorizers(_)
+                | PeerRequest::Announce(_)
                 | PeerRequest::DiskSpace => takes_no_part(),
                 PeerRequest::LogStanding => self.standing.map_or_else(takes_no_part, PeerReply::LogStanding),
             }

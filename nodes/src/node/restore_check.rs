@@ -2,13 +2,18 @@
 //! node with older data must not join a running cluster, because it has forgotten its votes and acknowledgements.
 
 use super::NodeError;
+use super::fencing::greet;
 use crate::config::NodeConfig;
+use crate::fence::Announcement;
+use crate::peers::roster::Member;
 use crate::peers::tls::{PeerTls, check_member};
-use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport, Roster, TonicTransport};
-use crate::raft::log_store::encode_membership;
+use crate::peers::{Roster, TonicTransport};
+use crate::raft::log_store::{decode_membership, encode_membership};
+use crate::raft::snapshot::Snapshot;
 use crate::raft_types::{Membership, PeerNode};
 use crate::storage::backup::{Backup, NewMembership};
 use crate::storage::disk::OsDisk;
+use crate::storage::history_record::RecordedMember;
 use events::ids::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +23,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// A member that is currently the leader.
 pub struct RunningLeader {
     pub node: NodeId,
+    pub address: String,
     /// Without a majority the cluster is unavailable. However, a leader running a released version remembers the length
     /// of this node's log, and would halt on seeing a shorter one.
     pub has_majority: bool,
@@ -32,9 +38,34 @@ pub fn check_before_restore(config: &NodeConfig) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// The members at the time of the backup, at their configured addresses.
 #[must_use]
-pub fn members_of(backup: &Backup, config: &NodeConfig) -> Roster {
+pub fn recorded_members(roster: &Roster) -> Vec<RecordedMember> {
+    let recorded = |Member { id, address, votes, .. }| RecordedMember { id, address, votes };
+    roster.members().into_iter().map(recorded).collect()
+}
+
+/// The members at the time of the backup, at their addresses of that time.
+#[must_use]
+pub fn members_of(backup: &Backup) -> Vec<RecordedMember> {
+    let history = backup.history();
+    if !history.members.is_empty() {
+        return history.members.clone();
+    }
+    let in_snapshot =
+        || Some(Snapshot::of(backup.snapshot().ok()??).ok()?.meta.last_membership.membership().clone());
+    let in_log = history.membership.as_ref().and_then(|bytes| decode_membership(bytes).ok());
+    let membership = in_log.or_else(in_snapshot).unwrap_or_default();
+    let recorded = |(&id, node): (&NodeId, &PeerNode)| RecordedMember {
+        id,
+        address: node.peers_address.clone(),
+        votes: membership.voter_ids().any(|voter| voter == id),
+    };
+    membership.nodes().map(recorded).collect()
+}
+
+/// The roster with which a node starts if the backup's files are put back.
+#[must_use]
+pub fn roster_of(backup: &Backup, config: &NodeConfig) -> Roster {
     Roster::open(&NodeConfig { data_directory: backup.data_directory(), ..config.clone() }, Arc::new(OsDisk))
 }
 
@@ -46,35 +77,27 @@ pub fn configured_membership(config: &NodeConfig) -> Result<NewMembership, NodeE
     encode_membership(&membership).map(NewMembership).map_err(NodeError::io)
 }
 
-/// Asks the members that the backup names, and those of the configuration.
+/// Asks the members of one cluster. A fenced leader does not count, unless the restored node would join it.
 pub async fn running_leader(
     config: &NodeConfig,
-    roster: &Roster,
+    members: &[RecordedMember],
 ) -> Result<Option<RunningLeader>, NodeError> {
-    let configured = config.members.iter().filter(|member| member.id != config.node);
-    let mut peers = roster.peers();
-    let is_new = |node: NodeId| roster.members().iter().all(|member| member.id != node);
-    peers.extend(
-        configured
-            .filter(|it| is_new(it.id))
-            .map(|it| PeerAddress { node: it.id, address: it.address.clone() }),
-    );
     let tls = PeerTls::load(&config.peers)?;
-    let transport = TonicTransport::new(config.cluster, config.node, tls.client, ANSWER_WITHIN);
-    let ask = async |peer: PeerAddress| match transport.call(&peer, PeerRequest::Status, ANSWER_WITHIN).await
-    {
-        Ok(PeerReply::Status(status)) => Some((peer.node, status.leader?)),
-        _ => None,
-    };
-    let answers = futures::future::join_all(peers.into_iter().map(ask)).await;
-    let answers = answers.iter().flatten();
-    let has_majority = |leader| {
-        let voters =
-            if is_new(leader) { config.members.iter().map(|it| it.id).collect() } else { roster.voters() };
-        2 * answers.clone().filter(|(node, its)| voters.contains(node) && *its == leader).count()
-            > voters.len()
-    };
-    let leaders = answers.clone().filter(|(node, leader)| node == leader).map(|(node, _)| *node);
-    let leaders = leaders.map(|node| RunningLeader { node, has_majority: has_majority(node) });
+    let transport = &TonicTransport::new(config.cluster, config.node, tls.client, ANSWER_WITHIN);
+    let asks = members.iter().map(|member| async move {
+        let (status, theirs) = greet(transport, member, Announcement::default()).await?;
+        let is_configured = config.members.iter().any(|it| it.address == member.address);
+        (is_configured || !theirs.is_some_and(|it| it.is_fenced)).then_some((member, status.leader?))
+    });
+    let answers: Vec<_> = futures::future::join_all(asks).await.into_iter().flatten().collect();
+    let voters = members.iter().filter(|member| member.votes).count();
+    let leaders = answers.iter().filter(|(member, leader)| member.id == *leader).map(|(member, leader)| {
+        let followers = answers.iter().filter(|(member, its)| member.votes && its == leader).count();
+        RunningLeader {
+            node: member.id,
+            address: member.address.clone(),
+            has_majority: 2 * followers > voters,
+        }
+    });
     Ok(leaders.max_by_key(|leader| leader.has_majority))
 }

@@ -3,12 +3,14 @@
 use super::blocking::blocking;
 use super::check::belong_together;
 use super::core::{Core, CoreDeps};
+use super::fencing::FencingTask;
 use super::recent_changes::RecentChanges;
+use super::rehearsal::effective_config;
 use super::repair::Repair;
 use super::service_switch::ServiceSwitch;
 use super::{NodeError, archive_watch, backup_watch, certificate_watch, disk_forecast, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
-use crate::bus::{Bus, NatsBus, NatsOptions};
+use crate::bus::{Bus, MemBus, NatsBus, NatsOptions};
 use crate::clock::{Clock, SystemClock};
 use crate::config::NodeConfig;
 use crate::entropy::{Entropy, OsEntropy};
@@ -18,6 +20,7 @@ use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, Roster, TonicTransport};
 use crate::reloadable::Reloadable;
 use crate::storage::disk::{Disk, OsDisk};
+use crate::storage::history_record::is_rehearsal;
 use crate::storage::retention::{ArchiveGuard, ArchiveIdentity};
 use crate::telemetry::measures::{MeasuredDisk, Measures};
 use events::keyring::Keyring;
@@ -39,7 +42,7 @@ pub struct NodeDeps {
 }
 
 impl NodeDeps {
-    /// Uses the operating system's services and the configured NATS servers.
+    /// Uses the operating system's services and the configured NATS servers. A rehearsal connects to none.
     pub async fn system(config: &NodeConfig) -> Result<Self, NodeError> {
         let name = format!("muster node {} ({})", config.node, config.name);
         // Without the auth callout the keyring is not needed here, and the start reports what is wrong with it.
@@ -47,12 +50,15 @@ impl NodeDeps {
             true => gate::with_login(&config.nats, &keyring::load(config)?),
             false => config.nats.clone(),
         };
-        let bus = NatsBus::connect(&NatsOptions { config: nats, name }).await?;
+        let bus: Arc<dyn Bus> = match is_rehearsal(&OsDisk, &config.data_directory) {
+            true => Arc::new(MemBus::new()),
+            false => Arc::new(NatsBus::connect(&NatsOptions { config: nats, name }).await?),
+        };
         Ok(NodeDeps {
             clock: Arc::new(SystemClock::new()),
             entropy: Arc::new(OsEntropy),
             disk: Arc::new(OsDisk),
-            bus: Arc::new(bus),
+            bus,
         })
     }
 }
@@ -79,7 +85,7 @@ impl Node {
     }
 
     async fn start_parts(config: NodeConfig, deps: NodeDeps) -> Result<Self, NodeError> {
-        let config = Arc::new(config);
+        let config = Arc::new(effective_config(config));
         let keyring = Arc::new(keyring::load(&config)?);
         let roster = Arc::new(Roster::open(&config, deps.disk.clone()));
         // The newest segment has the newest key. The log reads the others when it opens.
@@ -98,7 +104,7 @@ impl Node {
         let (bus_health, bus_server) = (deps.bus.health(), deps.bus.server());
         let peer_counters = Arc::new(PeerCounters::default());
         let core_deps = core_deps(&config, &keyring, &deps, roster.clone(), tls.client);
-        let measures = core_deps.measures.clone();
+        let (measures, transport) = (core_deps.measures.clone(), core_deps.transport.clone());
         let serve_peers = |service| {
             let ids = (config.cluster, config.node);
             PeerServer::start(peers_listener, tls.server, ids, roster, peer_counters.clone(), service)
@@ -114,6 +120,9 @@ impl Node {
             }
         })
         .await?;
+        let fencing =
+            FencingTask::new((core.generations(), core.raft().clone()), transport, keyring.clone(), &deps);
+        core.add_task("fencing", Box::pin(fencing.run()));
         core.run();
         let keeping = tokio::spawn(changes.clone().run(core.raft().clone()));
 
@@ -137,6 +146,7 @@ impl Node {
                 clock_guard: core.clock_guard().clone(),
                 disk_guard: core.disk_guard().clone(),
                 held: core.held().clone(),
+                generations: core.generations(),
                 peer_counters,
                 serving: core.serving(),
                 disk_space: core.disk_space(),

@@ -52,6 +52,7 @@ impl Lane {
             | PeerRequest::Status
             | PeerRequest::LogStanding
             | PeerRequest::WebhookCursors(_)
+            | PeerRequest::Announce(_)
             | PeerRequest::Disks(_)
             | PeerRequest::DiskSpace => Lane::Small,
         }

@@ -2,6 +2,7 @@
 
 use super::ProposeError;
 use crate::clock_guard::ClockVerdict;
+use crate::fence::Announcement;
 use crate::raft_format;
 use crate::raft_types::{SnapshotMeta, TypeConfig, Vote};
 use crate::shared_projector::LevelDigest;
@@ -67,6 +68,9 @@ pub enum PeerRequest {
     Disks(DiskReport),
     /// The sender's table of authorizers. Older versions do not support this request.
     Authorizers(Bytes),
+    /// The sender's history. The sender may belong to another cluster with the same ID. Older versions do not support this
+    /// request.
+    Announce(Announcement),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -98,6 +102,8 @@ pub enum PeerReply {
     },
     Disks(DiskReport),
     AuthorizersMerged,
+    /// The receiver has stored the sender's statements.
+    Announce(Announcement),
 }
 
 /// The report that two members exchange to detect that one restarted from an older copy of its disk.

@@ -5,7 +5,7 @@ use crate::applied_tree::split_frontier;
 use crate::raft_format;
 use crate::raft_types::SnapshotMeta;
 use crate::storage::snapshot_cores::on_all_cores;
-use crate::storage::snapshot_file::SnapshotFiles;
+use crate::storage::snapshot_file::{SnapshotFiles, StoredSnapshot};
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
@@ -24,6 +24,11 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    pub fn of(stored: StoredSnapshot) -> Result<Self, io::Error> {
+        let meta = read_meta(stored.index, &stored.meta)?;
+        Ok(Snapshot { meta, data: SnapshotBytes::Here(Bytes::from(stored.state)) })
+    }
+
     /// See [`other_level`].
     pub fn other_level(&self) -> Result<Option<u16>, io::Error> {
         Ok(other_level(&self.data.piece(0, SNAPSHOT_LEVEL_BYTES)?))
@@ -70,9 +75,7 @@ impl SnapshotStore {
 
     /// The last stored snapshot that is intact, in memory.
     pub fn last(&self) -> Result<Option<Snapshot>, io::Error> {
-        let Some(stored) = self.0.load_newest()?.snapshot else { return Ok(None) };
-        let meta = read_meta(stored.index, &stored.meta)?;
-        Ok(Some(Snapshot { meta, data: SnapshotBytes::Here(Bytes::from(stored.state)) }))
+        self.0.load_newest()?.snapshot.map(Snapshot::of).transpose()
     }
 
     /// The last stored snapshot, to be read in pieces.

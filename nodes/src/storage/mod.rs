@@ -36,6 +36,7 @@ pub mod error;
 mod files;
 pub mod gaps;
 mod history;
+pub mod history_record;
 pub mod inspect;
 pub mod log;
 pub mod log_reader;

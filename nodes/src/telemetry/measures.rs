@@ -16,7 +16,6 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 /// The metrics of one node.
@@ -60,8 +59,8 @@ pub struct Measures {
     pub archive: Mutex<Option<ArchiveReport>>,
     /// None if no backup of this node was recorded.
     pub backup_age_seconds: Mutex<Option<u64>>,
-    /// The node was restored, and the cluster has no new generation yet.
-    pub restore_is_pending: Arc<AtomicBool>,
+    /// The generation of the last new ticket that another cluster issued, and when a terminal presented it here.
+    pub foreign_ticket: Mutex<Option<(events::ids::Generation, tokio::time::Instant)>>,
     /// How often no snapshot was made because there was no room for it.
     pub snapshots_skipped: Counter,
     /// How often history from peers contradicted a signed checkpoint.
@@ -137,7 +136,7 @@ impl Default for Measures {
             archive_failures: Counter::default(),
             archive: Mutex::default(),
             backup_age_seconds: Mutex::default(),
-            restore_is_pending: Arc::default(),
+            foreign_ticket: Mutex::default(),
             snapshots_skipped: Counter::default(),
             histories_disbelieved: Counter::default(),
         }

@@ -224,6 +224,37 @@ troubles! {
         cause: "the node cannot reach another member",
         next_step: "check that the member is running, and check the network and certificates between the two nodes",
     }
+    /// A valid takeover statement names the node's generation.
+    FENCED {
+        severity: Outage, unready: Some(NotReadyCode::NoQuorum), alert: critical("MusterFenced", "1m"),
+        cause: "a restore has replaced this node's history, so the node has stopped serving",
+        next_step: "use the restored cluster, and repeat there what `muster cluster fence writes` lists; if the \
+            restore was a mistake, stop that cluster and run `muster cluster fence lift`",
+    }
+    /// Before the takeover was signed, a node of another cluster replied that it has a majority.
+    PREDECESSOR_RUNNING {
+        severity: Outage, unready: Some(NotReadyCode::NoQuorum), alert: critical("MusterPredecessorRunning", "1m"),
+        cause: "the restored cluster is waiting, because it found its predecessor running",
+        next_step: "to keep the predecessor, stop the restored nodes; to fence it, run `muster cluster take-over`",
+    }
+    /// A node of another generation replies that it is serving, or terminals present its tickets.
+    TWO_CLUSTERS {
+        severity: Failure, is_confidential: true, alert: critical("MusterTwoClusters", "1m"),
+        cause: "another cluster with the same ID is serving",
+        next_step: "run `muster cluster take-over` on the cluster that you keep, and stop the other",
+    }
+    /// The node does not receive its own announcements from NATS.
+    FENCING_UNAVAILABLE {
+        is_confidential: true, alert: warning("MusterFencingUnavailable", "1h"),
+        cause: "NATS does not let this node use the subject `_INBOX_gate.history`, so a restore may not fence it",
+        next_step: "allow the nodes' NATS user to publish and subscribe to that subject, and reload the NATS servers",
+    }
+    /// The data directory has the marker of `muster cluster restore --rehearsal`.
+    REHEARSAL {
+        alert: warning("MusterRehearsal", "1h"),
+        cause: "this cluster is a rehearsal, so it serves no terminals and sends no webhooks",
+        next_step: "when you have finished, stop the nodes and delete their data directories",
+    }
     /// The node was restored, and a voter does not answer, or was restored in another way.
     RESTORE_WAITS {
         severity: Outage, unready: Some(NotReadyCode::NoLeader), alert: critical("MusterRestoreWaits", "5m"),

@@ -34,6 +34,7 @@ pub use receivers_digest::receivers_digest;
 use crate::clock::Clock;
 use crate::config::WebhookConfig;
 use crate::entropy::Entropy;
+use crate::fence::Fence;
 use crate::history::PastChanges;
 use crate::peers::{PeerTransport, Roster};
 use crate::raft::leadership::LeadershipWatch;
@@ -41,6 +42,7 @@ use crate::shared_projector::SharedProjector;
 use cursor_exchange::CursorExchange;
 use delivery_worker::DeliveryWorker;
 use events::ids::ClusterId;
+use futures::FutureExt as _;
 use outbox::Destination;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -50,6 +52,7 @@ pub struct WebhookDeps {
     pub cluster: ClusterId,
     pub hooks: Vec<WebhookConfig>,
     pub leadership: LeadershipWatch,
+    pub fence: Arc<Fence>,
     pub projector: SharedProjector,
     pub past_changes: PastChanges,
     pub cursors: Arc<Cursors>,
@@ -61,6 +64,7 @@ pub struct WebhookDeps {
 
 /// All webhooks of one node; they run while it leads.
 pub struct Webhooks {
+    fence: Arc<Fence>,
     leadership: LeadershipWatch,
     projector: SharedProjector,
     cursors: Arc<Cursors>,
@@ -72,7 +76,7 @@ impl Webhooks {
     /// Refuses receivers with an invalid configuration.
     pub fn new(deps: WebhookDeps) -> Result<Self, ReceiverError> {
         let WebhookDeps { cluster, hooks, leadership, projector, past_changes, cursors, .. } = deps;
-        let WebhookDeps { transport, roster, clock, entropy, .. } = deps;
+        let WebhookDeps { transport, roster, clock, entropy, fence, .. } = deps;
         let workers = hooks.into_iter().map(|hook| {
             let to = Destination {
                 cluster,
@@ -91,7 +95,7 @@ impl Webhooks {
         });
         let workers = workers.collect::<Result<_, ReceiverError>>()?;
         let sharing = CursorExchange { cursors: cursors.clone(), transport, roster };
-        Ok(Webhooks { leadership, projector, cursors, sharing, workers })
+        Ok(Webhooks { fence, leadership, projector, cursors, sharing, workers })
     }
 
     /// Delivers while this node is the leader. Runs forever.
@@ -106,7 +110,12 @@ impl Webhooks {
         let mut tasks = JoinSet::new();
         tasks.spawn(self.sharing.clone().run());
         for delivery_worker in &self.workers {
-            tasks.spawn(delivery_worker.clone().run());
+            let (fence, worker) = (self.fence.clone(), delivery_worker.clone());
+            tasks.spawn(async move {
+                loop {
+                    fence.while_open(worker.clone().run().then(|()| std::future::pending())).await;
+                }
+            });
         }
         let raft_runs = leadership.follows().await;
         tasks.shutdown().await;

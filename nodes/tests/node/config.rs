@@ -264,6 +264,7 @@ fn the_defaults_of_the_reference_are_those_of_the_code() {
         ("limits.disk_reserve_bytes", limits.disk_reserve_bytes.to_string()),
         ("limits.activations_parallel", limits.activations_parallel.to_string()),
         ("limits.checkpoint_ms", limits.checkpoint_ms.to_string()),
+        ("limits.danger_disable_fencing", limits.danger_disable_fencing.to_string()),
         ("limits.danger_explain_refusals", limits.danger_explain_refusals.to_string()),
         ("telemetry.trace_ratio", format!("{:?}", telemetry.trace_ratio)),
         ("telemetry.format", format!("{:?}", telemetry.format).to_lowercase()),

@@ -5,7 +5,7 @@ groups:
     rules:
       - alert: MusterNotServed
         # Once for each cause, if the cluster has terminals.
-        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|RESTORE_WAITS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
+        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|FENCED|PREDECESSOR_RUNNING|RESTORE_WAITS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -204,6 +204,46 @@ groups:
           summary: "PEER_LOST at {{ $labels.instance }}: the node cannot reach another member"
           next_step: "check that the member is running, and check the network and certificates between the two nodes"
           runbook: docs/troubles.md#peer_lost
+      - alert: MusterFenced
+        expr: muster_trouble{code="FENCED"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "FENCED at {{ $labels.instance }}: a restore has replaced this node's history, so the node has stopped serving"
+          next_step: "use the restored cluster, and repeat there what `muster cluster fence writes` lists; if the restore was a mistake, stop that cluster and run `muster cluster fence lift`"
+          runbook: docs/troubles.md#fenced
+      - alert: MusterPredecessorRunning
+        expr: muster_trouble{code="PREDECESSOR_RUNNING"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "PREDECESSOR_RUNNING at {{ $labels.instance }}: the restored cluster is waiting, because it found its predecessor running"
+          next_step: "to keep the predecessor, stop the restored nodes; to fence it, run `muster cluster take-over`"
+          runbook: docs/troubles.md#predecessor_running
+      - alert: MusterTwoClusters
+        expr: muster_trouble{code="TWO_CLUSTERS"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "TWO_CLUSTERS at {{ $labels.instance }}: another cluster with the same ID is serving"
+          next_step: "run `muster cluster take-over` on the cluster that you keep, and stop the other"
+          runbook: docs/troubles.md#two_clusters
+      - alert: MusterFencingUnavailable
+        expr: muster_trouble{code="FENCING_UNAVAILABLE"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "FENCING_UNAVAILABLE at {{ $labels.instance }}: NATS does not let this node use the subject `_INBOX_gate.history`, so a restore may not fence it"
+          next_step: "allow the nodes' NATS user to publish and subscribe to that subject, and reload the NATS servers"
+          runbook: docs/troubles.md#fencing_unavailable
+      - alert: MusterRehearsal
+        expr: muster_trouble{code="REHEARSAL"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "REHEARSAL at {{ $labels.instance }}: this cluster is a rehearsal, so it serves no terminals and sends no webhooks"
+          next_step: "when you have finished, stop the nodes and delete their data directories"
+          runbook: docs/troubles.md#rehearsal
       - alert: MusterRestoreWaits
         expr: muster_trouble{code="RESTORE_WAITS"} == 1
         for: 5m

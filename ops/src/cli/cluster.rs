@@ -2,9 +2,11 @@
 
 mod backup;
 mod certify;
+mod fence;
 mod heartbeat_interval;
 mod replace;
 mod restore;
+mod restore_preview;
 mod status;
 mod transfer;
 
@@ -21,7 +23,7 @@ use control::exit::usage;
 use control::output::{joined, shell_word};
 use control::times::this_year;
 use events::ids::RegionName;
-use nodes::api::shapes::{DeclareRestore, Done};
+use nodes::api::shapes::{DeclareRestore, Done, TakeOver};
 use nodes::entropy::OsEntropy;
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
@@ -45,16 +47,25 @@ pub(crate) enum ClusterCommand {
     /// command once, as soon as the cluster has a leader again. You do not need it after
     /// `muster cluster restore`.
     Restored,
+    /// Make this cluster the current one, and fence every other cluster with the same ID
+    ///
+    /// Use it on a restored cluster that reports PREDECESSOR_RUNNING, or on the cluster that you want to keep
+    /// after TWO_CLUSTERS. The other cluster stops serving, and keeps its data. See docs/fencing.md.
+    TakeOver,
+    /// Inspect or lift the fence of a cluster that a restore has replaced
+    #[command(subcommand)]
+    Fence(fence::FenceCommand),
     Certify(certify::CertifyArguments),
     Enrol(super::enrol::EnrolArguments),
     /// Show the status of every node: leader, replication lag, state digests and counts
     ///
     /// Exit status 0: a majority agrees on one leader, the nodes' states match, and automation is running.
     ///
-    /// Exit status 3: no node responds, all nodes reject the credentials, or there is no agreed leader.
+    /// Exit status 3: no node responds, all nodes reject the credentials, there is no agreed leader, or the
+    /// cluster is fenced.
     ///
     /// Exit status 5: state digests differ, automation has stopped, a node is missing keys, an archive mixes
-    /// different histories, or a whole region does not respond.
+    /// different histories, a second cluster is serving, or a whole region does not respond.
     ///
     /// A single unreachable node, mismatched webhook settings and harmful rules are reported, but do not
     /// change the exit status.
@@ -185,6 +196,8 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
             let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
             global.print(&done, |done| format!("a new generation started at log index {}", done.index))
         }
+        ClusterCommand::TakeOver => fence::take_over(global, TakeOver { force: true }).await,
+        ClusterCommand::Fence(command) => fence::run(global, command).await,
         ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
         ClusterCommand::Enrol(arguments) => super::enrol::run(global, &arguments),
         ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,

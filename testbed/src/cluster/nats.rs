@@ -21,10 +21,15 @@ pub struct NatsServer {
     pub address: SocketAddr,
     /// The CA certificate file, or `None` without TLS.
     pub authority: Option<PathBuf>,
-    _child: Child,
+    child: Child,
 }
 
 impl NatsServer {
+    /// Makes the server read its configuration file again.
+    pub fn reload(&self) {
+        self.child.signal(libc::SIGHUP);
+    }
+
     #[must_use]
     pub fn url(&self) -> String {
         format!("nats://{}", self.address)
@@ -88,7 +93,7 @@ pub async fn start_with_tls(
         Ok(options.connect(&url).await.ok())
     })
     .await?;
-    Ok(NatsServer { address, authority, _child: child })
+    Ok(NatsServer { address, authority, child })
 }
 
 /// Runs a server with this configuration, which is stored in `dir` beside its log.

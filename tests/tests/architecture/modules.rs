@@ -31,6 +31,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "clock_guard",
             "applied_tree",
             "shared_projector",
+            "fence",
             "raft_types",
             "raft_format",
             "peers",

@@ -11,7 +11,7 @@ use crate::api::access::Caller;
 use crate::api::extract::QueryParams;
 use crate::api::refusal::Refused;
 use crate::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
-use crate::api::{freshness, limits};
+use crate::api::{freshness, limits, takeover};
 use crate::feed::ChangedDevices;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -20,7 +20,7 @@ use events::time::Timestamp;
 use projector::view::ServiceReason;
 use projector::{DeviceView, Projector};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The long-poll timeout. It is shorter than the time after which a client tries another node.
@@ -81,6 +81,9 @@ pub(in crate::api) async fn follow(
     Extension(caller): Extension<Caller>,
     QueryParams(query): QueryParams<FeedQuery>,
 ) -> Result<Response, Refused> {
+    let fence = &state.deps.generations.fence;
+    fence.listened().await;
+    takeover::require_open(&state)?;
     require_level(&state)?;
     let invalid = || Refused::malformed("query: `cursor` is not a valid cursor");
     let cursor = query.cursor.map(|text| FeedCursor::parse(&text).ok_or_else(invalid)).transpose()?;
@@ -106,7 +109,8 @@ pub(in crate::api) async fn follow(
                 FeedCursor::parse(&page.cursor).is_none_or(|next| next.scanned != cursor.scanned)
             });
         if has_news || !matches!(tokio::time::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
-            return Ok(Json(page).into_response());
+            let replaced_generations = fence.record().replaced();
+            return Ok(Json(AuthorizationPage { replaced_generations, ..page }).into_response());
         }
     }
 }
@@ -147,6 +151,7 @@ pub fn feed_page(
         plans: plans.into_iter().map(plan).collect(),
         devices: page.devices,
         lost_periods: fold.lost_periods().to_vec(),
+        replaced_generations: BTreeSet::new(),
     }
 }
 

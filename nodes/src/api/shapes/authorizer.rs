@@ -5,6 +5,7 @@ use events::ids::{ClusterId, DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use projector::view::{LostPeriod, ServiceReason};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
@@ -68,6 +69,17 @@ pub struct AuthorizationPage {
     /// expires, even if the cluster no longer knows its license or its renewal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_periods: Vec<LostPeriod>,
+    /// The generations that restores have replaced. Remember them, and discard every later page of such a generation.
+    /// A page's generation is the number before the first dot in its `cursor`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub replaced_generations: BTreeSet<u32>,
+}
+
+impl AuthorizationPage {
+    #[must_use]
+    pub fn generation(&self) -> Option<events::ids::Generation> {
+        self.cursor.split_once('.')?.0.parse().ok()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]

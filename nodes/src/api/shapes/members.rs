@@ -79,3 +79,12 @@ pub struct RemoveMember {
 #[serde(deny_unknown_fields)]
 #[schema(as = Restored)]
 pub struct DeclareRestore {}
+
+/// A request to make this cluster the current one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TakeOver {
+    /// Take over even if another cluster is serving, which stops that cluster.
+    #[serde(default)]
+    pub force: bool,
+}

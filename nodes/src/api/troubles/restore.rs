@@ -2,8 +2,8 @@
 
 use crate::api::shapes::Status;
 use crate::troubles::{
-    DEVICES_SILENT, FLEET_RETURNING, Finding, HEARTBEATS_FELL, RESTORE_WAITS, TERMINALS_REFUSED,
-    TERMINALS_SILENT,
+    BACKUP_OLD, DEVICES_SILENT, FENCED, FLEET_RETURNING, Finding, HEARTBEATS_FELL, LAGGING, LOG_STANDS_STILL,
+    NO_QUORUM, PREDECESSOR_RUNNING, REHEARSAL, RESTORE_WAITS, TERMINALS_REFUSED, TERMINALS_SILENT,
 };
 use projector::view::RestoreProgress;
 
@@ -12,9 +12,13 @@ const ALL_SILENT_MILLIS: u64 = 30 * 60_000;
 /// After this time, even the slowest agents have reconnected.
 const SOME_SILENT_MILLIS: u64 = 2 * 3_600_000;
 
-/// Replaces the health issues about silent terminals that the restore explains.
+/// Removes the health issues that a restore or a fence explains, and reports the returning fleet instead.
 pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
-    let is_waiting = found.iter().any(|finding| *finding.trouble == RESTORE_WAITS);
+    let has = |trouble| found.iter().any(|finding| finding.trouble == trouble);
+    let is_stopped = has(&FENCED) || has(&PREDECESSOR_RUNNING);
+    let is_waiting = is_stopped || has(&RESTORE_WAITS) || has(&REHEARSAL);
+    let effects = [&RESTORE_WAITS, &NO_QUORUM, &LAGGING, &LOG_STANDS_STILL, &BACKUP_OLD];
+    found.retain(|finding| !(is_stopped && effects.contains(&finding.trouble)));
     let returning = status.restore.as_ref().filter(|_| !is_waiting).and_then(|restore| {
         let RestoreProgress { restored_at, returned, not_returned, awaiting_code, .. } = restore;
         let all = returned + not_returned;

@@ -218,6 +218,7 @@ impl Gates {
         let refused = |error: events::envelope::EnvelopeError| Failure::Refused(error.reason());
         let parsed = ReceivedActivation::parse(&received.payload).map_err(refused)?;
         let heard_after = parsed.ticket().applied;
+        self.context.note_foreign_ticket(parsed.ticket(), view.generation);
         let ticket_key = &self.context.keyring.ticket_key;
         let ticketed = parsed.check_ticket(ticket_key, view.generation, view.stamp).map_err(refused)?;
         let pre_shared =

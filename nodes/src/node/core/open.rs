@@ -2,6 +2,7 @@
 
 use super::{Core, CoreDeps};
 use crate::clock_guard::ClockGuard;
+use crate::fence::Fence;
 use crate::history::PastChanges;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
@@ -102,7 +103,8 @@ impl Core {
             recovered.projector.clone(),
             deps.config.api.limits.whole_story_devices,
         );
-        let (webhooks, webhook_cursors) = webhooks(&deps, &recovered, &leadership, &past_changes)?;
+        let (webhooks, webhook_cursors) =
+            webhooks(&deps, &recovered, (&leadership, proposer.fence()), &past_changes)?;
         let webhook_readings = webhooks.readings();
         let (disk, dir) = (deps.disk.clone(), deps.config.data_directory.clone());
         let mut maintenance = vec![
@@ -168,7 +170,6 @@ impl Core {
             gaps: recovered.gaps,
             maintenance: Mutex::new(maintenance),
             webhook_readings,
-            measures: deps.measures,
         })
     }
 }
@@ -337,7 +338,10 @@ fn proposer(
     clock_guard: &Arc<ClockGuard>,
 ) -> Proposer {
     let timers = &deps.config.raft;
+    let services = (deps.disk.clone(), &*deps.entropy);
+    let fence = Fence::open(deps.config.clone(), deps.keyring.clone(), recovered.projector.clone(), services);
     let proposer = ProposerDeps {
+        fence: Arc::new(fence),
         node: deps.config.node,
         raft: raft.clone(),
         projector: recovered.projector.clone(),
@@ -353,7 +357,7 @@ fn proposer(
 fn webhooks(
     deps: &CoreDeps,
     recovered: &RecoveredNode,
-    leadership: &LeadershipWatch,
+    (leadership, fence): (&LeadershipWatch, &Arc<Fence>),
     past_changes: &PastChanges,
 ) -> Result<(Webhooks, Arc<Cursors>), NodeError> {
     let last = recovered.store.log().standing().last.map_or(0, |last| last.index);
@@ -363,6 +367,7 @@ fn webhooks(
         cluster: deps.config.cluster,
         hooks: deps.config.webhooks.clone(),
         leadership: leadership.clone(),
+        fence: fence.clone(),
         projector: recovered.projector.clone(),
         past_changes: past_changes.clone(),
         cursors: cursors.clone(),

@@ -1,7 +1,7 @@
 //! Backup and restore errors, with advice on how to recover.
 
 use crate::storage::error::StorageError;
-use events::ids::{ClusterId, LogIndex, NodeId};
+use events::ids::{ClusterId, Generation, LogIndex, NodeId};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, thiserror::Error)]
@@ -79,8 +79,47 @@ pub enum BackupError {
     NoSnapshot { first: LogIndex, last: LogIndex },
     #[error("entry {index} can no longer be read; check the backup's disk, and run the restore again")]
     Unreadable { index: LogIndex },
+    #[error(
+        "the backups belong to several histories, and none replaces all the others:{}\nChoose one with \
+         `--generation N`, the same on every node. The changes in the others are not restored",
+        lines(histories)
+    )]
+    SeveralHistories { histories: Vec<String> },
+    #[error(
+        "the only usable backups belong to a history that a later restore has replaced. Found:{}\nRestore a \
+         complete backup of the later history; with `--until latest`, it can be of any node. To give up all \
+         changes since that restore, pass `--generation N`",
+        lines(histories)
+    )]
+    ReplacedHistory { histories: Vec<String> },
+    #[error("there is no usable backup of generation {generation}. Found:{}", lines(histories))]
+    NoSuchGeneration { generation: Generation, histories: Vec<String> },
+    #[error(
+        "two backups of one generation have different entries, so a copy of the cluster ran without a \
+         restore:{}\nChoose one with --from",
+        lines(histories)
+    )]
+    DivergedLogs { histories: Vec<String> },
+    #[error(
+        "{one} and {other} continue the backup with different histories, and neither replaces the other. Move \
+         the one that you do not want, or omit its --also"
+    )]
+    RivalSources { one: PathBuf, other: PathBuf },
+    #[error("{dir} comes from a rehearsal, and cannot be used for a recovery")]
+    Rehearsal { dir: PathBuf },
+    #[error(
+        "no backup was made, because this node is fenced: generation {by} has replaced its history. Disable \
+         its backup timer (docs/fencing.md)"
+    )]
+    Fenced { by: Generation },
+    #[error("no backup was made, because the restored cluster is still waiting; run `muster cluster status`")]
+    RestoreWaits,
     #[error(transparent)]
     Storage(#[from] StorageError),
+}
+
+fn lines(items: &[String]) -> String {
+    items.iter().map(|item| format!("\n  {item}")).collect()
 }
 
 fn and_others(count: usize) -> String {

@@ -5,7 +5,7 @@
 //!   DIR/node-1/000002-2026-12-26T030000Z/   the next one; unchanged files are hard links
 //!       data/  archive/                     the files, encrypted as on the node
 //!       SHA256SUMS                          in `sha256sum` format
-//!       backup.json                         owner, time and digest of that list; authenticated with the keyring
+//!       backup.json                         owner, history and digest of that list; authenticated with the keyring
 //!   DIR/node-1/unfinished/                  a running or interrupted backup; the next run resumes it
 //!   DIR/node-1/damaged.txt                  files that a check found damaged; the next backup replaces them
 //! ```
@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `store` | Manages one node's backup directory: lock, ownership, pruning |
 //! | `take`, `listing`, `copier` | Take a backup |
+//! | `identity`, `lineage` | Identify the history in a backup |
 //! | `find` | Selects the backup to restore |
 //! | `plan`, `sources` | Determine what a restore keeps and what it omits |
 //! | `restore` | Copies a backup's files back |
@@ -23,6 +24,8 @@ mod copier;
 mod error;
 mod files;
 mod find;
+mod identity;
+mod lineage;
 mod listing;
 mod plan;
 mod rebuild;
@@ -32,19 +35,25 @@ mod store;
 mod take;
 
 pub use error::BackupError;
-pub use plan::{LeftOut, RestorePlan, RestoreTarget};
+pub use find::BackupCatalog;
+pub use identity::HistoryIdentity;
+pub use lineage::LineageScan;
+pub use plan::{LeftOut, RestorePlan, RestoreRequest, RestoreTarget, name_of_change};
 pub use rebuild::{NewMembership, REBUILD_TERMS, rebuild};
 pub use restore::{
     RESTORED_FILE, RESTORING_FILE, RestoreNote, RestoreOutcome, generation_at, restore, update_note,
 };
 pub use store::{BackupStore, KeepPolicy};
-pub use take::{LastBackup, NewBackup, TakeOptions, take};
+pub use take::{LastBackup, NewBackup, TakeOptions, check_active, take};
 
 use super::disk::OsDisk;
 use super::error::StorageError;
 use super::json_file;
-use super::segment_file::Owner;
+use super::segment_file::{Owner, SegmentFile};
+use super::snapshot_file::{SnapshotFiles, SnapshotOptions, StoredSnapshot};
+use super::{SNAPSHOT_FOLDER, segment_number_of};
 use crate::config::NodeConfig;
+use crate::entropy::OsEntropy;
 use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
@@ -55,6 +64,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const SUMMARY_FILE: &str = "backup.json";
 const DIGESTS_FILE: &str = "SHA256SUMS";
@@ -81,9 +91,13 @@ pub struct BackupSummary {
     /// The number of the key that was in use, for each purpose. Empty before version 0.2.0.
     #[serde(default)]
     keys_in_use: BTreeMap<String, u32>,
+    /// Not recorded before version 0.3.0.
+    #[serde(default)]
+    history: HistoryIdentity,
 }
 
 /// A complete backup.
+#[derive(Clone)]
 pub struct Backup {
     pub dir: PathBuf,
     pub summary: BackupSummary,
@@ -124,13 +138,46 @@ impl Backup {
         if damaged.is_empty() { Ok(()) } else { Err(self.damaged(&damaged)) }
     }
 
+    /// Fails if a segment was encrypted with a key that has been retired since.
+    pub fn check_segment_keys(&self) -> Result<(), BackupError> {
+        let owner = Owner { cluster: None, node: None, keys: self.keys.clone() };
+        for (name, segment) in self.digests.keys().filter_map(|name| Some((name, segment_number_of(name)?))) {
+            if let Err(error @ StorageError::Key { .. }) =
+                SegmentFile::open_path(&OsDisk, &self.dir.join(name), segment, &owner)
+            {
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+
     /// The backup's copy of the node's data directory.
     #[must_use]
     pub fn data_directory(&self) -> PathBuf {
         self.dir.join(DATA)
     }
 
-    /// The keys that were in use at the time of the backup and that this keyring lacks, by purpose and number.
+    fn snapshot_index(&self) -> Option<LogIndex> {
+        self.digests.keys().find_map(|name| {
+            let file = name.strip_prefix(Path::new(DATA).join(SNAPSHOT_FOLDER)).ok()?.to_str()?;
+            file.strip_prefix("snapshot-")?.strip_suffix(".snap")?.parse().ok()
+        })
+    }
+
+    /// Reads the backup's snapshot, if it has one.
+    pub fn snapshot(&self) -> Result<Option<StoredSnapshot>, StorageError> {
+        let options = SnapshotOptions {
+            dir: self.data_directory().join(SNAPSHOT_FOLDER),
+            cluster: self.summary.cluster,
+            node: self.summary.node,
+            keys: self.keys.clone(),
+            reserve_bytes: 0,
+        };
+        let files = SnapshotFiles::untouched(Arc::new(OsDisk), Arc::new(OsEntropy), options);
+        self.snapshot_index().map(|index| files.load(index)).transpose()
+    }
+
+    /// The keys that were in use at the time of the backup and that are newer than this keyring, by purpose and number.
     #[must_use]
     pub fn keys_missing_from(&self, keyring: &Keyring) -> Vec<(&'static str, u32)> {
         let missing = |list: KeyList| {

@@ -1,20 +1,22 @@
 //! Plans a restore: determines what it keeps and what it omits, without changing anything.
 
 use super::find::node_folders_in;
+use super::lineage::LineageScan;
 use super::restore::archives_set_aside;
 use super::sources::HistorySource;
-use super::{Backup, BackupError, DATA, ReportProgress};
+use super::{Backup, BackupError, ReportProgress};
 use crate::config::NodeConfig;
-use crate::storage::SNAPSHOT_FOLDER;
+use crate::storage::snapshot_file::StoredSnapshot;
 use crate::storage::view::LogEntry;
 use events::batch::{access, split_stamp};
-use events::ids::{LogIndex, NodeId};
+use events::ids::{Generation, LogIndex, NodeId};
 use events::log::record::{EntryBody, LogPosition};
+use events::log::takeover::Lineage;
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Bytes of entries that are read at once.
 pub(super) const READ_BYTES: usize = 4 * 1024 * 1024;
@@ -30,6 +32,16 @@ pub enum RestoreTarget {
     Index(LogIndex),
     /// The last entry at or before this time.
     Time(Timestamp),
+}
+
+/// What the operator asked for.
+#[derive(Clone, Copy)]
+pub struct RestoreRequest<'a> {
+    pub target: RestoreTarget,
+    /// Other sources of later entries.
+    pub also: &'a [PathBuf],
+    /// The operator chose the backup's generation, so the restore stays in it even if it was replaced.
+    pub keeps_generation: bool,
 }
 
 /// Entries after the recovery point that still exist.
@@ -54,6 +66,10 @@ pub struct RestorePlan<'a> {
     pub continued_by: Vec<(PathBuf, LogIndex)>,
     /// Sources that have later entries but do not continue the backup's history, each with its last entry.
     pub unconnected: Vec<(PathBuf, LogIndex)>,
+    /// The history that is restored.
+    pub lineage: Lineage,
+    /// The generations that the sources contain or know of.
+    pub generations: BTreeSet<Generation>,
     /// Members that the last entries removed.
     pub removed_members: BTreeSet<NodeId>,
     /// The index of the backup's snapshot, unless the snapshot is newer than the last restored entry.
@@ -67,11 +83,10 @@ impl<'a> RestorePlan<'a> {
     pub fn new(
         backup: &'a Backup,
         config: &NodeConfig,
-        (target, also): (RestoreTarget, &[PathBuf]),
+        RestoreRequest { target, also, keeps_generation }: RestoreRequest<'_>,
         progress: ReportProgress<'_>,
     ) -> Result<Self, BackupError> {
-        let own = HistorySource::at(&backup.dir, &backup.keys);
-        let own = own.ok_or_else(|| BackupError::NoHistory { dir: backup.dir.clone() })?;
+        let own = backup.source().ok_or_else(|| BackupError::NoHistory { dir: backup.dir.clone() })?;
         let mut others = Vec::new();
         for path in also {
             others.extend(HistorySource::all_at(path, backup)?);
@@ -93,12 +108,15 @@ impl<'a> RestorePlan<'a> {
             left_out: None,
             continued_by: Vec::new(),
             unconnected: Vec::new(),
+            lineage: backup.history().branches.clone(),
+            generations: others.iter().flat_map(|source| source.record().generations()).collect(),
             removed_members: BTreeSet::new(),
             snapshot: None,
             parts: vec![(own, backup.summary.last_index)],
         };
-        plan.connect(others);
+        plan.connect(others, keeps_generation)?;
         plan.cut(target, progress)?;
+        plan.lineage = plan.lineage.through(plan.last.index);
         Ok(plan)
     }
 
@@ -119,24 +137,62 @@ impl<'a> RestorePlan<'a> {
         self.snapshot.is_none()
     }
 
-    /// Appends each source that continues the history so far, preferring earlier sources in the list.
-    fn connect(&mut self, mut others: Vec<HistorySource>) {
-        let first = |source: &HistorySource, index| source.history().range(index, 0).ok()?.into_iter().next();
-        let mut last = self.parts.first().and_then(|(own, last)| first(own, *last));
-        let mut end = self.backup.summary.last_index;
-        while let Some(known) = &last
-            && let Some(at) = others.iter().position(|it| it.continues(known) && first(it, end + 1).is_some())
-        {
-            let source = others.remove(at);
-            let history = source.history();
-            while let Some(entry) = history.range(end + 1, READ_BYTES).unwrap_or_default().pop() {
-                (end, last) = (entry.at.index, Some(entry));
+    /// The snapshot from which the restored node starts.
+    pub fn snapshot(&self) -> Result<Option<StoredSnapshot>, BackupError> {
+        Ok(if self.replays_log() { None } else { self.backup.snapshot()? })
+    }
+
+    /// The restored entries, starting at `from`.
+    pub fn entries(&self, from: LogIndex) -> impl Iterator<Item = Result<LogEntry, BackupError>> + use<> {
+        let parts: Vec<_> = self.parts.iter().map(|(source, last)| (source.history(), *last)).collect();
+        let mut buffered = Vec::new().into_iter();
+        (from..=self.last.index).map(move |index| {
+            if buffered.len() == 0
+                && let Some((history, last)) = parts.iter().find(|(_, last)| index <= *last)
+            {
+                let mut entries = history.range(index, READ_BYTES)?;
+                entries.retain(|entry| entry.at.index <= *last);
+                buffered = entries.into_iter();
             }
+            buffered.next().ok_or(BackupError::Unreadable { index })
+        })
+    }
+
+    /// Appends the sources that continue the history so far. A source that continues into a later generation wins over
+    /// one that continues the history which that generation replaced.
+    fn connect(&mut self, mut others: Vec<HistorySource>, keeps_generation: bool) -> Result<(), BackupError> {
+        let entry = |source: &HistorySource, index| source.history().range(index, 0).ok()?.into_iter().next();
+        let is_rebuild = self.target != RestoreTarget::BackupFiles;
+        let replaced: BTreeSet<_> = others.iter().flat_map(|source| source.record().replaced()).collect();
+        let mut end = self.backup.summary.last_index;
+        while let Some(known) = self.parts.last().and_then(|(source, last)| entry(source, *last)) {
+            let mut candidates = Vec::new();
+            for (at, source) in others.iter().enumerate().filter(|(_, source)| source.continues(&known)) {
+                let mut scan = LineageScan::from(self.lineage.clone(), end);
+                let last = scan.read(&source.history(), end + 1..=LogIndex::MAX) - 1;
+                self.generations.extend(scan.lineage.generations());
+                if last > end && !(keeps_generation && scan.lineage != self.lineage) {
+                    candidates.push((scan.lineage, last, at));
+                }
+            }
+            let best = candidates.iter().rev().max_by_key(|(lineage, last, _)| (lineage.generation(), *last));
+            let Some((lineage, last, at)) = best.cloned() else { break };
+            let is_rival = |generation| !lineage.contains(generation) && !replaced.contains(&generation);
+            if is_rebuild && let Some(rival) = candidates.iter().find(|it| is_rival(it.0.generation())) {
+                let [one, other] = [at, rival.2].map(|at| others[at].path.clone());
+                return Err(BackupError::RivalSources { one, other });
+            }
+            let source = others.remove(at);
+            (self.lineage, end) = (lineage, last);
             self.continued_by.push((source.path.clone(), end));
             self.parts.push((source, end));
         }
+        if is_rebuild && !keeps_generation && replaced.contains(&self.lineage.generation()) {
+            return Err(BackupError::ReplacedHistory { histories: vec![self.backup.describe()] });
+        }
         let all = others.iter().chain(self.parts.iter().skip(1).map(|(source, _)| source));
         self.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
+        Ok(())
     }
 
     /// Reads the history, and finds the last entry to keep.
@@ -181,7 +237,7 @@ impl<'a> RestorePlan<'a> {
                 progress(next, end + 1);
             }
         }
-        self.snapshot = self.backup.digests.keys().find_map(|name| snapshot_index(name));
+        self.snapshot = self.backup.snapshot_index();
         if target == RestoreTarget::BackupFiles {
             self.last.index = backup_end;
             return Ok(());
@@ -219,7 +275,8 @@ impl LeftOut {
 }
 
 /// Returns `None` for routine events, which the cluster and its terminals generate again on their own.
-fn name_of_change(event: &Event) -> Option<String> {
+#[must_use]
+pub fn name_of_change(event: &Event) -> Option<String> {
     match event {
         Event::DeviceActivated(activated) if activated.code.is_none() => None,
         Event::OperationOrdered(order) => Some(format!("{} ({})", event.name(), order.kind)),
@@ -245,13 +302,8 @@ fn name_of_change(event: &Event) -> Option<String> {
     }
 }
 
-fn events_of(entry: &LogEntry) -> Vec<Event> {
+pub(super) fn events_of(entry: &LogEntry) -> Vec<Event> {
     let EntryBody::Batch(payload) = &entry.body else { return Vec::new() };
     let batch = split_stamp(payload).and_then(|(_, batch)| access(batch));
     batch.map(|batch| batch.decode_events().flatten().collect()).unwrap_or_default()
-}
-
-fn snapshot_index(name: &Path) -> Option<LogIndex> {
-    let file = name.strip_prefix(Path::new(DATA).join(SNAPSHOT_FOLDER)).ok()?.to_str()?;
-    file.strip_prefix("snapshot-")?.strip_suffix(".snap")?.parse().ok()
 }

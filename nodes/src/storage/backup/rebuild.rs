@@ -5,7 +5,7 @@
 //! lengths, the longest log wins the first election, and replaces that entry in the others.
 //!
 //! That entry has a term far above all earlier ones, so that no member of the old cluster can be elected. Its term also
-//! depends on the members and on `--until`, so that nodes which disagree about either notice it.
+//! depends on the members, `--until` and `--rehearsal`, so that nodes which disagree about them notice it.
 
 use super::plan::{READ_BYTES, RestorePlan, RestoreTarget};
 use super::restore::{RestoreNote, RestoreOutcome, Restoring};
@@ -31,7 +31,7 @@ use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
 /// Each rebuild starts at the next term that is a multiple of this.
-const TERMS_APART: u64 = 10_000_000_000;
+pub(super) const TERMS_APART: u64 = 10_000_000_000;
 /// The number of terms from that multiple that are reserved for the new membership entry. Elections use later terms.
 pub const REBUILD_TERMS: u64 = 1_000_000;
 
@@ -39,12 +39,13 @@ pub const REBUILD_TERMS: u64 = 1_000_000;
 pub struct NewMembership(pub Bytes);
 
 impl NewMembership {
-    fn term_after(&self, plan: &RestorePlan<'_>) -> u64 {
+    fn term_after(&self, plan: &RestorePlan<'_>, is_rehearsal: bool) -> u64 {
         let (kind, value) = match plan.target {
             RestoreTarget::BackupFiles | RestoreTarget::Latest => (0, 0),
             RestoreTarget::Index(index) => (1, index),
             RestoreTarget::Time(time) => (2, time.as_millis()),
         };
+        let kind = kind | u8::from(is_rehearsal) << 7;
         let (digest, last) =
             (Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.0].concat()), plan.last);
         let digest = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
@@ -80,7 +81,7 @@ pub fn rebuild(
     }
     copy_entries(plan, config, &log, &outcome, progress)?;
 
-    let at = LogPosition { term: membership.term_after(plan), index: plan.last.index + 1 };
+    let at = LogPosition { term: membership.term_after(plan, note.rehearsal), index: plan.last.index + 1 };
     // The term includes the time, so two rebuilds from one backup never elect leaders in the same term.
     let vote = VoteRecord {
         term: at.term + REBUILD_TERMS + u64::from(note.generation),
@@ -96,21 +97,15 @@ pub fn rebuild(
 }
 
 fn copy_snapshot(plan: &RestorePlan<'_>, config: &NodeConfig) -> Result<(), BackupError> {
-    let Some(index) = plan.snapshot else { return Ok(()) };
-    let options = |data: &std::path::Path, node| SnapshotOptions {
-        dir: data.join(SNAPSHOT_FOLDER),
+    let Some(snapshot) = plan.snapshot()? else { return Ok(()) };
+    let options = SnapshotOptions {
+        dir: config.data_directory.join(SNAPSHOT_FOLDER),
         cluster: config.cluster,
-        node,
+        node: config.node,
         keys: plan.backup.keys.clone(),
         reserve_bytes: 0,
     };
-    let from = options(&plan.backup.data_directory(), plan.backup.summary.node);
-    let snapshot = SnapshotFiles::untouched(Arc::new(OsDisk), Arc::new(OsEntropy), from).load(index)?;
-    let to = SnapshotFiles::open(
-        Arc::new(OsDisk),
-        Arc::new(OsEntropy),
-        options(&config.data_directory, config.node),
-    )?;
+    let to = SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;
     Ok(to.save(snapshot.index, &snapshot.meta, &snapshot.state)?)
 }
 

@@ -14,13 +14,16 @@ use crate::config::NodeConfig;
 use crate::storage::birth::BIRTH_FILE;
 use crate::storage::disk::{DiskLock, OsDisk};
 use crate::storage::error::StorageError;
-use crate::storage::files::{remove_if_there, replace_file, sync_dir};
+use crate::storage::files::{remove_if_there, replace_file, sync_dir, write_file};
+use crate::storage::history_record::{HistoryRecord, REHEARSAL_FILE, RecordedMember};
 use crate::storage::retention::{MANIFEST_FILE, Manifest, RetiredSegments};
 use crate::storage::segment_file::Owner;
 use crate::storage::{LOG_FOLDER, json_file, log};
-use events::ids::{Generation, NodeId};
+use events::ids::{Generation, LogIndex, NodeId};
+use events::log::takeover::Lineage;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -29,8 +32,8 @@ pub const RESTORING_FILE: &str = "restoring";
 /// A marker in the data directory until the cluster reaches the generation that it names, or a later one.
 pub const RESTORED_FILE: &str = "restored.json";
 
-/// A restore's generation is its time in seconds. A counter would repeat if one backup were restored twice, and
-/// terminals would then ignore commands as outdated.
+/// A restore's generation is its time in seconds, unless a higher one already exists. A counter would repeat if one
+/// backup were restored twice, and terminals would then ignore commands as outdated.
 #[must_use]
 pub fn generation_at(now: Timestamp) -> Generation {
     Generation::try_from(now.as_millis() / 1000).unwrap_or(Generation::MAX)
@@ -48,6 +51,17 @@ pub struct RestoreNote {
     /// For a rebuilt log: the backup's members that are not in the new cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_members: Vec<NodeId>,
+    /// The restored history, and its last entry. Versions before 0.3.0 write none of the following fields.
+    #[serde(default)]
+    pub restored: Option<(Lineage, LogIndex)>,
+    /// Every generation that the restore found. The new one is higher, and replaces them.
+    #[serde(default)]
+    pub seen: BTreeSet<Generation>,
+    /// The next two outlive the note, so they are stored in other files.
+    #[serde(skip)]
+    pub predecessors: Vec<Vec<RecordedMember>>,
+    #[serde(skip)]
+    pub rehearsal: bool,
 }
 
 impl RestoreNote {
@@ -146,6 +160,11 @@ impl<'a> Restoring<'a> {
 
     pub fn finish(self, note: &RestoreNote) -> Result<(), StorageError> {
         let data = &self.config.data_directory;
+        if note.rehearsal {
+            write_file(&OsDisk, &data.join(REHEARSAL_FILE), &[])?;
+        }
+        HistoryRecord { predecessors: note.predecessors.clone(), ..HistoryRecord::default() }
+            .write(&OsDisk, data)?;
         json_file::persist(&OsDisk, &data.join(RESTORED_FILE), note)?;
         remove_if_there(&OsDisk, &self.marker)?;
         sync_dir(&OsDisk, data)

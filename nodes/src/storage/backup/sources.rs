@@ -1,11 +1,12 @@
 //! The sources from which a restore reads history: a backup, and any other surviving copies.
 
-use super::find::{is_keyring_older, node_folders_in};
+use super::find::{BackupCatalog, is_keyring_older, node_folders_in};
 use super::{ARCHIVE, Backup, BackupError, DATA, RestoreOutcome, files};
 use crate::config::NodeConfig;
 use crate::storage::disk::OsDisk;
 use crate::storage::error::StorageError;
 use crate::storage::gaps::BACKFILL_FOLDER;
+use crate::storage::history_record::{HistoryRecord, is_rehearsal};
 use crate::storage::log_reader::{History, LogReader};
 use crate::storage::node_history::NodeHistory;
 use crate::storage::retention::RetiredSegments;
@@ -42,15 +43,21 @@ impl HistorySource {
 
     /// Like [`HistorySource::at`]; `path` may also hold the archives or the backups of several nodes.
     pub fn all_at(path: &Path, like: &Backup) -> Result<Vec<Self>, BackupError> {
-        let backups = match Backup::open_newest_of_each(path, like.summary.cluster, &like.keys) {
-            Err(error @ (BackupError::OldKeyring(_) | BackupError::OtherCluster { .. })) => {
-                return Err(error);
-            }
-            opened => opened.unwrap_or_default().0,
-        };
+        let mut catalog = BackupCatalog::read(path, like.summary.cluster, &like.keys, false)?;
+        if let Err(error @ (BackupError::OtherCluster { .. } | BackupError::Rehearsal { .. })) =
+            catalog.require_backup(None)
+        {
+            return Err(error);
+        }
+        let backups = catalog.backups;
         let places = [path.to_owned()].into_iter().chain(node_folders_in(path));
         let places = places.chain(backups.into_iter().map(|backup| backup.dir).filter(|dir| dir != path));
         let found: Vec<_> = places.filter_map(|place| HistorySource::at(&place, &like.keys)).collect();
+        if let Some(source) =
+            found.iter().find(|it| it.data().is_some_and(|data| is_rehearsal(&OsDisk, data)))
+        {
+            return Err(BackupError::Rehearsal { dir: source.path.clone() });
+        }
         if found.is_empty() { Err(BackupError::NoHistory { dir: path.to_owned() }) } else { Ok(found) }
     }
 
@@ -126,6 +133,15 @@ impl HistorySource {
     /// The index of the last entry, if that is `from` or higher.
     pub fn last_from(&self, from: LogIndex) -> Option<LogIndex> {
         self.dirs.iter().filter_map(|dir| self.indices(dir, from).last()).max()
+    }
+
+    /// Empty for an archive.
+    pub fn record(&self) -> HistoryRecord {
+        self.data().and_then(|data| HistoryRecord::read(&OsDisk, data).ok()).unwrap_or_default()
+    }
+
+    fn data(&self) -> Option<&Path> {
+        self.log()?.parent()
     }
 
     fn log(&self) -> Option<&PathBuf> {

@@ -62,12 +62,26 @@ impl BackupStore {
         Ok(BackupStore { dir, _lock: lock })
     }
 
-    /// Deletes the backups that the policy does not keep, and returns them.
-    pub fn prune(&self, keep: KeepPolicy) -> Result<Vec<PathBuf>, StorageError> {
+    /// Deletes the backups that the policy does not keep, and returns them. Backups of a replaced history never displace
+    /// those of a current one, whose longest backup always stays.
+    pub fn prune(&self, keep: KeepPolicy, newest: &Backup) -> Result<Vec<PathBuf>, StorageError> {
         let trash = self.dir.join(PRUNED_FOLDER);
         files::remove_folder(&trash)?;
         let all: Vec<_> = numbered_in(&self.dir)?.into_iter().map(|(_, dir)| dir).collect();
-        let pruned = keep.rejects(all);
+        let open = |dir: &PathBuf| Backup::open_at(dir, newest.summary.cluster, None, &newest.keys).ok();
+        let identified: Vec<_> =
+            all.iter().filter_map(open).filter(|it| it.history().generation > 0).collect();
+        let replaced: BTreeSet<_> = identified.iter().flat_map(|it| &it.history().replaced).collect();
+        let generations: BTreeSet<_> = identified.iter().map(|it| &it.history().generation).collect();
+        let mut pruned = keep.rejects(all);
+        for generation in generations.difference(&replaced) {
+            let own = || identified.iter().filter(|it| it.history().generation == **generation);
+            let longest = own().rev().max_by_key(|it| it.summary.last_index).map(|it| &it.dir);
+            let rejected = keep.rejects(own().map(|it| it.dir.clone()).collect());
+            pruned.retain(|dir| {
+                Some(dir) != longest && (rejected.contains(dir) || own().all(|it| it.dir != *dir))
+            });
+        }
         for dir in &pruned {
             std::fs::rename(dir, &trash).map_err(StorageError::io("removing", dir))?;
             files::remove_folder(&trash)?;

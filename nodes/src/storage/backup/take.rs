@@ -3,8 +3,8 @@
 use super::copier::{Copier, Previous};
 use super::store::BackupStore;
 use super::{
-    ARCHIVE, Backup, BackupError, BackupSummary, DATA, DIGESTS_FILE, RESTORING_FILE, ReportProgress,
-    SUMMARY_FILE, UNFINISHED_FOLDER, files, numbered_in,
+    ARCHIVE, Backup, BackupError, BackupSummary, DATA, DIGESTS_FILE, HistoryIdentity, RESTORING_FILE,
+    ReportProgress, RestoreNote, SUMMARY_FILE, UNFINISHED_FOLDER, files, numbered_in,
 };
 use crate::config::NodeConfig;
 use crate::entropy::OsEntropy;
@@ -12,6 +12,7 @@ use crate::storage::disk::{Disk, OsDisk};
 use crate::storage::error::{CorruptionKind, StorageError};
 use crate::storage::files::write_file;
 use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
+use crate::storage::history_record::{HistoryRecord, RecordedMember};
 use crate::storage::log_reader::LogReader;
 use crate::storage::retention::{AcceptedLoss, ArchiveIdentity};
 use crate::storage::scrub::Scrub;
@@ -52,6 +53,7 @@ pub struct TakeOptions<'a> {
     pub config: &'a NodeConfig,
     pub keyring: &'a Keyring,
     pub keys: &'a SegmentKeys,
+    pub members: &'a [RecordedMember],
     /// Share no file with an earlier backup.
     pub full: bool,
     pub now: Timestamp,
@@ -74,7 +76,7 @@ pub fn take(
     options: &TakeOptions<'_>,
     progress: ReportProgress<'_>,
 ) -> Result<NewBackup, BackupError> {
-    let TakeOptions { config, keyring, keys, full, now } = *options;
+    let TakeOptions { config, keyring, keys, members, full, now } = *options;
     let accepted = check_source(config)?;
     let newest = numbered_in(&store.dir)?.into_iter().next();
     let number = newest.as_ref().map_or(1, |(number, _)| number + 1);
@@ -90,6 +92,7 @@ pub fn take(
     if full {
         files::remove_folder(&dir)?;
     }
+    let earlier = previous.clone();
     let previous = previous.map(|backup| Previous::new(backup, number, &suspects));
     let mut copier = Copier { dir, previous, ..Copier::default() };
     let bytes = copier.copy_one_moment(config, progress)?;
@@ -106,16 +109,22 @@ pub fn take(
         bytes,
         digests_sha256: write_digests(&copier)?,
         keys_in_use: KeyList::ALL.into_iter().filter_map(in_use).collect(),
+        history: HistoryIdentity::default(),
     };
+    let mut backup = Backup { dir: copier.dir.clone(), summary, digests: copier.digests, keys: keys.clone() };
+    let held = |list: KeyList| (list.as_str().to_owned(), keyring.key_numbers(list).0.into_iter().collect());
+    let mut history = backup.derive_identity(&earlier);
+    (history.members, history.keys) = (members.to_vec(), KeyList::ALL.map(held).into());
+    backup.summary.history = history;
     let owner = Owner { cluster: Some(config.cluster), node: Some(config.node), keys: keys.clone() };
-    json_file::persist_sealed(&OsDisk, &copier.dir.join(SUMMARY_FILE), &summary, &owner)?;
+    json_file::persist_sealed(&OsDisk, &copier.dir.join(SUMMARY_FILE), &backup.summary, &owner)?;
 
     let time: String =
         now.to_string().chars().take_while(|c| !".Z".contains(*c)).filter(|c| *c != ':').collect();
     let dir = store.dir.join(format!("{number:06}-{time}Z"));
     std::fs::rename(&copier.dir, &dir).map_err(StorageError::io("renaming to", &dir))?;
     files::sync_folders(store.dir.parent().unwrap_or(&store.dir), std::slice::from_ref(&dir))?;
-    let backup = Backup { dir, summary, digests: copier.digests, keys: keys.clone() };
+    backup.dir = dir;
     store.repair(&backup, &(&copier.replaced | &suspects))?;
     Ok(NewBackup {
         backup,
@@ -123,6 +132,16 @@ pub fn take(
         replaced: Vec::from_iter(copier.replaced),
         not_included,
     })
+}
+
+/// Refuses a node that is fenced, or that was restored and has not taken over yet.
+pub fn check_active(data: &Path) -> Result<(), BackupError> {
+    let record = HistoryRecord::read(&OsDisk, data).unwrap_or_default();
+    if record.awaits_operator || RestoreNote::waiting_in(data).is_some() {
+        return Err(BackupError::RestoreWaits);
+    }
+    let replacing = record.replacing(record.generation);
+    replacing.map_or(Ok(()), |statement| Err(BackupError::Fenced { by: statement.takeover.generation() }))
 }
 
 /// Refuses a data directory without a log, and a folder that is not the node's archive.

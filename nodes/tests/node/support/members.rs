@@ -394,6 +394,7 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
             disk_reserve_bytes: 1_000_000,
             checkpoint_ms: 0,
             danger_explain_refusals: false,
+            danger_disable_fencing: false,
             adopt_shipped: false,
             logins_per_second: None,
         },

@@ -117,6 +117,7 @@ pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -
         past_changes: core.past_changes().clone(),
         ingress_levels: Arc::new(Default::default),
         held: core.held().clone(),
+        generations: core.generations(),
         bus_server: None,
     };
     let server = ApiServer::start(listener, deps).unwrap();

@@ -5,7 +5,7 @@ use crate::cli::answer::fields;
 use crate::cli::progress::Progress;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{CHECK_FAILED, FAILED, USAGE, coded, usage};
+use control::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded, usage};
 use control::output::{counted, say, thousands};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
@@ -13,17 +13,22 @@ use events::log::keys::SegmentKeys;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
 use nodes::entropy::OsEntropy;
+use nodes::node::recorded_members;
+use nodes::node::rehearsal::effective_config;
+use nodes::peers::Roster;
 use nodes::storage::backup::{
-    self, Backup, BackupError, BackupStore, KeepPolicy, LastBackup, ReportProgress, TakeOptions,
+    self, Backup, BackupError, BackupStore, HistoryIdentity, KeepPolicy, LastBackup, ReportProgress,
+    TakeOptions,
 };
 use nodes::storage::disk::OsDisk;
 use nodes::storage::error::StorageError;
+use nodes::storage::history_record::is_rehearsal;
 use nodes::storage::retention::ArchiveIdentity;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Back up a running node's data and archive; later runs copy only new data
 ///
@@ -33,7 +38,7 @@ use std::time::Duration;
 /// next run resumes it.
 ///
 /// The backup is encrypted and does not contain the keyring. The command exits with status 5 if the archive
-/// is not mounted, or if files are missing or damaged. See docs/backups.md.
+/// is not mounted, or if files are missing or damaged, and with status 4 on a fenced node. See docs/backups.md.
 #[derive(Args)]
 pub(crate) struct BackupArguments {
     /// Node configuration file (TOML)
@@ -83,6 +88,7 @@ pub(super) struct BackupReport {
     taken_at: String,
     last_index: LogIndex,
     bytes: u64,
+    history: HistoryIdentity,
 }
 
 #[derive(Serialize)]
@@ -98,15 +104,28 @@ struct NewBackupReport {
 
 pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result<()> {
     let (config, keyring, keys) = load(&arguments.config)?;
-    let store = BackupStore::open(&config, &arguments.to).map_err(with_code)?;
+    let config = effective_config(config);
+    wait_until_active(&config.data_directory)?;
+    let is_rehearsal = is_rehearsal(&OsDisk, &config.data_directory);
+    if is_rehearsal {
+        say("This node is a rehearsal, so its backup is stored separately, and is not uploaded");
+    }
+    // Earlier versions do not recognize the backup of a rehearsal, and do not search this directory.
+    let to = if is_rehearsal { arguments.to.join("rehearsal") } else { arguments.to.clone() };
+    let members = &recorded_members(&Roster::open(&config, Arc::new(OsDisk)));
+    let store = BackupStore::open(&config, &to).map_err(with_code)?;
     let now = SystemClock::new().now();
-    let options = TakeOptions { config: &config, keyring: &keyring, keys: &keys, full: arguments.full, now };
+    let options =
+        TakeOptions { config: &config, keyring: &keyring, keys: &keys, members, full: arguments.full, now };
     let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
-    let upload = arguments.upload.as_deref().map_or(Ok(()), |program| upload(program, &new.backup.dir));
+    let program = arguments.upload.as_deref().filter(|_| !is_rehearsal);
+    let upload = program.map_or(Ok(()), |program| upload(program, &new.backup.dir));
     // Prune even after a failed upload, so that an outage of the remote store does not fill the disk.
     let pruned = match (arguments.keep_last, arguments.keep_daily) {
         (None, None) => Ok(Vec::new()),
-        (last, daily) => store.prune(KeepPolicy { last: last.unwrap_or(0), daily: daily.unwrap_or(0) }),
+        (last, daily) => {
+            store.prune(KeepPolicy { last: last.unwrap_or(0), daily: daily.unwrap_or(0) }, &new.backup)
+        }
     };
     upload?;
     let last = LastBackup { taken_at: now, max_age_seconds: arguments.max_age.as_secs() };
@@ -137,6 +156,15 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
         );
         lines.join("\n")
     })
+}
+
+/// The members of a restored cluster record their new generation up to a few seconds apart.
+fn wait_until_active(data: &Path) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(3);
+    while backup::check_active(data).is_err() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    backup::check_active(data).map_err(with_code)
 }
 
 fn upload(program: &Path, backup: &Path) -> Result<()> {
@@ -207,7 +235,14 @@ pub(super) fn with_code(error: BackupError) -> anyhow::Error {
         | BackupError::Storage(
             StorageError::UnknownArchive { .. } | StorageError::IncompleteArchive { .. },
         ) => CHECK_FAILED,
+        BackupError::Fenced { .. } | BackupError::RestoreWaits => REFUSED,
         BackupError::NoBackup { .. }
+        | BackupError::SeveralHistories { .. }
+        | BackupError::ReplacedHistory { .. }
+        | BackupError::NoSuchGeneration { .. }
+        | BackupError::DivergedLogs { .. }
+        | BackupError::RivalSources { .. }
+        | BackupError::Rehearsal { .. }
         | BackupError::NoBackupOfNode { .. }
         | BackupError::OtherCluster { .. }
         | BackupError::OtherNode { .. }
@@ -238,17 +273,19 @@ impl BackupReport {
             taken_at: summary.taken_at.to_string(),
             last_index: summary.last_index,
             bytes: summary.bytes,
+            history: backup.history().clone(),
         }
     }
 }
 
 impl std::fmt::Display for BackupReport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let BackupReport { backup, taken_at, last_index, bytes, .. } = self;
+        let BackupReport { backup, taken_at, last_index, bytes, history, .. } = self;
         write!(
             f,
-            "backup {}\ntaken at {taken_at}, up to log index {last_index}, {} bytes",
+            "backup {}\ntaken at {taken_at}, generation {}, up to log index {last_index}, {} bytes",
             backup.display(),
+            history.generation,
             thousands(*bytes)
         )
     }

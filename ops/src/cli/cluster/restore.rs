@@ -2,23 +2,27 @@
 //! directory.
 
 use super::backup::{BackupReport, load, with_code, with_progress};
+use super::restore_preview::{Preview, key_warnings, missing_device_keys};
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{REFUSED, coded, usage};
 use control::offline::Moment;
-use control::output::{joined, say};
+use control::output::say;
 use control::times::{TimeRole, now};
-use events::ids::{LogIndex, NodeId};
+use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
-use events::time::Timestamp;
-use nodes::config::NodeConfig;
-use nodes::node::{RunningLeader, check_before_restore, configured_membership, members_of, running_leader};
+use nodes::config::{MemberConfig, NodeConfig};
+use nodes::node::{
+    MissingKeys, RunningLeader, check_before_restore, configured_membership, members_of, missing_keys,
+    recorded_members, rehearsal, roster_of, running_leader,
+};
 use nodes::peers::Roster;
 use nodes::storage::backup::{
-    self, Backup, BackupError, LeftOut, RestoreNote, RestoreOutcome, RestorePlan, RestoreTarget,
+    self, Backup, BackupCatalog, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest, RestoreTarget,
     generation_at,
 };
+use nodes::storage::history_record::RecordedMember;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -32,8 +36,8 @@ use std::path::PathBuf;
 /// The command first prints what will be kept and what will be lost. It never overwrites data. See
 /// docs/recovery.md.
 ///
-/// Exit status 2: the backup does not match the node, a file that the node needs is missing, or the data
-/// directory is not empty.
+/// Exit status 2: the backup does not match the node, its history was replaced or is one of several, a file
+/// or key that the node needs is missing, or the data directory is not empty.
 ///
 /// Exit status 4: a member is still the leader.
 ///
@@ -43,7 +47,7 @@ pub(crate) struct RestoreArguments {
     /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
-    /// A backup directory. If it contains several backups, the newest is used
+    /// A backup directory. If it contains several backups, the longest of the current history is used
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
     /// Point-in-time recovery: `latest`, a time or a log index. Entries newer than the backup are also read
@@ -56,10 +60,20 @@ pub(crate) struct RestoreArguments {
     /// A member that will not return, so that the node does not wait for it; can be repeated
     #[arg(long, value_name = "N", value_delimiter = ',')]
     without: Vec<NodeId>,
+    /// Restore this history, if the backups contain several or a later restore has replaced it
+    #[arg(long, value_name = "N")]
+    generation: Option<Generation>,
+    /// Restore an isolated test copy. It never contacts NATS, the old members or webhook receivers, and its
+    /// backups cannot be used for a recovery
+    #[arg(long, requires = "until")]
+    rehearsal: bool,
+    /// Restore although the keyring lacks a device key, and list the devices that are locked out
+    #[arg(long)]
+    allow_missing_device_keys: bool,
     /// Run all checks and print what would be kept and lost, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Only read and verify the whole backup; the node can be running
+    /// Only verify the whole backup, and that the keyring has its keys; the node can be running
     #[arg(long, conflicts_with_all = ["without", "dry_run", "also"])]
     check: bool,
 }
@@ -70,107 +84,177 @@ struct RestoreReport {
     backup: BackupReport,
     #[serde(flatten)]
     preview: Option<Preview>,
+    missing_keys: MissingKeys,
 }
 
-/// What a restore keeps and loses.
-#[derive(Serialize)]
-struct Preview {
-    kept_from_index: LogIndex,
-    kept_through_index: LogIndex,
-    /// The time of the last entry that is kept.
-    recovery_point: Timestamp,
-    /// Later entries that still exist.
-    left_out: Option<LeftOut>,
-    voters: BTreeSet<NodeId>,
+/// A restore whose backup has been chosen.
+struct Restore<'a> {
+    global: &'a Global,
+    arguments: &'a RestoreArguments,
+    config: NodeConfig,
+    keyring: Keyring,
+    target: RestoreTarget,
+    catalog: &'a BackupCatalog,
+    backup: &'a Backup,
     notes: Vec<String>,
 }
 
 pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<()> {
     let (config, keyring, keys) = load(&arguments.config)?;
     let target = arguments.until.as_deref().map_or(Ok(RestoreTarget::BackupFiles), read_target)?;
-    let is_rebuild = target != RestoreTarget::BackupFiles;
-    let (mut backups, skipped) = match is_rebuild {
-        true => Backup::open_newest_of_each(&arguments.from, config.cluster, &keys),
-        false => Backup::open(&arguments.from, &config, &keys).map(|backup| (vec![backup], Vec::new())),
+    let node = (target == RestoreTarget::BackupFiles).then_some(config.node);
+    let mut catalog = BackupCatalog::read(&arguments.from, config.cluster, &keys, arguments.rehearsal)
+        .map_err(with_code)?;
+    catalog.require_backup(node).map_err(with_code)?;
+    let mut skipped = catalog.take_skipped();
+    if arguments.check
+        && let Some(error) = skipped.next()
+    {
+        return Err(with_code(error));
     }
-    .map_err(with_code)?;
-    let backup = backups.remove(0);
-    let print = |preview: Option<Preview>, text: &str| {
-        let report = RestoreReport { backup: BackupReport::of(&backup), preview };
-        global.format().print(&report, |report| format!("{}\n{text}", report.backup))
-    };
-    if arguments.check {
-        skipped.into_iter().next().map_or(Ok(()), |error| Err(with_code(error)))?;
-        with_progress(global, |progress| backup.check(progress))?;
-        return print(None, "every file matches what was backed up");
-    }
-    control::tls::install_provider();
-    check_before_restore(&config)
-        .map_err(|error| usage(format!("nothing was restored, because the node could not start: {error}")))?;
-    let roster = members_of(&backup, &config);
-    let waiting = RestoreNote::waiting_in(&config.data_directory).filter(|_| !arguments.without.is_empty());
-    let has_new_members = waiting.as_ref().map_or(is_rebuild, |note| note.rebuilt_in_term.is_some());
-    let voters = if has_new_members {
-        config.members.iter().map(|member| member.id).collect()
-    } else {
-        roster.voters()
-    };
-    check_majority(&voters, &arguments.without, has_new_members)?;
-    let obstacle = match refuse_running_cluster(&config, &roster).await {
-        Ok(()) if waiting.is_none() => Backup::check_destination(&config).map_err(with_code),
-        checked => checked,
-    };
-    let obstacle = match obstacle {
-        Err(error) if !arguments.dry_run => return Err(error),
-        checked => checked.err(),
-    };
-    let mut note = RestoreNote {
-        generation: generation_at(now()),
-        without: arguments.without,
-        ..RestoreNote::default()
-    };
-    if let Some(waiting) = waiting.filter(|_| !arguments.dry_run) {
-        backup::update_note(&config, &RestoreNote { without: note.without, ..waiting }).map_err(with_code)?;
-        let text = format!(
-            "node {} was already restored; only the list of members that it waits for has changed. Start it",
-            config.node
-        );
-        return print(None, &text);
+    let mut notes: Vec<_> = skipped.map(|why| format!("skipped a backup: {why}")).collect();
+    let backup = catalog.choose(node, arguments.generation).map_err(|error| {
+        notes.iter().for_each(|note| say(note));
+        with_code(error)
+    })?;
+    let others = catalog.histories().filter(|it| it.history().generation != backup.history().generation);
+    notes.extend(others.map(|other| format!("not used: {}", other.describe())));
+    let restore =
+        Restore { global, arguments: &arguments, config, keyring, target, catalog: &catalog, backup, notes };
+    if arguments.check { restore.check() } else { restore.run().await }
+}
+
+impl Restore<'_> {
+    fn is_rebuild(&self) -> bool {
+        self.target != RestoreTarget::BackupFiles
     }
 
-    with_progress(global, |progress| backup.check(progress))?;
-    let also = [arguments.also, backups.into_iter().map(|other| other.dir).collect()].concat();
-    let plan =
-        with_progress(global, |progress| RestorePlan::new(&backup, &config, (target, &also), progress))?;
-    if is_rebuild {
-        refuse_removed_ids(&voters, &roster, &plan)?;
-        note.former_members =
-            roster.members().iter().map(|it| it.id).filter(|id| !voters.contains(id)).collect();
+    fn print(&self, preview: Option<Preview>, missing_keys: MissingKeys, text: &str) -> Result<()> {
+        let warnings: String =
+            key_warnings(&missing_keys).iter().map(|it| format!("warning: {it}\n")).collect();
+        let report = RestoreReport { backup: BackupReport::of(self.backup), preview, missing_keys };
+        self.global.format().print(&report, |report| format!("{}\n{warnings}{text}", report.backup))
     }
-    let preview = Preview::of(&plan, target, voters, (&keyring, &skipped));
-    if arguments.dry_run {
-        let obstacle =
-            obstacle.map(|why| format!("\nA real restore would be refused now: {why}")).unwrap_or_default();
-        let text = format!("{preview}\nNothing was changed{obstacle}");
-        return print(Some(preview), &text);
+
+    fn check(mut self) -> Result<()> {
+        self.config.retention = None;
+        let (_, missing) = self.plan(RestoreTarget::BackupFiles)?;
+        let notes: String = self.notes.iter().map(|note| format!("note: {note}\n")).collect();
+        self.print(None, missing, &format!("{notes}every file matches what was backed up"))
     }
-    say(&preview.to_string());
-    let membership = configured_membership(&config)?;
-    let outcome = with_progress(global, |progress| match is_rebuild {
-        true => backup::rebuild(&plan, &config, (membership, note), progress),
-        false => backup::restore(&backup, &config, &note, progress),
-    })?;
-    let archive = match outcome {
-        RestoreOutcome::NoArchive => String::new(),
-        RestoreOutcome::KeptArchive => ", and its archive was left unchanged".to_owned(),
-        RestoreOutcome::MovedArchive(to) => format!(", and its old archive is now {}", to.display()),
-    };
-    let next = match is_rebuild {
-        true if preview.voters.len() == 1 => "Start it",
-        true => "Restore every other member in the same way, then start all nodes",
-        false => "Restore the other lost nodes, then start all nodes",
-    };
-    print(Some(preview), &format!("node {} is restored{archive}. {next}", config.node))
+
+    /// Verifies the backup, and that the keyring can decrypt the state at `target`.
+    fn plan(&self, target: RestoreTarget) -> Result<(RestorePlan<'_>, MissingKeys)> {
+        let RestoreArguments { also, generation, allow_missing_device_keys, .. } = self.arguments;
+        with_progress(self.global, |progress| self.backup.check(progress))?;
+        self.backup.check_segment_keys().map_err(with_code)?;
+        let request = RestoreRequest { target, also, keeps_generation: generation.is_some() };
+        let plan = with_progress(self.global, |progress| {
+            RestorePlan::new(self.backup, &self.config, request, progress)
+        })?;
+        let missing = missing_keys(&plan, &self.keyring)?;
+        match missing_device_keys(&missing).filter(|_| !allow_missing_device_keys) {
+            Some(what) => Err(usage(format!(
+                "{what}. Use a copy of the keyring that has the key, or another backup. To restore everything \
+                 else and list those devices, pass --allow-missing-device-keys"
+            ))),
+            None => Ok((plan, missing)),
+        }
+    }
+
+    async fn run(self) -> Result<()> {
+        let Restore { global, arguments, config, backup, .. } = &self;
+        control::tls::install_provider();
+        let written = if arguments.rehearsal { rehearsal::isolated(config.clone()) } else { config.clone() };
+        check_before_restore(&written).map_err(|error| {
+            usage(format!("nothing was restored, because the node could not start: {error}"))
+        })?;
+        let roster = roster_of(backup, config);
+        let waiting =
+            RestoreNote::waiting_in(&config.data_directory).filter(|_| !arguments.without.is_empty());
+        let has_new_members =
+            waiting.as_ref().map_or(self.is_rebuild(), |note| note.rebuilt_in_term.is_some());
+        let voters = if has_new_members {
+            config.members.iter().map(|member| member.id).collect()
+        } else {
+            roster.voters()
+        };
+        check_majority(&voters, &arguments.without, has_new_members)?;
+        let predecessors: Vec<_> = self.catalog.histories().map(members_of).collect();
+        let obstacle = match arguments.rehearsal {
+            true => refuse_old_addresses(config, &predecessors),
+            false => refuse_running_cluster(config, &roster, &predecessors).await,
+        };
+        let obstacle = match obstacle {
+            Ok(()) if waiting.is_none() => Backup::check_destination(config).map_err(with_code),
+            checked => checked,
+        };
+        let obstacle = match obstacle {
+            Err(error) if !arguments.dry_run => return Err(error),
+            checked => checked.err(),
+        };
+        if let Some(waiting) = waiting.filter(|_| !arguments.dry_run) {
+            let note = RestoreNote { without: arguments.without.clone(), ..waiting };
+            backup::update_note(config, &note).map_err(with_code)?;
+            let text = format!(
+                "node {} was already restored; only the list of members that it waits for has changed. Start it",
+                config.node
+            );
+            return self.print(None, MissingKeys::default(), &text);
+        }
+
+        let (plan, missing) = self.plan(self.target)?;
+        if self.is_rebuild() {
+            refuse_removed_ids(&voters, &roster, &plan)?;
+        }
+        let note = self.note(&plan, &voters, predecessors);
+        let preview = Preview::of(&plan, self.target, voters, (&self.keyring, self.notes.clone()));
+        if arguments.dry_run {
+            let obstacle = obstacle
+                .map(|why| format!("\nA real restore would be refused now: {why}"))
+                .unwrap_or_default();
+            let text = format!("{preview}\nNothing was changed{obstacle}");
+            return self.print(Some(preview), missing, &text);
+        }
+        say(&preview.to_string());
+        let membership = configured_membership(config)?;
+        let outcome = with_progress(global, |progress| match self.is_rebuild() {
+            true => backup::rebuild(&plan, &written, (membership, note), progress),
+            false => backup::restore(backup, &written, &note, progress),
+        })?;
+        let detail = match outcome {
+            _ if arguments.rehearsal => " for a rehearsal".to_owned(),
+            RestoreOutcome::NoArchive => String::new(),
+            RestoreOutcome::KeptArchive => ", and its archive was left unchanged".to_owned(),
+            RestoreOutcome::MovedArchive(to) => format!(", and its old archive is now {}", to.display()),
+        };
+        let next = match self.is_rebuild() {
+            true if preview.voters.len() == 1 => "Start it",
+            true => "Restore every other member in the same way, then start all nodes",
+            false => "Restore the other lost nodes, then start all nodes",
+        };
+        self.print(Some(preview), missing, &format!("node {} is restored{detail}. {next}", config.node))
+    }
+
+    fn note(
+        &self,
+        plan: &RestorePlan<'_>,
+        voters: &BTreeSet<NodeId>,
+        predecessors: Vec<Vec<RecordedMember>>,
+    ) -> RestoreNote {
+        let (seen, rehearsal) = (&self.catalog.generations | &plan.generations, self.arguments.rehearsal);
+        let former = members_of(self.backup).into_iter().map(|member| member.id);
+        RestoreNote {
+            generation: generation_at(now()).max(seen.last().map_or(0, |highest| highest.saturating_add(1))),
+            without: self.arguments.without.clone(),
+            rebuilt_in_term: None,
+            former_members: former.filter(|id| self.is_rebuild() && !voters.contains(id)).collect(),
+            restored: Some((plan.lineage.clone(), plan.last_index())),
+            seen,
+            predecessors: if rehearsal { Vec::new() } else { predecessors },
+            rehearsal,
+        }
+    }
 }
 
 fn read_target(text: &str) -> Result<RestoreTarget> {
@@ -197,21 +281,42 @@ fn check_majority(voters: &BTreeSet<NodeId>, without: &[NodeId], has_new_members
     )))
 }
 
-async fn refuse_running_cluster(config: &NodeConfig, roster: &Roster) -> Result<()> {
-    let Some(RunningLeader { node, has_majority }) = running_leader(config, roster).await? else {
+/// Asks the members of every history in the backups, and those of the configuration.
+async fn refuse_running_cluster(
+    config: &NodeConfig,
+    roster: &Roster,
+    predecessors: &[Vec<RecordedMember>],
+) -> Result<()> {
+    let voter = |it: &MemberConfig| RecordedMember { id: it.id, address: it.address.clone(), votes: true };
+    let own = [recorded_members(roster), config.members.iter().map(voter).collect()];
+    let asks = own.iter().chain(predecessors).map(|members| running_leader(config, members));
+    let leaders = futures::future::try_join_all(asks).await?.into_iter().flatten();
+    let Some(RunningLeader { node, address, has_majority }) = leaders.max_by_key(|it| it.has_majority) else {
         return Ok(());
     };
     let why = match has_majority {
         true => format!(
-            "the cluster is running, and node {node} is its leader. To restore the whole cluster, stop \
-             all nodes first. To replace one lost node, use `muster cluster extend`, `muster member add` \
-             and `muster member remove`"
+            "the cluster is running, and node {node} at {address} is its leader. To restore the whole cluster, \
+             stop all nodes first. To test a recovery, add --rehearsal. To replace one lost node, use `muster \
+             cluster extend`, `muster member add` and `muster member remove`"
         ),
-        false => {
-            format!("node {node} is still the leader. Stop it, restore, and then start all nodes")
-        }
+        false => format!(
+            "node {node} is still the leader, at {address}. Stop it, restore, and then start all nodes"
+        ),
     };
     Err(coded(REFUSED, why))
+}
+
+/// The nodes of a rehearsal contact each other, so none may have the address of a production node.
+fn refuse_old_addresses(config: &NodeConfig, predecessors: &[Vec<RecordedMember>]) -> Result<()> {
+    let is_reused = |old: &&RecordedMember| config.members.iter().any(|member| member.address == old.address);
+    match predecessors.iter().flatten().find(is_reused) {
+        Some(RecordedMember { id, address, .. }) => Err(usage(format!(
+            "a rehearsal must not use {address}, the address of node {id} in the backup. Create nodes with other \
+             hosts or ports with `muster cluster replace`"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn refuse_removed_ids(voters: &BTreeSet<NodeId>, roster: &Roster, plan: &RestorePlan<'_>) -> Result<()> {
@@ -222,85 +327,5 @@ fn refuse_removed_ids(voters: &BTreeSet<NodeId>, roster: &Roster, plan: &Restore
              replace`"
         ))),
         None => Ok(()),
-    }
-}
-
-impl Preview {
-    fn of(
-        plan: &RestorePlan<'_>,
-        target: RestoreTarget,
-        voters: BTreeSet<NodeId>,
-        (keyring, skipped): (&Keyring, &[BackupError]),
-    ) -> Self {
-        let mut notes: Vec<_> = skipped.iter().map(|why| format!("skipped a backup: {why}")).collect();
-        let found = |(path, last): &(PathBuf, LogIndex)| {
-            format!("{} provides the entries after the backup, up to entry {last}", path.display())
-        };
-        notes.extend(plan.continued_by.iter().map(found));
-        notes.extend(plan.unconnected.iter().map(|(path, last)| {
-            format!(
-                "{} has entries up to {last} that cannot be used: entries before them are missing or damaged, or they belong to \
-                 the history of another restore",
-                path.display()
-            )
-        }));
-        notes.extend(plan.backup.keys_missing_from(keyring).iter().map(|(purpose, key)| {
-            format!(
-                "the keyring is older than the backup: it lacks {purpose} key {key}, so terminals will be \
-             refused. Use the newest copy of the keyring"
-            )
-        }));
-        match target {
-            RestoreTarget::BackupFiles if plan.left_out.is_some() => notes.push(
-                "to keep the entries that are left out, restore every node with `--until latest`; otherwise they survive only if \
-                 another member has them in its log"
-                    .to_owned(),
-            ),
-            RestoreTarget::Time(time) if plan.left_out.is_none() && time > plan.recovery_point => {
-                notes.push(format!("the available log ends before {time}"));
-            }
-            _ => {}
-        }
-        if plan.first_index() > 0 {
-            notes.push(format!(
-                "the backup lacks entries before {}. The state is complete, but the new cluster cannot replay or prove them",
-                plan.first_index()
-            ));
-        }
-        if plan.replays_log() && plan.last_index() > 100_000 {
-            notes.push(
-                "the backup has no snapshot from before that entry, so the first start replays the whole log"
-                    .to_owned(),
-            );
-        }
-        Preview {
-            kept_from_index: plan.first_index(),
-            kept_through_index: plan.last_index(),
-            recovery_point: plan.recovery_point,
-            left_out: plan.left_out.clone(),
-            voters,
-            notes,
-        }
-    }
-}
-
-impl std::fmt::Display for Preview {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Preview { kept_from_index, kept_through_index, recovery_point, left_out, voters, notes } = self;
-        writeln!(
-            f,
-            "kept:    entries {kept_from_index} to {kept_through_index}; the recovery point is {recovery_point}"
-        )?;
-        write!(f, "lost:    every change after the recovery point")?;
-        if let Some(LeftOut { last_index, until, changes }) = left_out {
-            write!(
-                f,
-                ". Entries {} to {last_index} (until {until}) still exist, and are left out",
-                kept_through_index + 1
-            )?;
-            changes.iter().try_for_each(|(name, count)| write!(f, "\n{count:>16} {name}"))?;
-        }
-        write!(f, "\nmembers: node IDs {}", joined(voters, ", "))?;
-        notes.iter().try_for_each(|note| write!(f, "\nnote:    {note}"))
     }
 }

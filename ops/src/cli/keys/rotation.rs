@@ -150,8 +150,8 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
         }
     }
     write_secret(&path, keyring.to_json().as_bytes())?;
-    let next = "Install this file on every node and restart the nodes one at a time; then destroy all copies of \
-         the old file";
+    let next = "Install this file on every node and restart the nodes one at a time; keep one offline copy \
+         of the old file until all earlier backups have expired, and destroy the others";
     let said = KeyChange { purpose: list.as_str(), key, keyring: path, next };
     global.print(&said, |said| {
         format!("{} key {} is no longer in {}\n{next}", said.purpose, said.key, said.keyring.display())

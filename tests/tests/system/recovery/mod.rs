@@ -1,9 +1,14 @@
 //! Disaster recovery with real processes: docs/backups.md and docs/recovery.md.
 
+mod checker;
 mod drill;
+mod fencing;
+mod histories;
 mod losses;
 mod point_in_time;
 mod replace;
+mod site;
+mod two_recoveries;
 mod upload;
 
 use crate::released::programs::Cluster;

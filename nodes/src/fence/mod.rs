@@ -1,0 +1,321 @@
+//! Decides whether this node's history may serve (docs/fencing.md). `node::fencing` feeds it with messages.
+//!
+//! ```text
+//!   Restoring ── new generation ──▶ open, takeover pending ── no predecessor replies ──▶ open, statement signed
+//!       └────────── a predecessor replies ──┴──▶ AwaitsOperator ── `cluster take-over` ──────────▲
+//!
+//!   open ── a statement names this generation ──▶ Replaced ── `cluster fence lift` ──▶ open, in a new generation
+//! ```
+//!
+//! Invariants:
+//! - While the fence is closed, the only batch that can be proposed is one that starts a generation. Raft keeps running.
+//! - The fence depends on the generation that the node has applied, so it opens for a member that was only lagging.
+//! - A statement is signed only after its generation is committed.
+
+mod announcement;
+mod sightings;
+
+pub use announcement::{Announcement, Probe};
+pub use sightings::{Rival, Sightings};
+
+use crate::config::NodeConfig;
+use crate::entropy::Entropy;
+use crate::shared_projector::SharedProjector;
+use crate::storage::backup::RESTORED_FILE;
+use crate::storage::disk::Disk;
+use crate::storage::history_record::{HistoryRecord, is_rehearsal};
+use events::ids::Generation;
+use events::keyring::Keyring;
+use events::log::takeover::{Takeover, TakeoverStatement};
+use parking_lot::Mutex;
+use projector::Projector;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Why a node does not serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Closed {
+    #[error("the cluster was restored from a backup, and has not started its new generation")]
+    Restoring,
+    #[error(
+        "the restored cluster found its predecessor running, and is waiting for `muster cluster take-over`"
+    )]
+    AwaitsOperator,
+    #[error(
+        "this node is fenced: a restore has replaced its history (generation {own}) with generation {by}"
+    )]
+    Replaced { own: Generation, by: Generation },
+}
+
+pub struct Fence {
+    config: Arc<NodeConfig>,
+    keyring: Arc<Keyring>,
+    projector: SharedProjector,
+    disk: Arc<dyn Disk>,
+    pub instance: u64,
+    pub is_rehearsal: bool,
+    pub sightings: Mutex<Sightings>,
+    state: watch::Sender<FenceState>,
+    /// The record on disk. Locked during a write.
+    saved: Arc<Mutex<HistoryRecord>>,
+}
+
+#[derive(Default)]
+struct FenceState {
+    record: HistoryRecord,
+    is_restoring: bool,
+    survey: Survey,
+    has_majority: bool,
+    /// Until then, replies to the first probe on a new connection may arrive.
+    listens_until: Option<Instant>,
+}
+
+/// The result of the search for a running predecessor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Survey {
+    #[default]
+    Undecided,
+    /// None replied, but NATS is unreachable.
+    WithoutNats,
+    Clear,
+    Found,
+}
+
+impl Fence {
+    #[must_use]
+    pub fn open(
+        config: Arc<NodeConfig>,
+        keyring: Arc<Keyring>,
+        projector: SharedProjector,
+        (disk, entropy): (Arc<dyn Disk>, &dyn Entropy),
+    ) -> Self {
+        let data = &config.data_directory;
+        let mut record = HistoryRecord::read(&*disk, data).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the takeover statements; the other nodes will send them again");
+            HistoryRecord::default()
+        });
+        let saved = Arc::new(Mutex::new(record.clone()));
+        record.statements.retain(|it| it.verifies(&keyring.checkpoint_key.public(), config.cluster));
+        let is_restoring = disk.open_read(&data.join(RESTORED_FILE)).is_ok();
+        Fence {
+            instance: entropy.number(),
+            is_rehearsal: is_rehearsal(&*disk, data),
+            sightings: Mutex::default(),
+            state: watch::Sender::new(FenceState { record, is_restoring, ..FenceState::default() }),
+            saved,
+            config,
+            keyring,
+            projector,
+            disk,
+        }
+    }
+
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        self.projector.read(Projector::generation)
+    }
+
+    /// Returns `None` if the node may serve.
+    #[must_use]
+    pub fn closed(&self) -> Option<Closed> {
+        let own = self.generation();
+        let state = self.state.borrow();
+        let replacing = state.record.replacing(own).filter(|_| !self.config.limits.danger_disable_fencing);
+        match replacing.filter(|_| !state.is_restoring) {
+            Some(statement) => Some(Closed::Replaced { own, by: statement.takeover.generation() }),
+            None if state.record.awaits_operator => Some(Closed::AwaitsOperator),
+            None => state.is_restoring.then_some(Closed::Restoring),
+        }
+    }
+
+    pub async fn until_closed(&self) {
+        self.until(|closed| closed.is_some()).await;
+    }
+
+    async fn until(&self, is_reached: fn(Option<Closed>) -> bool) {
+        let mut changes = self.state.subscribe();
+        while !is_reached(self.closed()) {
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Runs `work` once the fence is open, and cancels it when the fence closes.
+    pub async fn while_open(&self, work: impl Future<Output = ()>) {
+        self.until(|closed| closed.is_none()).await;
+        self.listened().await;
+        tokio::select! {
+            biased;
+            () = self.until_closed() => {}
+            () = work => {}
+        }
+    }
+
+    /// Delays new work for `time`, so that a statement can arrive first.
+    pub fn listen_for(&self, time: Duration) {
+        self.update(|state| state.listens_until = Some(Instant::now() + time));
+    }
+
+    #[must_use]
+    pub fn is_listening(&self) -> bool {
+        self.state.borrow().listens_until.is_some_and(|until| Instant::now() < until)
+    }
+
+    pub async fn listened(&self) {
+        let until = self.state.borrow().listens_until;
+        if let Some(until) = until.filter(|until| Instant::now() < *until) {
+            tokio::time::sleep_until(until).await;
+        }
+    }
+
+    /// Resolves when the record differs from `before`.
+    pub async fn differs_from(&self, before: &HistoryRecord) {
+        let _ = self.state.subscribe().wait_for(|state| state.record != *before).await;
+    }
+
+    #[must_use]
+    pub fn record(&self) -> HistoryRecord {
+        self.state.borrow().record.clone()
+    }
+
+    #[must_use]
+    pub fn is_restoring(&self) -> bool {
+        self.state.borrow().is_restoring
+    }
+
+    /// Whether a restored cluster may start its generation without an operator.
+    #[must_use]
+    pub fn may_start_generation(&self) -> bool {
+        let state = self.state.borrow();
+        let has_looked = self.is_rehearsal || matches!(state.survey, Survey::WithoutNats | Survey::Clear);
+        has_looked && !state.record.awaits_operator
+    }
+
+    /// Every generation that this node has stored or heard of.
+    #[must_use]
+    pub fn known_generations(&self) -> BTreeSet<Generation> {
+        let mut known = self.record().generations();
+        known.insert(self.generation());
+        known.extend(self.sightings.lock().generations.keys());
+        known
+    }
+
+    pub fn set_survey(&self, survey: Survey, has_majority: bool) {
+        self.update(|state| {
+            (state.survey, state.has_majority) = (survey, has_majority);
+            state.record.awaits_operator |= survey == Survey::Found;
+        });
+    }
+
+    /// Records that this cluster has started a generation. Its statement is signed once no predecessor is found.
+    pub fn propose_takeover(&self, takeover: Takeover) {
+        self.update(|state| {
+            state.is_restoring = false;
+            state.record.pending = Some(takeover).filter(|it| !self.is_rehearsal && !it.replaces.is_empty());
+        });
+    }
+
+    /// Signs the statement on an operator's request, even if a predecessor is running.
+    pub fn force_takeover(&self, takeover: Takeover) {
+        let statement = self.sign(takeover);
+        self.update(|state| state.record.add(statement));
+    }
+
+    /// The announcement for the peer transport.
+    #[must_use]
+    pub fn announcement(&self) -> Announcement {
+        let (generation, closed) = (self.generation(), self.closed());
+        let state = self.state.borrow();
+        Announcement {
+            instance: self.instance,
+            node: self.config.node,
+            generation,
+            is_active: closed.is_none() && state.has_majority && generation > 0 && !self.is_rehearsal,
+            is_fenced: matches!(closed, Some(Closed::Replaced { .. })),
+            is_restoring: state.is_restoring,
+            awaits_operator: state.record.awaits_operator,
+            pending: state.record.pending.clone(),
+            statements: state.record.statements.clone(),
+        }
+    }
+
+    /// An announcement that fits into a NATS message, for a node of the generation `reader`.
+    #[must_use]
+    pub fn short_announcement(&self, reader: Generation) -> Announcement {
+        let (whole, record) = (self.announcement(), self.record());
+        let wanted = [record.statement_of(whole.generation), record.replacing(reader)];
+        let mut statements: Vec<_> = wanted.into_iter().flatten().cloned().collect();
+        statements.dedup();
+        Announcement { pending: None, statements, ..whole }
+    }
+
+    /// Takes the valid statements from an authenticated announcement. Members also share an unfinished takeover.
+    pub fn learn(&self, other: &Announcement, is_member: bool) {
+        let (own, record) = (self.generation(), self.record());
+        let new = other.statements.iter().filter(|it| {
+            !record.covers(&it.takeover)
+                && it.verifies(&self.keyring.checkpoint_key.public(), self.config.cluster)
+        });
+        let new: Vec<_> = new.cloned().collect();
+        self.sightings.lock().generations.insert(other.generation, Instant::now());
+        if is_member {
+            self.sightings.lock().note_member(other);
+        }
+        self.update(|state| {
+            new.into_iter().for_each(|statement| state.record.add(statement));
+            if is_member && other.generation == own && other.is_restoring == state.is_restoring {
+                state.record.pending = state.record.pending.take().or_else(|| other.pending.clone());
+                state.record.awaits_operator |= other.awaits_operator;
+            }
+        });
+    }
+
+    /// Makes the record durable. A node that has never met a restore writes no file.
+    pub async fn save(&self) -> std::io::Result<()> {
+        let (state, saved) = (self.state.subscribe(), self.saved.clone());
+        let record = self.record();
+        let is_trivial =
+            record == HistoryRecord { generation: record.generation.min(1), ..HistoryRecord::default() };
+        if is_trivial || saved.try_lock().is_some_and(|saved| *saved == record) {
+            return Ok(());
+        }
+        let (disk, config) = (self.disk.clone(), self.config.clone());
+        let write = move || {
+            let mut saved = saved.lock();
+            let record = state.borrow().record.clone();
+            if *saved != record {
+                record.write(&*disk, &config.data_directory)?;
+                *saved = record;
+            }
+            Ok(())
+        };
+        tokio::task::spawn_blocking(write).await?
+    }
+
+    /// Applies a change, and then completes or discards the pending takeover if the new state allows it.
+    fn update(&self, change: impl FnOnce(&mut FenceState)) {
+        let own = self.generation();
+        self.state.send_modify(|state| {
+            change(state);
+            let record = &mut state.record;
+            record.generation = record.generation.max(own);
+            if let Some(pending) =
+                record.pending.take().filter(|it| it.generation() >= own && !record.covers(it))
+            {
+                let has_taken_over = record.statement_of(pending.generation()).is_some();
+                match has_taken_over || (state.survey == Survey::Clear && !record.awaits_operator) {
+                    true => record.add(self.sign(pending)),
+                    false => record.pending = Some(pending),
+                }
+            }
+            record.awaits_operator &= state.is_restoring || record.pending.is_some();
+        });
+    }
+
+    fn sign(&self, takeover: Takeover) -> TakeoverStatement {
+        tracing::info!(generation = takeover.generation(), replaces = ?takeover.replaces, "signing a takeover statement");
+        takeover.sign(&self.keyring.checkpoint_key, self.config.cluster)
+    }
+}

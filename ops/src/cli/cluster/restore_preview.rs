@@ -1,0 +1,125 @@
+//! Describes what a restore keeps and loses.
+
+use control::output::{counted, joined};
+use events::ids::{LogIndex, NodeId};
+use events::keyring::Keyring;
+use events::time::Timestamp;
+use nodes::node::MissingKeys;
+use nodes::storage::backup::{LeftOut, RestorePlan, RestoreTarget};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+/// What a restore keeps and loses.
+#[derive(Serialize)]
+pub(super) struct Preview {
+    kept_from_index: LogIndex,
+    kept_through_index: LogIndex,
+    /// The time of the last entry that is kept.
+    recovery_point: Timestamp,
+    /// Later entries that still exist.
+    left_out: Option<LeftOut>,
+    pub voters: BTreeSet<NodeId>,
+    notes: Vec<String>,
+}
+
+impl Preview {
+    pub fn of(
+        plan: &RestorePlan<'_>,
+        target: RestoreTarget,
+        voters: BTreeSet<NodeId>,
+        (keyring, mut notes): (&Keyring, Vec<String>),
+    ) -> Self {
+        let found = |(path, last): &(PathBuf, LogIndex)| {
+            format!("{} provides the entries after the backup, up to entry {last}", path.display())
+        };
+        notes.extend(plan.continued_by.iter().map(found));
+        notes.extend(plan.unconnected.iter().map(|(path, last)| {
+            format!(
+                "{} has entries up to {last} that cannot be used: entries before them are missing or damaged, or they belong to \
+                 the history of another restore",
+                path.display()
+            )
+        }));
+        notes.extend(plan.backup.keys_missing_from(keyring).iter().map(|(purpose, key)| {
+            format!(
+                "the keyring is older than the backup: it lacks {purpose} key {key}, so terminals will be \
+             refused. Use the newest copy of the keyring"
+            )
+        }));
+        match target {
+            RestoreTarget::BackupFiles if plan.left_out.is_some() => notes.push(
+                "to keep the entries that are left out, restore every node with `--until latest`; otherwise they survive only if \
+                 another member has them in its log"
+                    .to_owned(),
+            ),
+            RestoreTarget::Time(time) if plan.left_out.is_none() && time > plan.recovery_point => {
+                notes.push(format!("the available log ends before {time}"));
+            }
+            _ => {}
+        }
+        if plan.first_index() > 0 {
+            notes.push(format!(
+                "the backup lacks entries before {}. The state is complete, but the new cluster cannot replay or prove them",
+                plan.first_index()
+            ));
+        }
+        if plan.replays_log() && plan.last_index() > 100_000 {
+            notes.push(
+                "the backup has no snapshot from before that entry, so the first start replays the whole log"
+                    .to_owned(),
+            );
+        }
+        Preview {
+            kept_from_index: plan.first_index(),
+            kept_through_index: plan.last_index(),
+            recovery_point: plan.recovery_point,
+            left_out: plan.left_out.clone(),
+            voters,
+            notes,
+        }
+    }
+}
+
+impl std::fmt::Display for Preview {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Preview { kept_from_index, kept_through_index, recovery_point, left_out, voters, notes } = self;
+        writeln!(
+            f,
+            "kept:    entries {kept_from_index} to {kept_through_index}; the recovery point is {recovery_point}"
+        )?;
+        write!(f, "lost:    every change after the recovery point")?;
+        if let Some(LeftOut { last_index, until, changes }) = left_out {
+            write!(
+                f,
+                ". Entries {} to {last_index} (until {until}) still exist, and are left out",
+                kept_through_index + 1
+            )?;
+            changes.iter().try_for_each(|(name, count)| write!(f, "\n{count:>16} {name}"))?;
+        }
+        write!(f, "\nmembers: node IDs {}", joined(voters, ", "))?;
+        notes.iter().try_for_each(|note| write!(f, "\nnote:    {note}"))
+    }
+}
+
+/// Explains the effect of each missing key, and lists the devices that are locked out.
+pub(super) fn key_warnings(missing: &MissingKeys) -> Vec<String> {
+    let session = missing.session.iter().map(|(key, terminals)| {
+        format!("the keyring lacks session key {key}, so {} must re-key", counted(*terminals, "terminal"))
+    });
+    let devices = missing.devices.iter().map(|device| format!("\n{device}"));
+    let device = missing_device_keys(missing).map(|what| format!("{what}:{}", devices.collect::<String>()));
+    session.chain(device).collect()
+}
+
+pub(super) fn missing_device_keys(missing: &MissingKeys) -> Option<String> {
+    let (keys, devices) = (joined(missing.device.keys(), " and "), missing.devices.len() as u64);
+    let lots = missing.device.values().sum::<u64>() - devices;
+    (!missing.device.is_empty()).then(|| {
+        format!(
+            "the keyring lacks device key {keys}, so {} cannot activate or re-key, and {} cannot report tampering",
+            counted(devices, "device"),
+            counted(lots, "lot")
+        )
+    })
+}
