@@ -16,7 +16,7 @@ impl std::fmt::Display for OldState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "no node with a quorum responded; this is the state of node {}, which is {} old and may be \
+            "no node with a quorum responded, or the cluster is fenced; this is the state of node {}, which is {} old and may be \
              missing changes",
             self.url.trim_start_matches("https://"),
             humantime::format_duration(self.age)

@@ -1,7 +1,7 @@
 //! Finds the writes in a replaced history that the current history does not have.
 
 use super::affected::{devices_of, in_words};
-use super::{Fold, Moment, open_log, open_near};
+use super::{Fold, Moment, entries_end, open_log, open_near, refusal};
 use crate::exit::usage;
 use anyhow::Result;
 use events::batch::access;
@@ -13,7 +13,8 @@ use nodes::storage::backup::name_of_change;
 use nodes::storage::view::LogEntry;
 use projector::Outcome;
 use serde::Serialize;
-use std::path::PathBuf;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
 
 #[derive(Serialize)]
 pub struct UnsharedWrite {
@@ -32,7 +33,11 @@ pub fn writes_after(fold: &mut Fold, shared: LogIndex) -> Result<Vec<UnsharedWri
         else {
             continue;
         };
-        for (event, outcome) in access(&payload)?.decode_events().zip(&outcomes.events) {
+        let events = access(&payload)?.decode_events().collect::<Result<Vec<_>, _>>()?;
+        if matches!(events.last(), Some(Event::ClusterCreated(_))) {
+            continue;
+        }
+        for (event, outcome) in events.into_iter().zip(&outcomes.events) {
             match outcome {
                 Outcome::Accepted
                 | Outcome::Activated(_)
@@ -41,8 +46,8 @@ pub fn writes_after(fold: &mut Fold, shared: LogIndex) -> Result<Vec<UnsharedWri
                 Outcome::Repeated { .. } => break,
                 _ => continue,
             }
-            if let Some(event) = event.ok().filter(|event| name_of_change(event).is_some()) {
-                let (devices, summary) = (devices_of(&event, fold.state()), in_words(&event));
+            if name_of_change(&event).is_some() {
+                let (devices, summary) = (devices_of(&event, fold.state()), summary_of(&event));
                 writes.push(UnsharedWrite {
                     index: entry.index,
                     at: outcomes.stamp,
@@ -56,10 +61,26 @@ pub fn writes_after(fold: &mut Fold, shared: LogIndex) -> Result<Vec<UnsharedWri
     Ok(writes)
 }
 
+/// The event's description, and the fields that an operator needs to find or repeat it.
+fn summary_of(event: &Event) -> String {
+    const FIELDS: [&str; 10] =
+        ["license", "batch", "codes", "plan", "reseller", "reference", "lot", "station", "until", "expires"];
+    let event_json = serde_json::to_value(event).unwrap_or_default();
+    let field = |name: &str| match &event_json["data"][name] {
+        Value::Null => None,
+        Value::Array(items) => Some(format!("; {name} {}", items.len())),
+        Value::Number(millis) if matches!(name, "until" | "expires") => {
+            Some(format!("; {name} {}", Timestamp::from_millis(millis.as_u64()?)))
+        }
+        value => Some(format!("; {name} {}", value.get("name").unwrap_or(value))),
+    };
+    std::iter::once(in_words(event)).chain(FIELDS.into_iter().filter_map(field)).collect()
+}
+
 /// The last entry that two logs have in common. The search starts at the end, since old segments may be unavailable.
 pub fn last_shared_entry(one: &[PathBuf], other: &[PathBuf], keyring: &Keyring) -> Result<LogIndex> {
     let end = |dirs: &[PathBuf]| {
-        let ends = dirs.iter().map(|dir| Ok(open_log(dir, keyring)?.last_committed().unwrap_or(0)));
+        let ends = dirs.iter().map(|dir| last_index(dir, keyring));
         ends.collect::<Result<Vec<_>>>().map(|ends| ends.into_iter().max().unwrap_or(0))
     };
     let is_shared = |index| anyhow::Ok(entry_at(one, keyring, index)? == entry_at(other, keyring, index)?);
@@ -73,6 +94,17 @@ pub fn last_shared_entry(one: &[PathBuf], other: &[PathBuf], keyring: &Keyring) 
         if is_shared(middle)? { low = middle } else { high = middle }
     }
     Ok(low)
+}
+
+fn last_index(dir: &Path, keyring: &Keyring) -> Result<LogIndex> {
+    let mut reader = open_log(dir, keyring)?;
+    match reader.last_committed() {
+        Some(last) => Ok(last),
+        // Reading the log reveals why its end is unknown.
+        None => {
+            reader.try_fold(0, |_, history| Ok(entries_end(&history.map_err(|error| refusal(error, None))?)))
+        }
+    }
 }
 
 fn entry_at(dirs: &[PathBuf], keyring: &Keyring, index: LogIndex) -> Result<LogEntry> {

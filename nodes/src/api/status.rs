@@ -86,13 +86,27 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
         recent_heartbeats: Some(RecentHeartbeats { count, within_millis }),
         silent: Some(counted.silent),
         terminals: terminals(counted.terminals.clone()),
-        restore: counted.restore.clone().filter(is_latest),
+        restore: counted
+            .restore
+            .clone()
+            .filter(is_latest)
+            .map(|restore| with_first_recovery_point(deps, restore)),
         backup_age_seconds: *deps.measures.backup_age_seconds.lock(),
         lacking_keys: counted.lacking.clone(),
         counters: state.counters_by_name(),
         authorizers: Vec::new(),
         troubles: None,
     }
+}
+
+/// A takeover that waited for an operator starts a second generation, but the data was lost by the first.
+fn with_first_recovery_point(deps: &ApiDeps, mut restore: RestoreProgress) -> RestoreProgress {
+    if deps.generations.fence.record().completed_by == Some(restore.generation) {
+        let earlier =
+            |fold: &Projector| fold.lost_periods().iter().rfind(|it| it.until < restore.restored_at).copied();
+        restore.recovery_point = deps.projector.read(earlier).map(|period| period.recovery_point);
+    }
+    restore
 }
 
 fn distance(state: &ApiState, reports: &PeerReports) -> DistanceView {

@@ -6,10 +6,16 @@ use super::refusal::{ApiResult, Refused};
 use super::shapes::{DeclareRestore, Done, RefusalCode, TakeOver};
 use super::write::{commit, propose};
 use crate::fence::Closed;
-use crate::storage::backup::RestoreNote;
+use crate::storage::backup::{RestoreNote, generation_at};
 use axum::Json;
 use events::ids::Generation;
+use events::vocabulary::Event;
 use projector::Projector;
+
+/// Generations only rise, so a mistyped one must not be far ahead of the clock.
+const AHEAD_SECONDS_MAX: Generation = 2 * 365 * 86_400;
+const NAME_THE_OTHER: &str = "to undo a recovery that this cluster has never heard of, pass its generation as \
+    `--replace`; `muster cluster restore --check --until latest` shows it";
 
 /// Refuses a request on a node that is fenced, or that was restored and has not taken over.
 pub(super) fn require_open(state: &ApiState) -> Result<(), Refused> {
@@ -21,6 +27,13 @@ pub(super) fn require_open(state: &ApiState) -> Result<(), Refused> {
         )
     };
     state.deps.generations.fence.closed().map_or(Ok(()), |why| Err(refuse(why)))
+}
+
+/// The proposer enforces the fence. This check only gives better advice than its error.
+pub(super) fn require_writable(state: &ApiState, events: &[Event]) -> Result<(), Refused> {
+    let is_temporary = state.deps.generations.fence.closed() == Some(Closed::Restoring);
+    let starts_generation = matches!(events.last(), Some(Event::ClusterCreated(_)));
+    if is_temporary || starts_generation { Ok(()) } else { require_open(state) }
 }
 
 pub(super) fn refuse_rehearsal(state: &ApiState) -> Result<(), Refused> {
@@ -72,8 +85,18 @@ pub(super) async fn take_over(state: ApiState, Write { body, .. }: Write<TakeOve
     }
     // The statement is missing if an earlier attempt failed after its commit, or the restore was before 0.3.0.
     let lacks_statement = own > 1 && record.statement_of(own).is_none();
-    let needs_generation = closed.is_some() || !rivals.is_empty();
-    let (note, mut index) = (generations.restore_note().unwrap_or_default(), state.read(Projector::applied));
+    let named = body.replace.filter(|it| *it != own && record.replacing(*it).is_none());
+    let latest = generation_at(state.deps.clock_guard.now()).saturating_add(AHEAD_SECONDS_MAX);
+    if named.is_some_and(|it| !(1..=latest).contains(&it)) {
+        return Err(Refused::out_of_bounds("replace"));
+    }
+    let needs_generation = closed.is_some() || !rivals.is_empty() || named.is_some();
+    if !needs_generation && !body.force && record.statement_of(own).is_none() {
+        return Err(Refused::conflict("not_fenced", "this cluster is not fenced", NAME_THE_OTHER));
+    }
+    let mut note = generations.restore_note().unwrap_or_default();
+    note.seen.extend(named);
+    let mut index = state.read(Projector::applied);
     if needs_generation {
         let generation = generations.next(&note);
         (index, _) = propose(&state, None, generations.events(generation, &note)).await?;
@@ -90,7 +113,10 @@ pub(super) async fn take_over(state: ApiState, Write { body, .. }: Write<TakeOve
     if 2 * stored.intersection(&voters).count() <= voters.len() {
         return Err(incomplete("fewer than a majority of the voters have stored the statement"));
     }
-    Ok(Json(Done { index, duplicate: !needs_generation && !lacks_statement, warning }))
+    let duplicate = !needs_generation && !lacks_statement;
+    let warning =
+        warning.or_else(|| (duplicate && body.replace.is_none()).then(|| NAME_THE_OTHER.to_owned()));
+    Ok(Json(Done { index, duplicate, warning }))
 }
 
 fn incomplete(why: impl std::fmt::Display) -> Refused {

@@ -84,6 +84,7 @@ pub(super) async fn propose(
 /// The only path from the API into the log. It adds the caller's name for the audit log, and does not wait for this
 /// node to apply the entry.
 pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
+    super::takeover::require_writable(state, events)?;
     require_known(state, events)?;
     if let Some(caller) = state.caller() {
         limit_shop(state, caller, events)?;

@@ -301,6 +301,9 @@ impl Fence {
             change(state);
             let record = &mut state.record;
             record.generation = record.generation.max(own);
+            if record.awaits_operator && record.pending.as_ref().is_some_and(|it| it.generation() < own) {
+                record.completed_by = Some(own);
+            }
             if let Some(pending) =
                 record.pending.take().filter(|it| it.generation() >= own && !record.covers(it))
             {

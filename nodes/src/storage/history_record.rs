@@ -39,6 +39,8 @@ pub struct HistoryRecord {
     pub pending: Option<Takeover>,
     /// A predecessor was running, so only an operator can complete the takeover.
     pub awaits_operator: bool,
+    /// The generation with which an operator completed a pending takeover. It has the recovery point of its parent.
+    pub completed_by: Option<Generation>,
     /// The members of each history that the restore found.
     pub predecessors: Vec<Vec<RecordedMember>>,
 }

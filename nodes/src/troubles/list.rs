@@ -243,6 +243,13 @@ troubles! {
         cause: "another cluster with the same ID is serving",
         next_step: "run `muster cluster take-over` on the cluster that you keep, and stop the other",
     }
+    /// An authorizer asks for the feed with a cursor of a higher generation.
+    AUTHORIZER_AHEAD {
+        severity: Failure, is_confidential: true, alert: critical("MusterAuthorizerAhead", "1m"),
+        cause: "an authorizer has followed a restored cluster, and may ignore this one",
+        next_step: "if that cluster is the current one, stop this one; to undo the recovery, run `muster cluster fence \
+            lift --replace GENERATION`",
+    }
     /// The node does not receive its own announcements from NATS.
     FENCING_UNAVAILABLE {
         is_confidential: true, alert: warning("MusterFencingUnavailable", "1h"),

@@ -7,6 +7,7 @@ use crate::feed::{FeedContent, FeedEntry};
 use crate::history::PastChanges;
 use crate::shared_projector::SharedProjector;
 use events::ids::{Generation, LogIndex};
+use events::log::takeover::Lineage;
 use projector::Projector;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,9 +26,20 @@ pub(super) struct DeliveryWorker {
     pub to: Destination,
     pub projector: SharedProjector,
     pub past_changes: PastChanges,
+    /// An entry from before a restore keeps its generation, so that its events keep their IDs.
+    pub lineage: Lineage,
 }
 
 impl DeliveryWorker {
+    /// Records the present as the start of a receiver that has no cursor, so that it is notified of a pending restore.
+    pub(super) fn prepare(&self) {
+        let (applied, restored_at) = self.projector.read(|fold| (fold.applied(), fold.restored_at()));
+        self.to.cursors.begin(&self.hook.name, applied);
+        if self.to.cursors.restore_told(&self.hook.name).is_none() {
+            self.to.cursors.tell_restore(&self.hook.name, restored_at.map_or(0, |at| at.as_millis()));
+        }
+    }
+
     /// Delivers until the task is aborted, which happens when this node loses leadership.
     pub(super) async fn run(self) {
         let applied = self.projector.read(|fold| fold.applied());
@@ -124,12 +136,19 @@ impl DeliveryWorker {
         let FeedContent::Changes { stamp, changes } = &changed.content else { return };
         for (ordinal, change) in changes.iter().enumerate() {
             if self.hook.wants(EventKind::of(change)) {
-                let place = (self.generation(), changed.index, ordinal);
+                let place = (self.generation_at(changed.index), changed.index, ordinal);
                 let change = self.projector.read(|fold| fold.with_reference(change));
                 outbox.send(&CloudEvent::of(self.to.cluster, place, *stamp, &change)).await;
             }
         }
         outbox.came_to(changed.index);
+    }
+
+    fn generation_at(&self, index: LogIndex) -> Generation {
+        match self.lineage.last().is_some_and(|branch| index < branch.start) {
+            true => self.lineage.through(index).generation(),
+            false => self.generation(),
+        }
     }
 
     fn generation(&self) -> Generation {

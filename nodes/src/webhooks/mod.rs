@@ -42,7 +42,7 @@ use crate::shared_projector::SharedProjector;
 use cursor_exchange::CursorExchange;
 use delivery_worker::DeliveryWorker;
 use events::ids::ClusterId;
-use futures::FutureExt as _;
+use events::log::takeover::Lineage;
 use outbox::Destination;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -91,6 +91,7 @@ impl Webhooks {
                 to,
                 projector: projector.clone(),
                 past_changes: past_changes.clone(),
+                lineage: Lineage::default(),
             })
         });
         let workers = workers.collect::<Result<_, ReceiverError>>()?;
@@ -110,12 +111,7 @@ impl Webhooks {
         let mut tasks = JoinSet::new();
         tasks.spawn(self.sharing.clone().run());
         for delivery_worker in &self.workers {
-            let (fence, worker) = (self.fence.clone(), delivery_worker.clone());
-            tasks.spawn(async move {
-                loop {
-                    fence.while_open(worker.clone().run().then(|()| std::future::pending())).await;
-                }
-            });
+            tasks.spawn(deliver_while_open(delivery_worker.clone(), self.fence.clone()));
         }
         let raft_runs = leadership.follows().await;
         tasks.shutdown().await;
@@ -143,5 +139,18 @@ impl Webhooks {
             };
             counters.iter().map(|counters| counters.read(waiting(counters.name()), leads)).collect()
         })
+    }
+}
+
+async fn deliver_while_open(worker: DeliveryWorker, fence: Arc<Fence>) {
+    worker.prepare();
+    loop {
+        let deliver = async {
+            let lineage = fence.record().lineage_of(fence.generation());
+            DeliveryWorker { lineage, ..worker.clone() }.run().await;
+            // The feed has ended, so the node is stopping.
+            std::future::pending().await
+        };
+        fence.while_open(deliver).await;
     }
 }

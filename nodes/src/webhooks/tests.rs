@@ -71,6 +71,7 @@ fn delivery_worker(
         counters: Arc::new(WebhookCounters::new("pager")),
     };
     DeliveryWorker {
+        lineage: events::log::takeover::Lineage::default(),
         hook: Arc::new(hook),
         to,
         projector: projector.clone(),

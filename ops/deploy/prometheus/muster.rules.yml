@@ -228,6 +228,14 @@ groups:
           summary: "TWO_CLUSTERS at {{ $labels.instance }}: another cluster with the same ID is serving"
           next_step: "run `muster cluster take-over` on the cluster that you keep, and stop the other"
           runbook: docs/troubles.md#two_clusters
+      - alert: MusterAuthorizerAhead
+        expr: muster_trouble{code="AUTHORIZER_AHEAD"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "AUTHORIZER_AHEAD at {{ $labels.instance }}: an authorizer has followed a restored cluster, and may ignore this one"
+          next_step: "if that cluster is the current one, stop this one; to undo the recovery, run `muster cluster fence lift --replace GENERATION`"
+          runbook: docs/troubles.md#authorizer_ahead
       - alert: MusterFencingUnavailable
         expr: muster_trouble{code="FENCING_UNAVAILABLE"} == 1
         for: 1h

@@ -51,7 +51,7 @@ pub(crate) enum ClusterCommand {
     ///
     /// Use it on a restored cluster that reports PREDECESSOR_RUNNING, or on the cluster that you want to keep
     /// after TWO_CLUSTERS. The other cluster stops serving, and keeps its data. See docs/fencing.md.
-    TakeOver,
+    TakeOver(fence::TakeOverArguments),
     /// Inspect or lift the fence of a cluster that a restore has replaced
     #[command(subcommand)]
     Fence(fence::FenceCommand),
@@ -196,7 +196,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
             let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
             global.print(&done, |done| format!("a new generation started at log index {}", done.index))
         }
-        ClusterCommand::TakeOver => fence::take_over(global, TakeOver { force: true }).await,
+        ClusterCommand::TakeOver(arguments) => {
+            fence::take_over(global, TakeOver { force: true, replace: arguments.replace }).await
+        }
         ClusterCommand::Fence(command) => fence::run(global, command).await,
         ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
         ClusterCommand::Enrol(arguments) => super::enrol::run(global, &arguments),

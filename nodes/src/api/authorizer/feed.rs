@@ -13,6 +13,7 @@ use crate::api::refusal::Refused;
 use crate::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
 use crate::api::{freshness, limits, takeover};
 use crate::feed::ChangedDevices;
+use crate::troubles::AUTHORIZER_AHEAD;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use events::ids::{Generation, LogIndex, Slot};
@@ -25,6 +26,8 @@ use std::time::Duration;
 
 /// The long-poll timeout. It is shorter than the time after which a client tries another node.
 const WAIT_FOR_CHANGE: Duration = Duration::from_secs(1);
+/// An authorizer that rejects this history asks again within this time.
+const AHEAD_FOR: Duration = Duration::from_secs(35);
 const SCAN_EVERY_MILLIS: u64 = 60_000;
 /// Building a page blocks the projector, so a page lists and examines a bounded number of devices.
 const LISTED_MAX: usize = 5_000;
@@ -91,9 +94,17 @@ pub(in crate::api) async fn follow(
         Ok(place) => place,
         Err(full) => return Ok(limits::refuse(&state, full, "feed requests")),
     };
-    if cursor.is_some_and(|cursor| cursor.index > state.read(Projector::applied)) {
+    if cursor.is_some_and(|cursor| {
+        cursor.index > state.read(Projector::applied) || cursor.generation > fence.generation()
+    }) {
         // Either this node is behind the node that the reader used last, or the log was restored from a backup.
         freshness::require_current(&state).await?;
+    }
+    if let Some(FeedCursor { generation, .. }) =
+        cursor.filter(|cursor| cursor.generation > fence.generation())
+    {
+        let what = format!("{}: `{}` has generation {generation}", AUTHORIZER_AHEAD.cause, caller.name);
+        state.deps.measures.troubles.raise_for(AUTHORIZER_AHEAD.because(what), AHEAD_FOR);
     }
     let deadline = tokio::time::Instant::now() + WAIT_FOR_CHANGE;
     let mut applied = state.deps.projector.applied();

@@ -87,4 +87,7 @@ pub struct TakeOver {
     /// Take over even if another cluster is serving, which stops that cluster.
     #[serde(default)]
     pub force: bool,
+    /// Also replace this generation, which the cluster may never have heard of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replace: Option<u32>,
 }

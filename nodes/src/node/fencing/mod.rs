@@ -147,7 +147,13 @@ impl FencingTask {
             [] => format!("{}; the predecessor does not reply now", PREDECESSOR_RUNNING.cause),
             _ => format!("{}: {}", PREDECESSOR_RUNNING.cause, list(rivals)),
         });
-        board.set(&PREDECESSOR_RUNNING, waiting);
+        let writes = match fence.is_restoring() {
+            true => "",
+            false => {
+                "; this cluster may have confirmed writes, which `muster cluster fence writes --against` lists"
+            }
+        };
+        board.set(&PREDECESSOR_RUNNING, waiting.map(|what| what + writes));
         let foreign: Vec<_> = rivals.iter().copied().filter(|rival| rival.generation != Some(own)).collect();
         let evidence = if foreign.is_empty() { self.foreign_ticket() } else { Some(list(&foreign)) };
         let both =

@@ -44,7 +44,8 @@ pub(super) async fn visit(
                 fence.sightings.lock().note_reply(&theirs, Some(member.address.clone()));
             }
             (status, None) => {
-                return (member.votes && status.initialized && status.level < FENCING_LEVEL).then_some(member);
+                return (member.votes && status.initialized && status.level < FENCING_LEVEL)
+                    .then_some(member);
             }
         }
         None

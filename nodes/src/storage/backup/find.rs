@@ -5,7 +5,9 @@ use super::files::entries_of;
 use super::{
     Backup, BackupError, DATA, DIGESTS_FILE, SUMMARY_FILE, UNFINISHED_FOLDER, folder_of_node, numbered_in,
 };
+use crate::storage::disk::OsDisk;
 use crate::storage::error::StorageError;
+use crate::storage::history_record::HistoryRecord;
 use events::ids::{ClusterId, Generation, NodeId};
 use events::log::keys::SegmentKeys;
 use events::log::segment::HeaderKeyError;
@@ -65,7 +67,11 @@ impl BackupCatalog {
                 .extend(rehearsals.map(|(it, _)| (it.dir.clone(), BackupError::Rehearsal { dir: it.dir })));
         }
         let histories = || opened.iter().map(|(backup, _)| backup.history());
-        let replaced = histories().flat_map(|history| &history.replaced).copied().collect();
+        let mut replaced: BTreeSet<_> = histories().flat_map(|history| &history.replaced).copied().collect();
+        // This record is not authenticated, but it can only exclude a history, as deleting its backups would.
+        for (dir, _) in skipped.iter().filter(|(_, why)| !matches!(why, BackupError::OtherCluster { .. })) {
+            replaced.extend(HistoryRecord::read(&OsDisk, &dir.join(DATA)).unwrap_or_default().replaced());
+        }
         let generations = histories().flat_map(|history| &history.known).copied().collect();
         let backups = best_of_each(opened.into_iter().rev().filter(|it| it.1).map(|it| it.0).collect());
         Ok(BackupCatalog { dir: dir.to_owned(), backups, skipped, replaced, generations })

@@ -5,7 +5,7 @@ use super::lineage::LineageScan;
 use super::sources::HistorySource;
 use super::{Backup, DATA};
 use crate::storage::disk::OsDisk;
-use crate::storage::history_record::{HistoryRecord, REHEARSAL_FILE, RecordedMember};
+use crate::storage::history_record::{HISTORY_FILE, HistoryRecord, REHEARSAL_FILE, RecordedMember};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use events::ids::{Generation, LogIndex};
@@ -69,7 +69,9 @@ impl Backup {
                 (next, identity.first_index) = (after_gap, after_gap);
             }
         }
-        let record = HistoryRecord::read(&OsDisk, &self.data_directory()).unwrap_or_default();
+        let record = HistoryRecord::read(&OsDisk, &self.data_directory()).ok();
+        let record =
+            record.filter(|_| self.is_intact(&Path::new(DATA).join(HISTORY_FILE))).unwrap_or_default();
         let mut branches = scan.lineage;
         if identity.first_index > 0 {
             branches.push(Branch::at_unknown_index(record.generation));

@@ -8,7 +8,7 @@ use control::exit::usage;
 use control::offline::unshared::{UnsharedWrite, last_shared_entry, writes_after};
 use control::offline::{Moment, Span, read_keyring};
 use control::output::{Column, counted, joined, table};
-use events::ids::LogIndex;
+use events::ids::{Generation, LogIndex};
 use nodes::api::shapes::{Done, TakeOver};
 use nodes::storage::disk::OsDisk;
 use nodes::storage::history_record::HistoryRecord;
@@ -26,7 +26,14 @@ pub(crate) enum FenceCommand {
     ///
     /// The cluster starts a new generation, which permanently replaces the history that fenced it. The
     /// command needs a majority of the fenced nodes, and exits with status 4 while the other cluster is serving.
-    Lift,
+    Lift(TakeOverArguments),
+}
+
+#[derive(Args)]
+pub(crate) struct TakeOverArguments {
+    /// Also replace this generation, which is stopped and which this cluster has never heard of
+    #[arg(long, value_name = "GENERATION")]
+    pub(super) replace: Option<Generation>,
 }
 
 #[derive(Args)]
@@ -50,7 +57,9 @@ struct WritesReport {
 pub(super) async fn run(global: &Global, command: FenceCommand) -> Result<()> {
     match command {
         FenceCommand::Writes(arguments) => list_writes(global, &arguments),
-        FenceCommand::Lift => take_over(global, TakeOver { force: false }).await,
+        FenceCommand::Lift(TakeOverArguments { replace }) => {
+            take_over(global, TakeOver { force: false, replace }).await
+        }
     }
 }
 
@@ -58,7 +67,9 @@ pub(super) async fn take_over(global: &Global, request: TakeOver) -> Result<()> 
     let done: Done = global.api()?.post_once("/v1/takeover", &request).await?;
     global.print(&done, |done| {
         let result = match done.duplicate {
-            true => "this cluster is already the current one; nothing was changed".to_owned(),
+            true => {
+                "this cluster knows of no history that it has not replaced; nothing was changed".to_owned()
+            }
             false => format!("this cluster has taken over at log index {}. Take a backup now", done.index),
         };
         done.warning.iter().fold(result, |result, warning| format!("{result}\nwarning: {warning}"))

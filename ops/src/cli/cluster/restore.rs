@@ -264,7 +264,7 @@ fn read_target(text: &str) -> Result<RestoreTarget> {
     match Moment::parse(text, now(), TimeRole::Until) {
         Ok(Moment::Index(index)) => Ok(RestoreTarget::Index(index)),
         Ok(Moment::Time(time)) => Ok(RestoreTarget::Time(time)),
-        Err(error) => Err(usage(format!("--until is not `latest`, so {error}"))),
+        Err(error) => Err(usage(format!("--until: {error}; `latest` is also accepted"))),
     }
 }
 

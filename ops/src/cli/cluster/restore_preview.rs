@@ -1,14 +1,21 @@
 //! Describes what a restore keeps and loses.
 
 use control::output::{counted, joined};
+use control::times::now;
 use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
+use events::span::in_words;
 use events::time::Timestamp;
 use nodes::node::MissingKeys;
 use nodes::storage::backup::{LeftOut, RestorePlan, RestoreTarget};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+
+/// A running cluster writes an entry every second.
+const GAP_MILLIS: u64 = 5_000;
+/// A backup that seems older than this, or to be from the future, may reveal a wrong clock.
+const USUAL_AGE_MILLIS: u64 = 86_400_000;
 
 /// What a restore keeps and loses.
 #[derive(Serialize)]
@@ -56,8 +63,13 @@ impl Preview {
             RestoreTarget::Time(time) if plan.left_out.is_none() && time > plan.recovery_point => {
                 notes.push(format!("the available log ends before {time}"));
             }
+            RestoreTarget::Time(time) if time.millis_since(plan.recovery_point) > GAP_MILLIS => notes.push(format!(
+                "this history has no entries between the recovery point and {time}. If a restore replaced that period, \
+                 choose the earlier history with --generation"
+            )),
             _ => {}
         }
+        notes.extend(clock_warning(plan.backup.history().last_entry_at, now()));
         if plan.first_index() > 0 {
             notes.push(format!(
                 "the backup lacks entries before {}. The state is complete, but the new cluster cannot replay or prove them",
@@ -100,6 +112,19 @@ impl std::fmt::Display for Preview {
         write!(f, "\nmembers: node IDs {}", joined(voters, ", "))?;
         notes.iter().try_for_each(|note| write!(f, "\nnote:    {note}"))
     }
+}
+
+fn clock_warning(last_entry: Timestamp, now: Timestamp) -> Option<String> {
+    let (millis, side) = match (now.millis_since(last_entry), last_entry.millis_since(now)) {
+        (age, _) if age > USUAL_AGE_MILLIS => (age, "after"),
+        (_, ahead) if ahead > GAP_MILLIS => (ahead, "before"),
+        _ => return None,
+    };
+    Some(format!(
+        "this host's clock shows {now}, which is {} {side} the backup's last entry. If it is wrong, correct it before \
+         you start the node: a clock that is ahead expires licenses, and only another restore undoes that",
+        in_words(millis / 1_000)
+    ))
 }
 
 /// Explains the effect of each missing key, and lists the devices that are locked out.

@@ -10,6 +10,7 @@ use control::views::regions::{RegionStatus, human_regions};
 use control::views::troubles::{ClusterTrouble, Survey, exit_code};
 use events::time::Timestamp;
 use nodes::api::shapes::{AuthorizerView, ClockView, DigestAt, Status};
+use nodes::troubles::{PREDECESSOR_RUNNING, RESTORE_WAITS};
 use projector::view::RestoreProgress;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -174,7 +175,11 @@ fn human_recovery(reached: &[&Status]) -> String {
     let backup = backups
         .min()
         .map(|(age, name)| format!("last backup: {} ago ({name})\n", events::span::in_words(age)));
-    let newest = reached.iter().max_by_key(|status| status.applied);
+    // While a restore waits, members that were not restored still report the previous one.
+    let mut issues = reached.iter().flat_map(|status| status.troubles.iter().flatten());
+    let is_waiting =
+        issues.any(|issue| [RESTORE_WAITS.code, PREDECESSOR_RUNNING.code].contains(&issue.code.as_str()));
+    let newest = reached.iter().filter(|_| !is_waiting).max_by_key(|status| status.applied);
     let restore = newest.and_then(|status| status.restore.as_ref()).map(|restore| {
         let RestoreProgress { restored_at, recovery_point, returned, not_returned, awaiting_code, .. } =
             restore;

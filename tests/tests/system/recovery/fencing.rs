@@ -11,7 +11,9 @@ use nodes::bus::HISTORY_SUBJECT;
 use nodes::config::{NatsLogin, NodeConfig};
 use nodes::entropy::{EntropyRng, OsEntropy};
 use nodes::fence::{Announcement, Probe};
-use nodes::troubles::{FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS};
+use nodes::troubles::{
+    AUTHORIZER_AHEAD, FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS,
+};
 use std::time::Duration;
 use testbed::service::AuthorizerProcess;
 use tests::wait::until;
@@ -103,6 +105,40 @@ async fn a_copy_beside_production_is_refused_or_waits_until_an_operator_takes_ov
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_during_a_nats_outage_does_not_fence_and_keeps_its_recovery_point_and_event_ids() {
+    let (shared, mut old) = Shared::start(1, &tests::programs()).await;
+    let device = shared.staged.stage.devices().next().unwrap();
+    let ids = |site: &Site| -> Vec<_> {
+        let events = shared.webhooks_of(site).into_iter().filter(|body| body.contains("revoked"));
+        events.map(|body| serde_json::from_str::<serde_json::Value>(&body).unwrap()["id"].take()).collect()
+    };
+    // The restore takes the cursors from this backup, and the delivered revocation from the disk.
+    let cursors = shared.staged.dir.path().join(old.data()).join(nodes::storage::CURSORS_FILE);
+    until("the stored cursors", || cursors.exists().then_some(())).await;
+    old.json(&old.backup("backups"));
+    old.json(&format!("device revoke {device} --yes --reason test"));
+    let first = until("the webhook", || ids(&old).into_iter().next()).await;
+    old.sell("later").await;
+    old.cut_power();
+    let mut new = old.replacement("new", 1).await;
+    let report = new.restore(&format!("--from backups --also {}", old.data()));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    new.link.switch(false);
+    new.boot();
+    new.sell("during-outage").await;
+    assert_eq!(until("the repeated webhook", || ids(&new).into_iter().next()).await, first);
+
+    old.start().await;
+    new.until_all_report(&PREDECESSOR_RUNNING).await;
+    old.until_heartbeats().await;
+    new.link.switch(true);
+    new.json("cluster take-over");
+    old.until_all_report(&FENCED).await;
+    let restore = new.until("the restore is shown", |all| all[0].restore.is_some()).await.remove(0).restore;
+    assert_eq!(serde_json::json!(restore.unwrap().recovery_point), report["recovery_point"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn forged_statements_and_replayed_replies_stop_nobody() {
     let (shared, mut site) = Shared::start(1, &tests::programs()).await;
     let (stage, dir) = (&shared.staged.stage, shared.staged.dir.path());
@@ -146,8 +182,8 @@ async fn forged_statements_and_replayed_replies_stop_nobody() {
     }
     let is_reply = |probe: Probe| probe.asker == 2 && probe.sender.instance != 2;
     while !Probe::open(&heard.next().await.unwrap().payload, &keyring.ticket_key).is_some_and(is_reply) {}
-    // It would be refused if the node believed that another cluster is serving.
-    assert_eq!(site.json("cluster fence lift")["duplicate"], true);
+    // It would start a generation if the node believed that another cluster is serving.
+    assert_eq!(site.json("cluster take-over")["duplicate"], true);
     assert!(sell(&site.api(), "served").await.is_some());
 
     nats.publish(HISTORY_SUBJECT, probe(3, vec![valid]).seal(&keyring.ticket_key)).await.unwrap();
@@ -181,11 +217,29 @@ async fn an_authorizer_returns_to_a_replaced_history_only_after_a_reset() {
     new.json(&format!("device revoke {device} --yes --reason test"));
     until("the revocation", || cached().contains("revoked").then_some(())).await;
     assert!(!follows_original());
+    old.until_all_report(&AUTHORIZER_AHEAD).await;
 
     authorizer.stop().await.unwrap();
     std::fs::remove_file(&cache).unwrap();
     authorizer.restart().await.unwrap();
     until("the original history", || follows_original().then_some(())).await;
+
+    // Undo the recovery on a cluster that has never heard of it.
+    let generation = new.json(&new.backup("backups"))["history"]["generation"].take();
+    assert_eq!(old.run("cluster fence lift").code, 4);
+    for is_repeated in [false, true] {
+        assert_eq!(old.json(&format!("cluster fence lift --replace {generation}"))["duplicate"], is_repeated);
+    }
+    old.link.switch(true);
+    new.until_all_report(&FENCED).await;
+    old.sell("undone").await;
+
+    for verb in ["stage", "promote"] {
+        old.json(&format!("keys {verb} --purpose segment"));
+    }
+    old.cut_power();
+    old.start().await;
+    assert_eq!(new.unshared_sales(&format!("--against {}", old.data())), None, "its keyring is too old");
 }
 
 #[tokio::test(flavor = "multi_thread")]

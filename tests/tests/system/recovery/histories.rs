@@ -48,6 +48,8 @@ async fn the_replacing_history_wins_and_an_operator_chooses_between_siblings() {
     let damaged = shared.staged.dir.path().join(winner["backup"].as_str().unwrap());
     std::fs::remove_dir_all(damaged.join("data/log")).unwrap();
     assert_eq!(original.run(&original.restore_first("--dry-run --from backups")).code, 2);
+    std::fs::write(damaged.join("backup.json"), "{").unwrap();
+    assert_eq!(original.run(&original.restore_first("--dry-run --from backups")).code, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
