@@ -188,6 +188,8 @@ impl Drill {
             self.sites[site].hide_peers();
         }
         if is_isolated {
+            // An earlier site would pass on the statement when this one contacts it.
+            self.sites[..site].iter_mut().for_each(Site::cut_power);
             self.sites[site].link.switch(false);
             self.sites[site].boot();
             self.until_sale(site).await;
