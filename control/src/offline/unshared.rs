@@ -70,7 +70,7 @@ fn summary_of(event: &Event) -> String {
         Value::Null => None,
         Value::Array(items) => Some(format!("; {name} {}", items.len())),
         Value::Number(millis) if matches!(name, "until" | "expires") => {
-            Some(format!("; {name} {}", Timestamp::from_millis(millis.as_u64()?)))
+            Some(format!("; {name} {}", Timestamp::from_millis(millis.as_u64().filter(|it| *it > 0)?)))
         }
         value => Some(format!("; {name} {}", value.get("name").unwrap_or(value))),
     };

@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 use std::sync::Arc;
 
 /// POST routes that ignore `Idempotency-Key` and have no dry run, because they write nothing or are harmless to repeat.
-pub(super) const WITHOUT_KEY: [&str; 10] = [
+pub(super) const WITHOUT_KEY: [&str; 11] = [
     "/v1/accounts",
     "/v1/authorizer/status",
     "/v1/checkpoints",
@@ -28,6 +28,7 @@ pub(super) const WITHOUT_KEY: [&str; 10] = [
     "/v1/scenarios/back-test",
     "/v1/scenarios/check",
     "/v1/snapshot",
+    "/v1/takeover",
 ];
 /// A longer body is not searched for `dry_run`. Its handler refuses that field as unknown.
 const SEARCHED_BYTES_MAX: usize = 1024 * 1024;

@@ -42,7 +42,8 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/heartbeat-interval"
             | "/v1/members"
             | "/v1/members/{id}/remove"
-            | "/v1/restored",
+            | "/v1/restored"
+            | "/v1/takeover",
         ) => Right::Administer,
         ("post", "/v1/lots" | "/v1/stations" | "/v1/stations/{id}/revoke" | "/v1/manifests") => {
             Right::Provision
@@ -218,7 +219,7 @@ async fn only_the_console_records_accounts() {
 /// A header that is documented but ignored would mislead clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
-    const REPEATED_AS_IT_IS: [&str; 10] = [
+    const REPEATED_AS_IT_IS: [&str; 11] = [
         "/v1/accounts",
         "/v1/authorizer/status",
         "/v1/scenarios/check",
@@ -229,6 +230,7 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         "/v1/checkpoints",
         "/v1/leader/transfer",
         "/v1/snapshot",
+        "/v1/takeover",
     ];
     let served = served().await;
     let document: Value = served.get("/v1/openapi.json").await;
