@@ -35,9 +35,24 @@ fn an_upload_that_is_incomplete_fails_and_leaves_the_other_copy_intact() {
     shell.run(r#""$upload" node-1/3; diff -r node-1/3 remote/node-1/a"#);
     assert!(shell.run(r#""$upload" node-1/4 || true"#).contains("backups of the cluster clu_a"));
 
-    // The timer of a replaced node with the same ID does not overwrite the restored history.
-    shell.run(r#"backup 5 a 77; "$upload" node-1/5; for n in 6 7; do backup $n; "$upload" node-1/$n; done"#);
-    shell.run("diff -r node-1/5 remote/node-1/a-77; diff -r node-1/6 remote/node-1/b; diff -r node-1/7 remote/node-1/a");
+    // A restored history takes over `a` and `b`, and the backups that it replaces are kept.
+    shell.run(r#"for n in 5 6; do backup $n a 77; "$upload" node-1/$n; done"#);
+    let expect = |shell: &mut Shell, slots: &[(&str, u8)]| {
+        for (slot, index) in slots {
+            shell.run(&format!("diff -r node-1/{index} remote/node-1/{slot}"));
+        }
+    };
+    expect(&mut shell, &[("a", 5), ("b", 6), ("a-77", 5), ("b-77", 6), ("a-1", 3), ("b-1", 2)]);
+
+    // The timer of a replaced node with the same ID overwrites only its own history.
+    shell.run(r#"backup 7; "$upload" node-1/7"#);
+    expect(&mut shell, &[("a", 5), ("b", 6), ("a-77", 5), ("b-77", 6), ("a-1", 3), ("b-1", 7)]);
+
+    // A single history needs no extra copies.
+    shell.run(r#"rm -r remote/node-1/?-*; backup 8 a 77; "$upload" node-1/8"#);
+    expect(&mut shell, &[("a", 8), ("b", 6)]);
+    assert_eq!(shell.run("ls remote/node-1"), "a\nb\n");
+
     for remote in ["offsite/backups", "./a:b", ":local:backups"] {
         let upload = format!(r#"MUSTER_BACKUP_REMOTE={remote} "$upload" node-1/7 2>/dev/null || echo $?"#);
         assert_eq!(shell.run(&upload), "2\n", "{remote}");
