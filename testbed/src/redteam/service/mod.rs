@@ -151,6 +151,7 @@ pub fn run(cases: &[&ServiceCase], mut progress: impl FnMut(u32)) -> Result<Serv
         cases.iter().filter_map(|case| Some((case.name, case.script?(&mut layout), None))).collect();
     let at_least = if attacks.len() < cases.len() { legitimate::SECONDS } else { SECONDS_MIN };
     let mut world = World::new(&layout)?;
+    let mut after_attacks = None;
     while world.second < at_least || attacks.iter().any(|(.., outcome)| outcome.is_none()) {
         world.pass_second();
         // Attackers go first, so that they take whatever they can from the others.
@@ -160,19 +161,27 @@ pub fn run(cases: &[&ServiceCase], mut progress: impl FnMut(u32)) -> Result<Serv
             }
         }
         legitimate.step(&mut world);
+        if after_attacks.is_none()
+            && world.second >= START
+            && attacks.iter().all(|(.., outcome)| outcome.is_some())
+        {
+            after_attacks = Some(log_growth(&world, &legitimate)?.anomaly_percent);
+        }
         if world.second.is_multiple_of(MINUTE) {
             progress(world.second / MINUTE);
         }
     }
     let suspects: BTreeSet<_> = attacks.iter().flat_map(|(_, script, _)| script.suspects(&world)).collect();
     let false_positives = world.flags().into_iter().filter(|flag| !suspects.contains(&flag.subject));
+    let mut log = log_growth(&world, &legitimate)?;
+    log.anomaly_percent = after_attacks.unwrap_or_default().max(log.anomaly_percent);
     let report = ServiceReport {
         ok: false,
         virtual_seconds: world.second,
         attacks: attacks.into_iter().filter_map(|(.., outcome)| outcome).collect(),
         legitimate: legitimate.outcomes(&world),
         false_positives: false_positives.map(|flag| format!("{} on {}", flag.rule, flag.subject)).collect(),
-        log: log_growth(&world, &legitimate)?,
+        log,
         failures: Vec::new(),
     };
     Ok(report.judged())
@@ -183,9 +192,10 @@ fn log_growth(world: &World, legitimate: &Legitimate) -> Result<LogGrowth> {
     const PEAK_SECONDS: u32 = 10 * MINUTE;
     let devices: BTreeSet<_> = legitimate.terminals().map(|terminal| world.fleet.device(terminal)).collect();
     let total = |sizes: &[(u32, u64)]| sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
-    let sizes = world.report_sizes(|_| true)?;
-    let (report_bytes, ordinary_bytes) =
-        (total(&sizes), total(&world.report_sizes(|device| devices.contains(device))?));
+    let sizes = world.report_sizes(true, |_| true)?;
+    let report_bytes = total(&sizes);
+    let ordinary_bytes = total(&world.report_sizes(true, |device| devices.contains(device))?);
+    let anomaly_bytes = total(&world.report_sizes(false, |device| devices.contains(device))?);
     let from = |at: usize| {
         total(&sizes[at..sizes.partition_point(|(second, _)| *second < sizes[at].0 + PEAK_SECONDS)])
     };
@@ -194,6 +204,7 @@ fn log_growth(world: &World, legitimate: &Legitimate) -> Result<LogGrowth> {
         other_bytes,
         ordinary_bytes,
         ordinary_percent: 100.0 * ordinary_bytes as f64 / other_bytes as f64,
+        anomaly_percent: 100.0 * anomaly_bytes as f64 / other_bytes as f64,
         report_bytes,
         peak_bytes_an_hour: (0..sizes.len()).map(from).max().unwrap_or(0)
             * u64::from(60 * MINUTE / PEAK_SECONDS),

@@ -60,6 +60,8 @@ pub struct LogGrowth {
     /// Reports about the legitimate players, and their size relative to `other_bytes`.
     pub ordinary_bytes: u64,
     pub ordinary_percent: f64,
+    /// The same without service addresses, when the attacks ended or at the end of the run, whichever is higher.
+    pub anomaly_percent: f64,
     /// The size of all reports, and their rate during the busiest ten minutes.
     pub report_bytes: u64,
     pub peak_bytes_an_hour: u64,
@@ -98,7 +100,7 @@ impl ServiceReport {
             failures.extend((*lost > 0).then(|| format!("{name}: {lost} legitimate requests were refused")));
         }
         failures.extend(self.false_positives.iter().map(|flag| format!("false positive: {flag}")));
-        if self.log.ordinary_percent > ORDINARY_PERCENT_MAX {
+        if self.log.ordinary_percent.max(self.log.anomaly_percent) > ORDINARY_PERCENT_MAX {
             failures.push(format!("ordinary use adds more than {ORDINARY_PERCENT_MAX} % to the log"));
         }
         if self.log.peak_bytes_an_hour > ATTACK_BYTES_AN_HOUR_MAX {
@@ -185,7 +187,7 @@ mod tests {
     #[test]
     fn each_missed_target_fails_the_run_by_itself() {
         assert_eq!(failures(|report| report.attacks[0].detection(Some(START + 300), 300)), [""; 0]);
-        let misses: [fn(&mut ServiceReport); 8] = [
+        let misses: [fn(&mut ServiceReport); 9] = [
             |report| report.attacks[0].detection(None, 300),
             |report| report.attacks[0].detection(Some(START + 301), 300),
             |report| report.attacks[0].requests(Tally::default(), false),
@@ -193,8 +195,9 @@ mod tests {
             |report| report.legitimate[0].requests_lost = 1,
             |report| report.false_positives.push("flood on a hotel".to_owned()),
             |report| report.log.ordinary_percent = 5.1,
+            |report| report.log.anomaly_percent = 5.1,
             |report| report.log.peak_bytes_an_hour = 1_000_001,
         ];
-        assert_eq!(misses.map(|miss| failures(miss).len()), [1; 8]);
+        assert_eq!(misses.map(|miss| failures(miss).len()), [1; 9]);
     }
 }

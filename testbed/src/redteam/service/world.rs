@@ -171,11 +171,16 @@ impl World {
     }
 
     /// The second of each logged report, and the size that it would have with only the `wanted` devices.
-    pub fn report_sizes(&self, wanted: impl Fn(&DeviceId) -> bool) -> Result<Vec<(u32, u64)>> {
+    pub fn report_sizes(
+        &self,
+        with_addresses: bool,
+        wanted: impl Fn(&DeviceId) -> bool,
+    ) -> Result<Vec<(u32, u64)>> {
         let mut sizes = Vec::new();
         for ((second, entries), addresses) in self.reports.iter().zip(&self.addresses) {
             let entries = entries.iter().copied().filter(|entry| wanted(&entry.device)).collect();
-            let addresses: Vec<_> = addresses.iter().copied().filter(|seen| wanted(&seen.device)).collect();
+            let addresses: Vec<_> =
+                addresses.iter().copied().filter(|seen| with_addresses && wanted(&seen.device)).collect();
             let events = self.events_of(entries, &addresses);
             if !events.is_empty() {
                 let mut batch = Batch::new(BatchId { node: 1, boot: 1, counter: 1 });
