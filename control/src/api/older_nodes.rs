@@ -31,6 +31,8 @@ impl Api {
         NodeResponse::Unavailable(format!("{OLDER_NODE} ({detail})"), Some(RefusalCode::Unavailable))
     }
 
+    /// Returns `None`, which counts as older, also if the request fails. A shop's role cannot read the status, and this
+    /// client sends only syntax that a current node knows.
     async fn level_of(&self, url: &str) -> Option<u16> {
         let response =
             self.request(Method::GET, url, "/v1/status").timeout(self.timeouts.next_node).send().await;
@@ -38,7 +40,8 @@ impl Api {
     }
 }
 
-/// Whether the node does not know a field or a value, or rejects scenarios that this version accepts.
+/// Whether the node does not know a field or a value, or rejects scenarios that this version accepts. Released
+/// nodes have no error code for this, but their messages can no longer change.
 fn is_unknown_syntax(message: &str, body: Option<&[u8]>) -> bool {
     if message.starts_with("`text`") {
         let request: Value = body.and_then(|body| serde_json::from_slice(body).ok()).unwrap_or_default();

@@ -14,8 +14,8 @@ use projector::Projector;
 
 /// Generations only rise, so a mistyped one must not be far ahead of the clock.
 const AHEAD_SECONDS_MAX: Generation = 2 * 365 * 86_400;
-const NAME_THE_OTHER: &str = "to undo a recovery that this cluster has never heard of, pass its generation as \
-    `--replace`; `muster cluster restore --check --until latest` shows it";
+const NAME_THE_OTHER: &str = "to undo a recovery that is unknown to this cluster, pass its generation as \
+    `--replace`; it is the `generation` in the `backup.json` of that cluster's backups";
 
 /// Refuses a request on a node that is fenced, or that was restored and has not taken over.
 pub(super) fn require_open(state: &ApiState) -> Result<(), Refused> {

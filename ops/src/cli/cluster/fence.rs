@@ -31,7 +31,7 @@ pub(crate) enum FenceCommand {
 
 #[derive(Args)]
 pub(crate) struct TakeOverArguments {
-    /// Also replace this generation, which is stopped and which this cluster has never heard of
+    /// Also replace this generation, which is stopped and unknown to this cluster
     #[arg(long, value_name = "GENERATION")]
     pub(super) replace: Option<Generation>,
 }
@@ -67,9 +67,7 @@ pub(super) async fn take_over(global: &Global, request: TakeOver) -> Result<()> 
     let done: Done = global.api()?.post_once("/v1/takeover", &request).await?;
     global.print(&done, |done| {
         let result = match done.duplicate {
-            true => {
-                "this cluster knows of no history that it has not replaced; nothing was changed".to_owned()
-            }
+            true => "this cluster is already the current one; nothing was changed".to_owned(),
             false => format!("this cluster has taken over at log index {}. Take a backup now", done.index),
         };
         done.warning.iter().fold(result, |result, warning| format!("{result}\nwarning: {warning}"))

@@ -179,6 +179,9 @@ impl Restore<'_> {
         } else {
             roster.voters()
         };
+        for node in arguments.without.iter().filter(|node| !voters.contains(node)) {
+            say(&format!("warning: `--without {node}` has no effect, because node {node} is not a voter"));
+        }
         check_majority(&voters, &arguments.without, has_new_members)?;
         let predecessors: Vec<_> = self.catalog.histories().map(members_of).collect();
         let obstacle = match arguments.rehearsal {

@@ -224,7 +224,7 @@ async fn an_authorizer_returns_to_a_replaced_history_only_after_a_reset() {
     authorizer.restart().await.unwrap();
     until("the original history", || follows_original().then_some(())).await;
 
-    // Undo the recovery on a cluster that has never heard of it.
+    // Undo the recovery on a cluster that does not know of it.
     let generation = new.json(&new.backup("backups"))["history"]["generation"].take();
     assert_eq!(old.run("cluster fence lift").code, 4);
     for is_repeated in [false, true] {
