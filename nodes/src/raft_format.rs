@@ -11,7 +11,7 @@ use crate::raft_types::{
 use bytes::Bytes;
 use events::ids::NodeId;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use serde::de::{DeserializeOwned, Error as _};
@@ -183,32 +183,39 @@ impl RaftFormat for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-pub enum EncodedAppendReply {
+/// A follower's reply to an append. It omits the log positions, which the leader knows from its request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AppendReply {
     Success,
+    /// No release sends this.
     PartialSuccess(Option<EncodedLogId>),
     Conflict,
-    HigherVote(EncodedVote),
+    HigherVote(#[serde(with = "self")] Vote),
 }
 
-impl RaftFormat for AppendEntriesResponse<TypeConfig> {
-    type Encoded = EncodedAppendReply;
-
-    fn to_encoded(&self) -> EncodedAppendReply {
-        match self {
-            Self::Success => EncodedAppendReply::Success,
-            Self::PartialSuccess(last) => EncodedAppendReply::PartialSuccess(last.as_ref().map(encode_id)),
-            Self::Conflict => EncodedAppendReply::Conflict,
-            Self::HigherVote(vote) => EncodedAppendReply::HigherVote(vote.to_encoded()),
+impl From<AppendResult<TypeConfig>> for AppendReply {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => AppendReply::Success,
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => AppendReply::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendReply::HigherVote(vote),
         }
     }
+}
 
-    fn from_encoded(reply: EncodedAppendReply) -> Result<Self, String> {
-        Ok(match reply {
-            EncodedAppendReply::Success => Self::Success,
-            EncodedAppendReply::PartialSuccess(last) => Self::PartialSuccess(last.map(decode_id)),
-            EncodedAppendReply::Conflict => Self::Conflict,
-            EncodedAppendReply::HigherVote(vote) => Self::HigherVote(Vote::from_encoded(vote)?),
+impl AppendReply {
+    /// The result of sending the entries after `previous`, up to `last`. Returns `None` for an impossible reply.
+    #[must_use]
+    pub fn into_result(
+        self,
+        previous: Option<LogId>,
+        last: Option<LogId>,
+    ) -> Option<AppendResult<TypeConfig>> {
+        Some(match self {
+            AppendReply::Success => Ok(last),
+            AppendReply::PartialSuccess(_) => return None,
+            AppendReply::Conflict => Err(AppendError::Conflict { log_id: previous?, hint: None }),
+            AppendReply::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
         })
     }
 }
@@ -218,14 +225,20 @@ impl RaftFormat for VoteRequest<TypeConfig> {
     type Encoded = (EncodedVote, Option<EncodedLogId>, bool);
 
     fn to_encoded(&self) -> Self::Encoded {
-        (self.vote.to_encoded(), self.last_log_id.as_ref().map(encode_id), self.leadership_transfer)
+        (
+            self.vote.to_encoded(),
+            self.last_log_id.as_ref().map(encode_id),
+            self.leadership_transfer_from.is_some(),
+        )
     }
 
-    fn from_encoded((vote, last, leadership_transfer): Self::Encoded) -> Result<Self, String> {
+    fn from_encoded((vote, last, is_transfer): Self::Encoded) -> Result<Self, String> {
+        let vote = Vote::from_encoded(vote)?;
         Ok(VoteRequest {
-            vote: Vote::from_encoded(vote)?,
+            vote,
             last_log_id: last.map(decode_id),
-            leadership_transfer,
+            // The message does not name the leader. `raft::leadership::request_vote` replaces this placeholder.
+            leadership_transfer_from: is_transfer.then_some(vote),
         })
     }
 }
@@ -314,14 +327,14 @@ mod tests {
     use super::*;
     use data_encoding::HEXLOWER;
 
-    /// `hex` is what a released node writes. It is also compared with openraft's own serialization, which is the
-    /// released one as long as openraft is 0.10.0-alpha.37.
+    /// `hex` is what a released node writes.
     #[track_caller]
     fn assert_format<T: RaftFormat + Serialize>(value: &T, hex: &str) {
         let released = HEXLOWER.decode(hex.replace(' ', "").as_bytes()).unwrap();
-        assert_eq!(postcard::to_stdvec(value).unwrap(), released, "openraft's own bytes");
         assert_eq!(to_bytes(value).unwrap(), released);
-        assert_eq!(postcard::to_stdvec(&from_bytes::<T>(&released).unwrap()).unwrap(), released, "decoded");
+        // Some of these types cannot be compared directly.
+        let decoded = from_bytes::<T>(&released).unwrap();
+        assert_eq!(postcard::to_stdvec(&decoded).unwrap(), postcard::to_stdvec(value).unwrap());
     }
 
     fn membership() -> Membership {
@@ -358,11 +371,15 @@ mod tests {
             leader_commit: Some(log_id(1, 5)),
         };
         assert_format(&append, &format!("03010201 010206 03 030700 030801027879 030902{MEMBERSHIP} 010105"));
-        type Reply = AppendEntriesResponse<TypeConfig>;
-        assert_format(&Reply::Success, "00");
-        assert_format(&Reply::PartialSuccess(Some(log_id(3, 7))), "01 010307");
-        assert_format(&Reply::Conflict, "02");
-        assert_format(&Reply::HigherVote(Vote::new(4, 2)), "03 04010200");
+        for (reply, released) in [
+            (AppendReply::Success, &[0][..]),
+            (AppendReply::PartialSuccess(Some((3, 7))), &[1, 1, 3, 7]),
+            (AppendReply::Conflict, &[2]),
+            (AppendReply::HigherVote(Vote::new(4, 2)), &[3, 4, 1, 2, 0]),
+        ] {
+            assert_eq!(postcard::to_stdvec(&reply).unwrap(), released);
+            assert_eq!(postcard::from_bytes(released), Ok(reply));
+        }
         assert_format(&SnapshotResponse::<TypeConfig>::new(Vote::new(4, 2)), "04010200");
     }
 
@@ -370,7 +387,7 @@ mod tests {
     fn elections_and_transfers_match_the_released_encoding() {
         let (vote, last_log_id) = (Vote::new(4, 2), Some(log_id(3, 7)));
         assert_format(
-            &VoteRequest::<TypeConfig> { vote, last_log_id, leadership_transfer: true },
+            &VoteRequest::<TypeConfig> { vote, last_log_id, leadership_transfer_from: Some(vote) },
             "04010200 010307 01",
         );
         assert_format(

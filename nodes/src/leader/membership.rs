@@ -141,7 +141,7 @@ fn now(metrics: &RaftMetrics<TypeConfig>, reports: &PeerReports) -> MembershipSt
     MembershipState {
         own: metrics.id,
         voters: membership.voter_ids().collect(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         is_joint: membership.get_joint_config().len() > 1,
         alive: answers.chain([metrics.id]).collect(),
         caught_up: has_the_log.map(|(node, _)| *node).chain([metrics.id]).collect(),

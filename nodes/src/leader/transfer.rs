@@ -84,8 +84,8 @@ async fn transfer(raft: &MusterRaft, reports: &PeerReports, may: impl Fn(NodeId)
     Some(successor)
 }
 
-/// openraft ends a transfer only with the leader's term, and the other voters may be unable to start an election. This
-/// node then ends the term itself, which lets it stand for election again.
+/// openraft ends a stalled transfer with an election, which a leader with clock skew may not start. This node then ends
+/// the term without one.
 async fn abandon_if_stalled(raft: MusterRaft, successor: NodeId, term: u64) {
     let wait = raft.wait(Some(Duration::from_millis(2 * raft.config().election_timeout_max)));
     let ended = wait.metrics(|metrics| metrics.current_term > term, "the term ends").await;

@@ -16,6 +16,7 @@ use crate::peers::{PeerReply, PeerRequest, PeerService, PeerStatus};
 use crate::proposer::{ProposeError, Proposer};
 use crate::raft::MusterRaft;
 use crate::raft::inbound::{Inbound, Progress};
+use crate::raft::leadership::request_vote;
 use crate::raft::older_disk::DiskGuard;
 use crate::raft::snapshot::other_level;
 use crate::raft::snapshot_bytes::SnapshotBytes;
@@ -31,7 +32,7 @@ use events::ids::{LogIndex, NodeId};
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest};
 use openraft::type_config::alias::SnapshotOf;
 use projector::{SNAPSHOT_LEVEL_BYTES, SNAPSHOT_VERSION};
 use std::cmp::Ordering;
@@ -91,9 +92,9 @@ impl PeerHandler {
         match request {
             PeerRequest::Append(rpc) => {
                 self.heard.just_now();
-                or_stopped(self.raft.append_entries(rpc).await, PeerReply::Append)
+                or_stopped(self.raft.append_entries(rpc).await, |result| PeerReply::Append(result.into()))
             }
-            PeerRequest::Vote(rpc) => or_stopped(self.raft.vote(rpc).await, PeerReply::Vote),
+            PeerRequest::Vote(rpc) => or_stopped(request_vote(&self.raft, rpc).await, PeerReply::Vote),
             PeerRequest::PreVote(rpc) => or_stopped(self.raft.pre_vote(rpc).await, PeerReply::Vote),
             PeerRequest::TransferLeader(rpc) => self.take_leadership(rpc).await,
             PeerRequest::Snapshot(chunk) => self.keep_piece(from, chunk).await,
@@ -220,7 +221,7 @@ impl PeerHandler {
             let prev_log_id = Some(LogId::new(snapshot.leader_id, last.index));
             let append =
                 AppendEntriesRequest { vote: leader, prev_log_id, entries: Vec::new(), leader_commit: None };
-            if self.raft.append_entries(append).await? != AppendEntriesResponse::Conflict {
+            if !matches!(self.raft.append_entries(append).await?, Err(AppendError::Conflict { .. })) {
                 return Ok(());
             }
         }

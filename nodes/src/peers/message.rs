@@ -3,7 +3,7 @@
 use super::ProposeError;
 use crate::clock_guard::ClockVerdict;
 use crate::fence::Announcement;
-use crate::raft_format;
+use crate::raft_format::{self, AppendReply};
 use crate::raft_types::{SnapshotMeta, TypeConfig, Vote};
 use crate::shared_projector::LevelDigest;
 use crate::storage::view::LogEntry;
@@ -13,8 +13,8 @@ use events::limits::{BATCH_BYTES_MAX, FRAME_BYTES_MAX};
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -75,7 +75,7 @@ pub enum PeerRequest {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum PeerReply {
-    Append(#[serde(with = "raft_format")] AppendEntriesResponse<TypeConfig>),
+    Append(AppendReply),
     Vote(#[serde(with = "raft_format")] VoteResponse<TypeConfig>),
     TransferLeader(#[serde(with = "raft_format")] TransferLeaderResponse<TypeConfig>),
     Snapshot(SnapshotReceipt),

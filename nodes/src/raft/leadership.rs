@@ -6,8 +6,9 @@ use crate::raft_types::{TypeConfig, Vote, log_id};
 use events::ids::NodeId;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::RaftError;
 use openraft::metrics::RaftServerMetrics;
-use openraft::raft::VoteRequest;
+use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::type_config::alias::{CommittedLeaderIdOf, WatchReceiverOf};
 use openraft::vote::RaftLeaderId;
 use std::time::Duration;
@@ -65,12 +66,22 @@ impl Leadership {
 pub(crate) async fn vote_for_nobody(raft: &MusterRaft, term: u64) -> bool {
     /// No member has this ID.
     const NOBODY: NodeId = 0;
-    let vote = VoteRequest {
-        vote: Vote::new(term, NOBODY),
-        last_log_id: Some(log_id(term, 0)),
-        leadership_transfer: true,
-    };
-    raft.vote(vote).await.is_ok_and(|answer| answer.vote_granted)
+    let vote = Vote::new(term, NOBODY);
+    let request =
+        VoteRequest { vote, last_log_id: Some(log_id(term, 0)), leadership_transfer_from: Some(vote) };
+    request_vote(raft, request).await.is_ok_and(|answer| answer.vote_granted)
+}
+
+/// Asks this node for its vote. A leadership transfer overrides the lease of whichever leader the node follows, because the
+/// peer protocol does not say who authorized it.
+pub(crate) async fn request_vote(
+    raft: &MusterRaft,
+    mut request: VoteRequest<TypeConfig>,
+) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
+    if let Some(leader) = &mut request.leadership_transfer_from {
+        *leader = raft.with_raft_state(|state| *state.vote_ref()).await?;
+    }
+    raft.vote(request).await
 }
 
 /// Notifies only of changes of leadership. openraft's own metrics change several times with each entry and would wake

@@ -81,16 +81,13 @@ impl LogStore {
         let start = range.start;
         let is_asked = !range.is_empty();
         let entries = self.read(range, bytes_max).await?;
-        let gap = entries.first().map_or_else(|| self.is_purged(start), |first| first.index() != start);
+        let purged = || self.log.standing().floor.is_some_and(|floor| start <= floor.index);
+        let gap = entries.first().map_or_else(purged, |first| first.index() != start);
         if is_asked && gap {
             let why = format!("entry {start} was requested, but has been compacted into a snapshot");
             return Err(io::Error::new(io::ErrorKind::NotFound, why));
         }
         Ok(entries)
-    }
-
-    fn is_purged(&self, index: u64) -> bool {
-        self.log.standing().floor.is_some_and(|floor| index <= floor.index)
     }
 
     /// One part of a stream: the entries from `range.start` on, and the range that is left.
@@ -109,13 +106,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(half_open(&range), usize::MAX).await
     }
 
-    /// Only replication calls this. A purge does not wait for a replication task that was just closed, and an error in
-    /// that task would stop the node. openraft tolerates an empty result.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        match self.read_from(start..end, READ_BYTES_MAX).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_purged(start) => Ok(Vec::new()),
-            read => read,
-        }
+        self.read_from(start..end, READ_BYTES_MAX).await
     }
 
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend

@@ -12,7 +12,7 @@ use super::snapshot::{self, Snapshot, SnapshotStore};
 use super::snapshot_bytes::SnapshotBytes;
 use super::snapshotting::LogGrowth;
 use crate::applied_tree::with_frontier;
-use crate::raft_types::{EncodedOutcomes, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::raft_types::{EncodedOutcomes, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::shared_projector::SharedProjector;
 use crate::storage::error::StorageError;
 use crate::storage::node_history::NodeHistory;
@@ -22,9 +22,9 @@ use events::ids::LogIndex;
 use events::log::merkle::Frontier;
 use events::log::record::EntryBody;
 use futures::{Stream, StreamExt};
+use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
-use openraft::{EntryPayload, OptionalSend};
 use projector::{FrozenState, Projector, SNAPSHOT_VERSION};
 use std::io;
 use std::sync::Arc;
@@ -169,7 +169,7 @@ impl Machine {
     fn apply_one(
         &mut self,
         log_id: LogId,
-        payload: EntryPayload<crate::raft_types::Payload, events::ids::NodeId, crate::raft_types::PeerNode>,
+        payload: EntryPayload,
         wanted: bool,
     ) -> Result<EncodedOutcomes, io::Error> {
         let mut encoded = EncodedOutcomes::default();

@@ -4,14 +4,14 @@ use super::purging::Transfers;
 use super::snapshot_bytes::SnapshotBytes;
 use crate::peers::message::{APPEND_BYTES_TARGET, SNAPSHOT_CHUNK_BYTES, SnapshotChunk, SnapshotReceipt};
 use crate::peers::{PeerAddress, PeerError, PeerReply, PeerRequest, PeerTransport};
-use crate::raft_types::{LogId, PeerNode, TypeConfig, Vote};
+use crate::raft_types::{PeerNode, TypeConfig, Vote};
 use events::ids::NodeId;
 use futures::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
@@ -111,7 +111,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         self.append(rpc, option, false).await
     }
 
@@ -120,7 +120,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -195,21 +195,19 @@ impl PeerClient {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
         in_order: bool,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let within = if rpc.entries.is_empty() { option.soft_ttl() } else { self.append_within };
         let fit = entries_that_fit(&rpc.entries);
-        let cut_at: Option<LogId> = (fit < rpc.entries.len()).then(|| rpc.entries[fit - 1].log_id);
         rpc.entries.truncate(fit);
+        let previous = rpc.prev_log_id;
+        let last = rpc.last_log_id();
         let request = PeerRequest::Append(rpc);
         let reply = match in_order {
             true => self.transport.call_in_order(&self.to, request, within).await,
             false => self.transport.call(&self.to, request, within).await,
         };
-        match (self.read_reply(RPCTypes::AppendEntries, reply)?, cut_at) {
-            (PeerReply::Append(AppendEntriesResponse::Success), Some(last)) => {
-                Ok(AppendEntriesResponse::PartialSuccess(Some(last)))
-            }
-            (PeerReply::Append(response), _) => Ok(response),
+        match self.read_reply(RPCTypes::AppendEntries, reply)? {
+            PeerReply::Append(reply) => reply.into_result(previous, last).map_or_else(another_kind, Ok),
             _ => another_kind(),
         }
     }
@@ -221,20 +219,19 @@ impl PeerClient {
         number: usize,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> (Rpc<StreamAppendResult<TypeConfig>>, bool) {
-        let before = rpc.prev_log_id;
-        let last = rpc.entries.last().map_or(before, |entry| Some(entry.log_id));
+    ) -> (Rpc<AppendResult<TypeConfig>>, bool) {
+        let last = rpc.last_log_id();
         let in_order = number > 0 || !rpc.entries.is_empty();
         match self.append(rpc, option, in_order).await {
             // The peer accepted the previous append, so it must have received them out of order. Raft would mistake
             // this conflict for a lost log.
-            Ok(AppendEntriesResponse::Conflict) if number > 0 => (
+            Ok(Err(AppendError::Conflict { .. })) if number > 0 => (
                 Err(NetworkError::from_string("the peer received entries in a different order").into()),
                 false,
             ),
             Ok(answer) => {
-                let is_whole = answer.is_success();
-                (Ok(answer.into_stream_result(before, last)), is_whole)
+                let is_whole = answer == Ok(last);
+                (Ok(answer), is_whole)
             }
             Err(error) => (Err(error), false),
         }

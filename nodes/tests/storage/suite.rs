@@ -120,7 +120,7 @@ async fn the_log_store_passes_openrafts_suite_when_every_read_goes_to_the_disk()
 }
 
 #[tokio::test]
-async fn a_read_of_purged_entries_is_empty_for_replication_and_fails_for_the_state_machine() {
+async fn a_read_that_would_begin_after_a_purged_entry_fails_instead_of_leaving_a_gap() {
     let dir = tempfile::tempdir().unwrap();
     let options = crate::support::options(&dir.path().join("log"));
     let log = Arc::new(DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options).unwrap());
@@ -134,11 +134,8 @@ async fn a_read_of_purged_entries_is_empty_for_replication_and_fails_for_the_sta
     let read = store.limited_get_log_entries(3, 6).await.unwrap();
     assert_eq!(read.len(), 3);
     for start in [0, 2] {
-        assert!(store.limited_get_log_entries(start, 6).await.unwrap().is_empty(), "from {start}");
-        assert!(
-            store.limited_get_log_entries(start, 3).await.unwrap().is_empty(),
-            "only purged ones, from {start}"
-        );
+        assert!(store.limited_get_log_entries(start, 6).await.is_err(), "from {start}");
+        assert!(store.limited_get_log_entries(start, 3).await.is_err(), "only purged ones, from {start}");
         let stream = store.entries_stream(start..6).await;
         let read: Vec<_> = stream.collect().await;
         assert!(read.iter().any(Result::is_err), "streamed from {start}: {read:?}");

@@ -6,6 +6,7 @@ use crate::peers::watch::ASK_EVERY;
 use crate::peers::{PeerAddress, PeerError, PeerReply, PeerRequest, PeerTransport, Reply, Roster};
 use crate::raft::MusterRaft;
 use crate::raft::log_store::{id_from_log, vote_from_log};
+use crate::raft_format::AppendReply;
 use crate::raft_types::{LogId, TypeConfig, Vote};
 use crate::rare_log::RareLog;
 use crate::shared_projector::SharedProjector;
@@ -13,7 +14,7 @@ use crate::storage::backup::RESTORED_FILE;
 use crate::storage::disk::Disk;
 use crate::storage::log::DurableLog;
 use events::ids::{LogIndex, NodeId};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -302,7 +303,7 @@ impl PeerTransport for GuardedTransport {
             let reply = self.0.transport.call(to, request, within).await?;
             // The member runs a released version, or its process was rolled back together with its disk.
             if is_heartbeat
-                && matches!(reply, PeerReply::Append(AppendEntriesResponse::Conflict))
+                && matches!(reply, PeerReply::Append(AppendReply::Conflict))
                 && self.0.reverted.may_speak().is_some()
             {
                 tracing::error!(
