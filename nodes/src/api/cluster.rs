@@ -53,13 +53,15 @@ pub(super) async fn transfer_leader(
                 Err(error) => return Err(perhaps_asked(error.to_string())),
             }
         }
-        Leadership::Nobody => None,
+        Leadership::Nobody => return Err(unavailable("the cluster has no leader".to_owned())),
     };
     let Some(mut asked) = asked else {
-        return Err(unavailable(
-            "there is no leader, or no other voter to transfer leadership to: the new leader must be a voter \
-             that is reachable, has an up-to-date log, and has no clock skew".to_owned(),
-        ));
+        let subject =
+            request.to.map_or_else(|| "no other node can".to_owned(), |to| format!("node {to} cannot"));
+        return Err(unavailable(format!(
+            "{subject} take over: the new leader must be a voter that is reachable, has an up-to-date log, and has no \
+             clock skew"
+        )));
     };
     // The transfer has already begun, so returning an error would make clients request another one.
     if let Some(seconds) = request.hold_seconds

@@ -3,17 +3,21 @@
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
-use control::exit::usage;
+use control::api::Api;
+use control::exit::{UNREACHABLE, coded, usage};
 use control::times;
 use events::ids::{NodeId, RegionName};
 use nodes::api::shapes::{LeaderTransfer, MemberStanding, Status, TransferLeader};
 use nodes::clock_guard::CLOCK_APART_MILLIS_MAX;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// Longer than a transfer and the election that follows a failed one.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(15);
 
 /// Transfer leadership to another node, for example before maintenance in a region
 ///
 /// If the nodes' configuration sets `raft.leader_regions`, leadership returns to the preferred region after
-/// --hold.
+/// --hold. The command exits with status 3 if the node does not become the leader.
 #[derive(Args)]
 pub(crate) struct TransferArguments {
     /// The new leader [default: the node with the newest log]
@@ -46,16 +50,32 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
     let hold_seconds = u32::try_from(arguments.hold.as_secs()).ok().filter(|seconds| *seconds > 0);
     let done: LeaderTransfer =
         api.post_once("/v1/leader/transfer", &TransferLeader { to, hold_seconds }).await?;
+    wait_for_leader(&api, done.to).await?;
     global.print(&done, |done| {
         let warning =
             done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"));
         let hold = hold_seconds
             .map(|seconds| format!(" for {}", times::in_words(seconds.into())))
             .unwrap_or_default();
-        format!(
-            "node {} asked node {} to take over leadership{hold}; `muster cluster status` shows the \
-             current leader{warning}",
-            done.from, done.to
-        )
+        format!("node {} is the leader{hold}{warning}", done.to)
     })
+}
+
+/// The API responds when the transfer starts, and the new leader may still fail.
+async fn wait_for_leader(api: &Api, expected: NodeId) -> Result<()> {
+    let deadline = Instant::now() + CONFIRM_WITHIN;
+    loop {
+        let leader = api.get::<Status>("/v1/status").await?.leader;
+        if leader == Some(expected) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let leader = leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}"));
+            let why = format!(
+                "node {expected} did not take over, and {leader} is the leader; run `muster cluster status`"
+            );
+            return Err(coded(UNREACHABLE, why));
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
