@@ -420,6 +420,10 @@ mod tests {
             }
             assert_eq!(read("soc-serial\nBatch7").unwrap().boards.len(), 3);
         }
+        for title in ["20261229", "A1"] {
+            let read = names(&format!("{title}\nSN263610001\nSN263610002\n"), &serial_only());
+            assert_eq!(read, Err(BoardListError::Title { line: 1, kind: SocSerial }), "{title}");
+        }
         for text in [
             "serial1\nserial2\nserial3",
             "box9\nbox10\nbox11",

@@ -31,8 +31,9 @@ pub(super) fn pattern(value: &str) -> String {
 /// Whether the first value of a list differs so much from the others that it may be a title, such as `Batch7`.
 pub(super) fn is_outlier(first: &str, others: &[String]) -> bool {
     let is_related = |other: &String| other.get(..3) == first.get(..3) || pattern(other) == pattern(first);
+    let is_hex = |value: &str| value.bytes().all(|byte| byte.is_ascii_hexdigit());
     if others.is_empty()
-        || first.bytes().all(|byte| byte.is_ascii_hexdigit())
+        || is_hex(first) && others.iter().any(|other| is_hex(other) || other.len() == first.len())
         || others.iter().any(is_related)
     {
         return false;
