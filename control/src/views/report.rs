@@ -169,7 +169,7 @@ async fn latest<P: pages::Page>(
     Ok(latest)
 }
 
-/// Summarizes the flags of one kind, and their devices.
+/// Summarizes the flags of one kind, and returns the devices of those that are open.
 fn found(
     kind: FlagKind,
     since: Moment,
@@ -214,7 +214,8 @@ fn found(
         asks: cases.iter().filter(|case| case.kind == kind && case.standing == CaseStanding::Asks).count(),
         held: held.iter().filter(|step| step.kind == kind).count(),
     };
-    Some((found, devices))
+    let open = flags.iter().filter(|flag| flag.cleared.is_none());
+    Some((found, open.flat_map(|flag| flag.devices()).collect()))
 }
 
 /// The commands that operators issued: kind, author, reason, target and time. Identical commands for many targets are
