@@ -53,8 +53,8 @@ pub(crate) struct BackupArguments {
     /// After the backup, delete this node's backups except the newest N and those that --keep-daily retains
     #[arg(long, value_name = "N")]
     keep_last: Option<usize>,
-    /// After the backup, keep this node's newest backup of each day (UTC) for N days. Delete the others, unless
-    /// --keep-last retains them
+    /// After the backup, keep this node's newest backup of each of the last N days (UTC) that have one. Delete the
+    /// others, unless --keep-last retains them
     #[arg(long, value_name = "N")]
     keep_daily: Option<usize>,
     /// Run this program with the directory of the new backup as its argument. The backup counts as successful
