@@ -365,8 +365,11 @@ impl Api {
         }
         let tried = failures.join("\n  ");
         // If a node returned an error code, it is running, so do not ask whether the nodes are up.
-        let hint = if last_code.is_some() { "For details, run" } else { "Are the nodes up?" };
-        let why = format!("no node could answer; tried\n  {tried}\n{hint} `muster cluster status`");
+        let (what, hint) = match last_code {
+            Some(_) => ("complete the request", "For details, run"),
+            None => ("answer", "Are the nodes up?"),
+        };
+        let why = format!("no node could {what}; tried\n  {tried}\n{hint} `muster cluster status`");
         Err(refused(UNREACHABLE, last_code, why))
     }
 

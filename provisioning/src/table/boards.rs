@@ -134,8 +134,8 @@ pub fn read_boards(
             && column.split_first().is_some_and(|(first, others)| is_outlier(first, others));
         match first_doubt(kind, &column) {
             _ if raw => {}
-            // A long title makes the values below it look shortened, so report the title first.
-            None | Some((1.., Doubt::Shortened)) if may_have_title => {
+            // A title of another length looks shortened, or makes the values look so. Report the title first.
+            None | Some((_, Doubt::Shortened)) if may_have_title => {
                 return Err(BoardListError::Title { line: rows[0].line, kind });
             }
             Some((at, why)) => return Err(BoardListError::Doubtful { line: rows[at].line, kind, why }),
@@ -424,6 +424,10 @@ mod tests {
             let read = names(&format!("{title}\nSN263610001\nSN263610002\n"), &serial_only());
             assert_eq!(read, Err(BoardListError::Title { line: 1, kind: SocSerial }), "{title}");
         }
+        assert_eq!(
+            names("A1\nSN263610001", &serial_only()),
+            Err(BoardListError::Title { line: 1, kind: SocSerial })
+        );
         for text in [
             "serial1\nserial2\nserial3",
             "box9\nbox10\nbox11",

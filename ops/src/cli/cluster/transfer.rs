@@ -65,14 +65,16 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
 async fn wait_for_leader(api: &Api, expected: NodeId) -> Result<()> {
     let deadline = Instant::now() + CONFIRM_WITHIN;
     loop {
-        let leader = api.get::<Status>("/v1/status").await?.leader;
+        let Status { leader, members, .. } = api.get("/v1/status").await?;
         if leader == Some(expected) {
             return Ok(());
         }
         if Instant::now() >= deadline {
             let leader = leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}"));
+            let is_down = members.iter().any(|member| member.id == expected && !member.reachable);
+            let cause = if is_down { " because it is unreachable" } else { "" };
             let why = format!(
-                "node {expected} did not take over, and {leader} is the leader; run `muster cluster status`"
+                "node {expected} did not take over{cause}, and {leader} is the leader; run `muster cluster status`"
             );
             return Err(coded(UNREACHABLE, why));
         }

@@ -45,5 +45,7 @@ pub(super) fn is_outlier(first: &str, others: &[String]) -> bool {
     let has_own_class = classes
         .into_iter()
         .any(|class| first.contains(class) && !others.iter().any(|other| other.contains(class)));
-    (is_word || has_fixed_length) && (has_own_class || others.iter().all(|other| other.len() != first.len()))
+    let is_short = others.iter().all(|other| other.len() > 2 * first.len());
+    (is_word || is_short || has_fixed_length)
+        && (has_own_class || others.iter().all(|other| other.len() != first.len()))
 }
