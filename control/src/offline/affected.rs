@@ -3,132 +3,22 @@
 use anyhow::{Context as _, Result};
 use events::batch::{access, split_stamp};
 use events::case_number::CaseNumber;
-use events::ids::{DeviceId, FlagId, LicenseId};
+use events::ids::DeviceId;
 use events::log::record::EntryBody;
 use events::vocabulary::Event;
+use events::vocabulary::description::Description;
 use nodes::storage::log_reader::HistoryEntry;
 use projector::Projector;
-use projector::view::FlagSubject;
 
-/// The devices that an event concerns, including the events that terminals cause. [`Projector::devices_of`] covers only
-/// operators' writes, and cannot be extended because the audit log stores its results.
-pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> {
-    let owner = |license: &LicenseId| projector.license(license).map(|license| license.device);
-    match event {
-        Event::DeviceProvisioned(event) => vec![event.device],
-        Event::SecretsRewrapped(event) => event.devices.iter().map(|rewrapped| rewrapped.device).collect(),
-        Event::UnitsLabelled(event) => event.labels.iter().map(|unit| unit.device).collect(),
-        Event::DeviceActivated(event) => vec![event.device],
-        Event::ActivationLost(event) => vec![event.device],
-        Event::SessionResumed(event) => vec![event.device],
-        Event::HeartbeatObserved(event) => vec![event.device],
-        Event::SpoolDrained(event) => vec![event.heartbeat.device],
-        Event::OperationOrdered(event) => vec![event.device],
-        Event::OperationSettled(event) => vec![event.device],
-        Event::UpdateReported(event) => vec![event.device],
-        Event::DeviceGroupChanged(event) => [&event.joined[..], &event.left].concat(),
-        Event::LicenseTransferred(event) => vec![event.from, event.to],
-        Event::LicenseTokenRecalled(event) => vec![event.device],
-        Event::LicenseRenewed(event) => owner(&event.license).into_iter().collect(),
-        Event::LicenseCancelled(event) => owner(&event.license).into_iter().collect(),
-        Event::PlanChanged(event) => owner(&event.license).into_iter().collect(),
-        Event::LicenseToppedUp(event) => owner(&event.license).into_iter().collect(),
-        Event::LicensePaused(event) => owner(&event.license).into_iter().collect(),
-        Event::LicenseConvertedToCode(event) => owner(&event.license).into_iter().collect(),
-        Event::LicenseChangeUndone(event) => owner(&event.license).into_iter().collect(),
-        Event::DeviceMarkedStolen(event) => vec![event.device],
-        Event::HardwareKeyBound(event) => vec![event.device],
-        Event::HardwareKeyUnbound(event) => vec![event.device],
-        Event::BindingChangeUndone(event) => vec![event.device],
-        Event::HardwareKeyProvisioned(event) => vec![event.device],
-        Event::HardwareKeyProven(event) => vec![event.device],
-        Event::HardwareKeyRefused(event) => vec![event.device],
-        Event::StolenMarkLifted(event) => vec![event.device],
-        Event::SaleVoided(event) => {
-            let licenses = event.codes.iter().map(|code| LicenseId::from_bytes(*code.as_bytes()));
-            licenses.filter_map(|license| owner(&license)).collect()
-        }
-        Event::LicenseSuspended(event) => owner(&event.license).into_iter().collect(),
-        Event::LicenseResumed(event) => owner(&event.license).into_iter().collect(),
-        Event::LicenseReissued(event) => owner(&event.license).into_iter().collect(),
-        Event::RejectionSummary(event) => event.entries.iter().filter_map(|entry| entry.device).collect(),
-        Event::TamperReported(event) => {
-            let slot = projector.slot_of_record(&event.record);
-            slot.and_then(|slot| projector.device(slot)).map(|device| device.id()).into_iter().collect()
-        }
-        Event::CodesRefused(event) => event.entries.iter().map(|entry| entry.device).collect(),
-        Event::ServiceAddressesSeen(event) => event.entries.iter().map(|entry| entry.device).collect(),
-        Event::UsageReported(event) => event.entries.iter().map(|entry| entry.device).collect(),
-        Event::ConnectionSeen(event) => vec![event.device],
-        Event::AbilitiesSeen(event) => vec![event.device],
-        Event::ChallengeOrdered(event) => vec![event.device],
-        Event::FlagCleared(event) => device_of_flag(&event.flag, projector),
-        Event::FlagConfirmed(event) => device_of_flag(&event.flag, projector),
-        Event::ConfirmationWithdrawn(event) => device_of_flag(&event.flag, projector),
-        Event::HeldStepAllowed(event) => device_of_flag(&event.flag, projector),
-        Event::HeldStepDropped(event) => device_of_flag(&event.flag, projector),
-        Event::CaseDecided(event) => device_of_case(event.case, projector),
-        Event::StepApproved(event) => device_of_case(event.case, projector),
-        Event::StepRejected(event) => device_of_case(event.case, projector),
-        Event::PoliciesAdopted(_)
-        | Event::ClusterCreated(_)
-        | Event::LevelRaised(_)
-        | Event::Tick(_)
-        | Event::CheckpointSigned(_)
-        | Event::MemberAdded(_)
-        | Event::MemberRemoved(_)
-        | Event::LotCreated(_)
-        | Event::StationCertified(_)
-        | Event::StationRevoked(_)
-        | Event::CodesIssued(_)
-        | Event::TopUpCodesIssued(_)
-        | Event::CodeRestored(_)
-        | Event::CodeVoided(_)
-        | Event::CodeReplaced(_)
-        | Event::ReferenceSet(_)
-        | Event::UpdateCreated(_)
-        | Event::UpdatePaused(_)
-        | Event::UpdateResumed(_)
-        | Event::UpdateAborted(_)
-        | Event::ScenariosAdopted(_)
-        | Event::SubjectAllowed(_)
-        | Event::AllowanceEnded(_)
-        | Event::UpdatePlanned(_)
-        | Event::UpdateRetried(_)
-        | Event::UpdatePushed(_)
-        | Event::WriteGuarded(_)
-        | Event::LargeChangeConfirmed(_)
-        | Event::LargeChangeRejected(_)
-        | Event::LargeChangeUndone(_)
-        | Event::BreakerReset(_)
-        | Event::BreakerTripped(_)
-        | Event::WriteKeyed(_)
-        | Event::WriteAttributed(_)
-        | Event::WriteListed(_)
-        | Event::AccountNamed(_)
-        | Event::AuthorizerKeysRotated(_)
-        | Event::HeartbeatIntervalSet(_)
-        | Event::LoginRevoked(_)
-        | Event::LoginRestored(_)
-        | Event::WriteConditioned(_)
-        | Event::SourceBanned(_)
-        | Event::SourceUnbanned(_)
-        | Event::RequestKeyed(_) => Vec::new(),
-    }
-}
-
-fn device_of_flag(flag: &FlagId, projector: &Projector) -> Vec<DeviceId> {
-    match projector.flag(flag).map(|flag| &flag.subject) {
-        Some(FlagSubject::Device(device)) => vec![*device],
-        Some(_) | None => Vec::new(),
-    }
-}
-
-fn device_of_case(case: u32, projector: &Projector) -> Vec<DeviceId> {
-    match projector.case_numbered(case).map(|case| case.subject) {
-        Some(FlagSubject::Device(device)) => vec![device],
-        Some(_) | None => Vec::new(),
-    }
+/// The devices of each event in an entry. `projector` has the state before the entry. An event of an unknown kind has
+/// none, and a malformed entry is left for the projector to report.
+pub(super) fn devices_by_event(entry: &HistoryEntry, projector: &Projector) -> Vec<Vec<DeviceId>> {
+    let EntryBody::Batch(payload) = &entry.entry.body else { return Vec::new() };
+    let Ok(batch) = split_stamp(payload).and_then(|(_, bytes)| access(bytes)) else { return Vec::new() };
+    batch
+        .decode_events()
+        .map(|event| event.map(|event| projector.devices_of(&event)).unwrap_or_default())
+        .collect()
 }
 
 /// The numbers of an entry's items that concern a device: events first, then routine heartbeats. `projector` has the
@@ -140,7 +30,7 @@ pub fn items_about(entry: &HistoryEntry, device: DeviceId, projector: &Projector
     let batch = access(bytes).with_context(place)?;
     let slot = projector.slot_of(&device);
     let events = batch.decode_events().map(|event| {
-        event.is_ok_and(|event| !accompanies(&event) && devices_of(&event, projector).contains(&device))
+        event.is_ok_and(|event| !accompanies(&event) && projector.devices_of(&event).contains(&device))
     });
     let heartbeats = batch.heartbeats.rows().map(|row| Some(row.slot) == slot);
     let numbered = (0u32..).zip(events.chain(heartbeats));
@@ -210,16 +100,9 @@ pub(super) fn in_words(event: &Event) -> String {
         Event::CheckpointSigned(event) => format!("{name} of {} entries", event.size),
         Event::UnitsLabelled(event) => format!("{name} {} units by {}", event.labels.len(), event.by),
         Event::ReferenceSet(event) => format!("{name} of {} codes by {}", event.codes.len(), event.by),
-        _ => with_person(event),
-    }
-}
-
-/// The event's name, with the author and reason from its fields `by` and `reason`.
-fn with_person(event: &Event) -> String {
-    let fields = serde_json::to_value(event).unwrap_or_default();
-    let field = |name: &str| fields["data"][name].as_str();
-    match (field("by"), field("reason")) {
-        (Some(by), Some(reason)) => format!("{} by {by}: {reason}", event.name()),
-        _ => event.name().to_owned(),
+        _ => match event.description() {
+            Description { author: Some(by), reason: Some(reason), .. } => format!("{name} by {by}: {reason}"),
+            _ => name.to_owned(),
+        },
     }
 }

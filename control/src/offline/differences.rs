@@ -3,7 +3,7 @@
 //!
 //! Routine heartbeats change only a count and a time, and appear as numbers, not as differences.
 
-use super::affected::{devices_of, in_words};
+use super::affected::in_words;
 use super::fold::{Fold, FoldedEntry};
 use super::moment::Moment;
 use crate::exit::{USAGE, coded};
@@ -358,7 +358,7 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
         access(bytes).with_context(|| format!("{} at offset {}", entry.file.display(), entry.offset))?;
     // The projector refuses or skips an event that cannot be read.
     for event in batch.decode_events().filter_map(Result::ok) {
-        for device in devices_of(&event, state) {
+        for device in state.devices_of(&event) {
             about
                 .entry(device)
                 .and_modify(|description| description.push_str("; "))

@@ -1,6 +1,6 @@
 //! Finds the writes in a replaced history that the current history does not have.
 
-use super::affected::{devices_of, in_words};
+use super::affected::{devices_by_event, in_words};
 use super::{Fold, Moment, entries_end, open_log, open_near, refusal};
 use crate::exit::usage;
 use anyhow::Result;
@@ -28,16 +28,18 @@ pub struct UnsharedWrite {
 /// Replays the log, and returns the changes that took effect after the entry `shared`.
 pub fn writes_after(fold: &mut Fold, shared: LogIndex) -> Result<Vec<UnsharedWrite>> {
     let mut writes = Vec::new();
-    while let Some(entry) = fold.next_up_to(Moment::END)? {
-        let Some((payload, outcomes)) = entry.batch.filter(|(_, it)| entry.index > shared && !it.duplicate)
-        else {
+    while let Some(entry) = fold.read_up_to(Moment::END)? {
+        let is_shared = entry.entry.at.index <= shared;
+        let devices = if is_shared { Vec::new() } else { devices_by_event(&entry, fold.state()) };
+        let entry = fold.apply(&entry)?;
+        let Some((payload, outcomes)) = entry.batch.filter(|(_, it)| !is_shared && !it.duplicate) else {
             continue;
         };
         let events = access(&payload)?.decode_events().collect::<Result<Vec<_>, _>>()?;
         if matches!(events.last(), Some(Event::ClusterCreated(_))) {
             continue;
         }
-        for (event, outcome) in events.into_iter().zip(&outcomes.events) {
+        for ((event, outcome), devices) in events.into_iter().zip(&outcomes.events).zip(devices) {
             match outcome {
                 Outcome::Accepted
                 | Outcome::Activated(_)
@@ -47,7 +49,7 @@ pub fn writes_after(fold: &mut Fold, shared: LogIndex) -> Result<Vec<UnsharedWri
                 _ => continue,
             }
             if name_of_change(&event).is_some() {
-                let (devices, summary) = (devices_of(&event, fold.state()), summary_of(&event));
+                let summary = summary_of(&event);
                 writes.push(UnsharedWrite {
                     index: entry.index,
                     at: outcomes.stamp,

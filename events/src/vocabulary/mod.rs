@@ -13,6 +13,7 @@ pub mod authorizer;
 pub mod ban;
 pub mod challenge;
 pub mod cluster;
+pub mod description;
 pub mod flag;
 pub mod hardware_key;
 pub mod heartbeat;

@@ -14,6 +14,7 @@ use super::shapes::{Refusal, RefusalCode};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::update::SignedOffer;
+use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};
 use projector::large_change::FEW;
 use projector::view::Impact;
@@ -39,15 +40,23 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
     }
     let now = super::freshness::now(state);
     let list = list(state);
-    let mut what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
+    let mut what = BTreeSet::new();
+    let mut grants = BTreeSet::new();
+    for event in events {
+        match event.description().guard {
+            GuardClass::Removes(event) => _ = what.insert(title(event, now)),
+            GuardClass::Grants(event) => _ = grants.insert(title(event, now)),
+            GuardClass::Unguarded | GuardClass::Auxiliary => {}
+        }
+    }
     let only_gives = what.is_empty();
     // Without a list id, parts are grouped by their description, so a renewal among cancellations must not change the
     // description.
     if (only_gives || list.is_some()) && state.read(|fold| fold.has_level(features::BULK_LISTS)) {
-        what.extend(events.iter().filter_map(gift_in_words).map(ToOwned::to_owned));
+        what.extend(grants);
     }
     // A part of a list may have to await approval together with the other parts, even if it removes no service itself.
-    let first = events.iter().find(|event| in_words(event, now).is_some() || gift_in_words(event).is_some());
+    let first = events.iter().find(|event| event.description().guard.event().is_some());
     let Some(first) = first.or(events.first()).filter(|_| !what.is_empty() || list.is_some()) else {
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     };
@@ -159,10 +168,7 @@ fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event:
     let noted = state.write_request().map(|request| request.noted.lock());
     let (right, hit_by_rules, hit_in_all) = noted
         .map_or(("administer", 0, 0), |noted| (noted.right.as_str(), noted.hit_by_rules, noted.hit_in_all));
-    // Events name their author in one of two ways, or not at all.
-    let fields = serde_json::to_value(event).unwrap_or_default();
-    let text =
-        |paths: [&str; 2]| paths.iter().find_map(|path| Some(fields.pointer(path)?.as_str()?.to_owned()));
+    let description = event.description();
     WriteGuarded {
         guarded: u16::try_from(count).unwrap_or(u16::MAX),
         author: caller.person(state),
@@ -171,14 +177,14 @@ fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event:
         what,
         hit_by_rules,
         alone_max: alone_max(state, caller).map(|max| if hit_in_all > max { 0 } else { max }),
-        by: text(["/data/by", "/data/cause/Operator/name"]).unwrap_or_else(|| caller.to_string()),
-        reason: text(["/data/reason", "/data/cause/Operator/reason"]).unwrap_or_default(),
+        by: description.author.map_or_else(|| caller.to_string(), str::to_owned),
+        reason: description.reason.unwrap_or_default().to_owned(),
     }
 }
 
-/// Briefly describes a write that may remove service, or returns `None`. All parts of one list must get the same
-/// description.
-fn in_words(event: &Event, now: Timestamp) -> Option<String> {
+/// The title of a bulk change. It is logged, and all parts of one list must get the same title on every version.
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+fn title(event: Guarded<'_>, now: Timestamp) -> String {
     let lasting = |until: Timestamp| {
         let seconds = until.millis_since(now).div_ceil(1_000);
         match until {
@@ -187,49 +193,44 @@ fn in_words(event: &Event, now: Timestamp) -> Option<String> {
             _ => format!(" for {}", events::span::in_words((seconds + 30) / 60 * 60)),
         }
     };
-    let start =
-        |offer| Some(format!("start the rollout {}", SignedOffer::parse(offer).ok()?.unverified().rollout));
-    Some(match event {
-        Event::SourceBanned(ban) => format!("ban {}{}", ban.source, lasting(ban.until)),
-        Event::OperationOrdered(order) if order.expires == Timestamp::ZERO => format!("order {}", order.kind),
-        Event::OperationOrdered(order) => format!("order {}{}", order.kind, lasting(order.expires)),
-        Event::ChallengeOrdered(order) => {
+    let start = |offer| match SignedOffer::parse(offer) {
+        Ok(signed) => format!("start the rollout {}", signed.unverified().rollout),
+        Err(_) => "start a rollout".to_owned(),
+    };
+    match event {
+        Guarded::SourceBanned(ban) => format!("ban {}{}", ban.source, lasting(ban.until)),
+        Guarded::OperationOrdered(order) if order.expires == Timestamp::ZERO => {
+            format!("order {}", order.kind)
+        }
+        Guarded::OperationOrdered(order) => format!("order {}{}", order.kind, lasting(order.expires)),
+        Guarded::ChallengeOrdered(order) => {
             let factors: Vec<_> = order.factors.iter().map(|factor| factor.as_str()).collect();
             format!("challenge for {}", factors.join(", "))
         }
-        Event::LicenseSuspended(_) => "suspend licenses".to_owned(),
-        Event::LicenseTransferred(_) => "transfer licenses".to_owned(),
-        Event::LicenseCancelled(_) => "cancel licenses".to_owned(),
-        Event::LicensePaused(_) => "pause licenses".to_owned(),
-        Event::LicenseConvertedToCode(_) => "convert licenses to codes".to_owned(),
-        Event::PlanChanged(_) => "change plans".to_owned(),
-        Event::LicenseChangeUndone(_) => "undo license changes".to_owned(),
-        Event::HardwareKeyBound(_) => "bind devices to hardware keys".to_owned(),
-        Event::HardwareKeyUnbound(_) => "unbind devices from hardware keys".to_owned(),
-        Event::BindingChangeUndone(_) => "undo bindings or unbindings".to_owned(),
-        Event::DeviceMarkedStolen(_) => "mark devices as stolen".to_owned(),
-        Event::CodeVoided(_) => "void codes".to_owned(),
-        Event::CodeReplaced(_) => "replace codes".to_owned(),
-        Event::SaleVoided(_) => "void what was sold".to_owned(),
-        Event::StationRevoked(revoked) => format!("revoke the station {}", revoked.station),
-        Event::HeldStepAllowed(_) => "release held steps".to_owned(),
-        Event::StepApproved(_) => "approve steps of automation".to_owned(),
-        Event::BreakerReset(_) => "reset the breaker".to_owned(),
-        Event::PoliciesAdopted(_) => "adopt policies".to_owned(),
-        Event::ScenariosAdopted(_) => "adopt scenarios".to_owned(),
-        Event::UpdateCreated(update) => start(&update.offer)?,
-        Event::UpdatePlanned(update) => start(&update.offer)?,
-        Event::UpdatePushed(push) => format!("push the rollout {} to phase {}", push.rollout, push.phase),
-        _ => return None,
-    })
-}
-
-/// Briefly describes a write that grants service. Large numbers of these are recorded as a bulk change, so that they
-/// can be undone.
-const fn gift_in_words(event: &Event) -> Option<&'static str> {
-    match event {
-        Event::LicenseRenewed(_) => Some("renew licenses"),
-        Event::LicenseResumed(_) => Some("resume licenses"),
-        _ => None,
+        Guarded::LicenseSuspended(_) => "suspend licenses".to_owned(),
+        Guarded::LicenseTransferred(_) => "transfer licenses".to_owned(),
+        Guarded::LicenseCancelled(_) => "cancel licenses".to_owned(),
+        Guarded::LicensePaused(_) => "pause licenses".to_owned(),
+        Guarded::LicenseConvertedToCode(_) => "convert licenses to codes".to_owned(),
+        Guarded::PlanChanged(_) => "change plans".to_owned(),
+        Guarded::LicenseChangeUndone(_) => "undo license changes".to_owned(),
+        Guarded::HardwareKeyBound(_) => "bind devices to hardware keys".to_owned(),
+        Guarded::HardwareKeyUnbound(_) => "unbind devices from hardware keys".to_owned(),
+        Guarded::BindingChangeUndone(_) => "undo bindings or unbindings".to_owned(),
+        Guarded::DeviceMarkedStolen(_) => "mark devices as stolen".to_owned(),
+        Guarded::CodeVoided(_) => "void codes".to_owned(),
+        Guarded::CodeReplaced(_) => "replace codes".to_owned(),
+        Guarded::SaleVoided(_) => "void what was sold".to_owned(),
+        Guarded::StationRevoked(revoked) => format!("revoke the station {}", revoked.station),
+        Guarded::HeldStepAllowed(_) => "release held steps".to_owned(),
+        Guarded::StepApproved(_) => "approve steps of automation".to_owned(),
+        Guarded::BreakerReset(_) => "reset the breaker".to_owned(),
+        Guarded::PoliciesAdopted(_) => "adopt policies".to_owned(),
+        Guarded::ScenariosAdopted(_) => "adopt scenarios".to_owned(),
+        Guarded::UpdateCreated(update) => start(&update.offer),
+        Guarded::UpdatePlanned(update) => start(&update.offer),
+        Guarded::UpdatePushed(push) => format!("push the rollout {} to phase {}", push.rollout, push.phase),
+        Guarded::LicenseRenewed(_) => "renew licenses".to_owned(),
+        Guarded::LicenseResumed(_) => "resume licenses".to_owned(),
     }
 }

@@ -21,6 +21,7 @@ mod progress;
 mod rule_cases;
 mod starting_points;
 mod story;
+mod subjects;
 mod unknown_kinds;
 mod what_if;
 

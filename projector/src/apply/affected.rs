@@ -1,64 +1,53 @@
-//! Finds the devices that an event affects, using the state before the event.
+//! Resolves the subjects of an event to devices and licenses. Use the state before the event: a refund, for example,
+//! removes the link from a code to its license.
+
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
 use super::working_state::WorkingState;
 use crate::state::license::CodeStatus;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{CodeDigest, DeviceId, FlagId, LicenseId, SourceId};
-use events::vocabulary::Event;
+use events::ids::DeviceId;
+use events::vocabulary::description::Subject;
 
 impl WorkingState {
-    pub(crate) fn devices_of_event(&self, event: &Event) -> Vec<DeviceId> {
-        let holder = |license: u32| self.device_at(self.licenses.get(license)?.slot);
-        let of_license = |id: &LicenseId| Vec::from_iter(self.license_by_id(id).and_then(holder));
-        let of_code = |digest: &CodeDigest| match self.code(digest)?.status {
-            CodeStatus::Used(license) | CodeStatus::Replaced(license) | CodeStatus::ToppedUp(license) => {
-                holder(license)
+    /// If an event names devices itself, as a transfer does, its other subjects add none.
+    pub(crate) fn resolve_devices(&self, subjects: &[Subject<'_>]) -> Vec<DeviceId> {
+        let is_device = |subject: &Subject<'_>| matches!(subject, Subject::Device(_));
+        let names_devices = subjects.iter().any(is_device);
+        let subjects = subjects.iter().filter(|subject| !names_devices || is_device(subject));
+        subjects.filter_map(|subject| self.resolve_device(*subject)).collect()
+    }
+
+    /// The index of the subject's license.
+    pub(crate) fn resolve_license(&self, subject: Subject<'_>) -> Option<u32> {
+        match subject {
+            Subject::License(license) => self.license_by_id(&license),
+            Subject::Code(digest) => match self.code(digest)?.status {
+                CodeStatus::Used(at) | CodeStatus::Replaced(at) | CodeStatus::ToppedUp(at) => Some(at),
+                CodeStatus::Unused | CodeStatus::Void => None,
+            },
+            Subject::Device(_)
+            | Subject::Flag(_)
+            | Subject::Case(_)
+            | Subject::Source(_)
+            | Subject::OtpRecord(_) => None,
+        }
+    }
+
+    fn resolve_device(&self, subject: Subject<'_>) -> Option<DeviceId> {
+        let flagged = |flag: u32| {
+            let FlagSubject::Device(device) = self.subject_of(flag)? else { return None };
+            Some(device)
+        };
+        match subject {
+            Subject::Device(device) => Some(device),
+            Subject::License(_) | Subject::Code(_) => {
+                self.device_at(self.licenses.get(self.resolve_license(subject)?)?.slot)
             }
-            CodeStatus::Unused | CodeStatus::Void => None,
-        };
-        let flagged = |flag: Option<u32>| match flag.and_then(|flag| self.subject_of(flag)) {
-            Some(FlagSubject::Device(device)) => vec![device],
-            Some(_) | None => Vec::new(),
-        };
-        let of_flag = |id: &FlagId| flagged(self.index.flags.get(id).copied());
-        let of_case = |case: u32| flagged(self.cases.get(case).map(|case| case.flag));
-        let of_source = |source: &SourceId| Vec::from_iter(FlagSubject::Source(source.clone()).device());
-        match event {
-            Event::DeviceProvisioned(event) => vec![event.device],
-            Event::UnitsLabelled(event) => event.labels.iter().map(|unit| unit.device).collect(),
-            Event::OperationOrdered(event) => vec![event.device],
-            Event::ChallengeOrdered(event) => vec![event.device],
-            Event::DeviceGroupChanged(event) => [&event.joined[..], &event.left].concat(),
-            Event::LicenseTransferred(event) => vec![event.from, event.to],
-            Event::LicenseTokenRecalled(event) => vec![event.device],
-            Event::LicenseRenewed(event) => of_license(&event.license),
-            Event::LicenseSuspended(event) => of_license(&event.license),
-            Event::LicenseResumed(event) => of_license(&event.license),
-            Event::LicenseReissued(event) => of_license(&event.license),
-            Event::LicenseCancelled(event) => of_license(&event.license),
-            Event::PlanChanged(event) => of_license(&event.license),
-            Event::LicenseToppedUp(event) => of_license(&event.license),
-            Event::LicensePaused(event) => of_license(&event.license),
-            Event::LicenseConvertedToCode(event) => of_license(&event.license),
-            Event::LicenseChangeUndone(event) => of_license(&event.license),
-            Event::DeviceMarkedStolen(event) => vec![event.device],
-            Event::HardwareKeyBound(event) => vec![event.device],
-            Event::HardwareKeyUnbound(event) => vec![event.device],
-            Event::BindingChangeUndone(event) => vec![event.device],
-            Event::StolenMarkLifted(event) => vec![event.device],
-            Event::SaleVoided(event) => event.codes.iter().filter_map(of_code).collect(),
-            Event::ReferenceSet(event) => event.codes.iter().filter_map(of_code).collect(),
-            Event::FlagCleared(event) => of_flag(&event.flag),
-            Event::FlagConfirmed(event) => of_flag(&event.flag),
-            Event::ConfirmationWithdrawn(event) => of_flag(&event.flag),
-            Event::HeldStepAllowed(event) => of_flag(&event.flag),
-            Event::HeldStepDropped(event) => of_flag(&event.flag),
-            Event::CaseDecided(event) => of_case(event.case),
-            Event::StepApproved(event) => of_case(event.case),
-            Event::StepRejected(event) => of_case(event.case),
-            Event::SourceBanned(event) => of_source(&event.source),
-            Event::SourceUnbanned(event) => of_source(&event.source),
-            _ => Vec::new(),
+            Subject::Flag(flag) => flagged(*self.index.flags.get(&flag)?),
+            Subject::Case(case) => flagged(self.cases.get(case)?.flag),
+            Subject::Source(source) => FlagSubject::Source(source.clone()).device(),
+            Subject::OtpRecord(record) => self.device_at(self.slot_of_record(record)?),
         }
     }
 }

@@ -5,6 +5,7 @@ use crate::state::large_change::HOUR_MILLIS;
 use events::ids::DeviceId;
 use events::time::Timestamp;
 use events::vocabulary::Event;
+use events::vocabulary::description::Guarded;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
@@ -52,29 +53,52 @@ impl Terms {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms) {
     let ending = |end: Timestamp| Terms { end: Some((end, end.millis_since(asked))), ..Terms::default() };
     let lasting = |end: Timestamp| if end == Timestamp::ZERO { Terms::default() } else { ending(end) };
-    let (subject, terms) = match event {
-        Event::LicenseCancelled(event) => (event.license.to_string(), ending(event.ends)),
-        Event::LicenseRenewed(event) => (event.license.to_string(), lasting(event.expires)),
-        Event::LicensePaused(event) => (event.license.to_string(), ending(event.until)),
-        Event::PlanChanged(event) => {
+    // An event without terms is its own subject.
+    let whole = || ((event.kind(), event.encode().unwrap_or_default()), Terms::default());
+    let Some(guarded) = event.description().guard.event() else { return whole() };
+    let (subject, terms) = match guarded {
+        Guarded::LicenseCancelled(event) => (event.license.to_string(), ending(event.ends)),
+        Guarded::LicenseRenewed(event) => (event.license.to_string(), lasting(event.expires)),
+        Guarded::LicensePaused(event) => (event.license.to_string(), ending(event.until)),
+        Guarded::PlanChanged(event) => {
             let plan = Sha256::digest(format!("{:?}", (&event.name, &event.entitlements))).into();
             (event.license.to_string(), Terms { plan: Some(plan), ..lasting(event.starts) })
         }
-        Event::LicenseTransferred(event) => {
+        Guarded::LicenseTransferred(event) => {
             (event.license.to_string(), Terms { to: Some(event.to), ..Terms::default() })
         }
-        Event::SourceBanned(event) => (event.source.to_string(), lasting(event.until)),
-        Event::OperationOrdered(event) => {
+        Guarded::SourceBanned(event) => (event.source.to_string(), lasting(event.until)),
+        Guarded::OperationOrdered(event) => {
             (format!("{} {}", event.device, event.kind), lasting(event.expires))
         }
-        Event::ChallengeOrdered(event) => {
+        Guarded::ChallengeOrdered(event) => {
             let factors: Vec<_> = event.factors.iter().map(|factor| factor.as_str()).collect();
             (format!("{} {}", event.device, factors.join(" ")), lasting(event.expires))
         }
-        other => return ((other.kind(), other.encode().unwrap_or_default()), Terms::default()),
+        Guarded::StationRevoked(_)
+        | Guarded::CodeVoided(_)
+        | Guarded::CodeReplaced(_)
+        | Guarded::SaleVoided(_)
+        | Guarded::LicenseSuspended(_)
+        | Guarded::LicenseResumed(_)
+        | Guarded::LicenseConvertedToCode(_)
+        | Guarded::LicenseChangeUndone(_)
+        | Guarded::HardwareKeyBound(_)
+        | Guarded::HardwareKeyUnbound(_)
+        | Guarded::BindingChangeUndone(_)
+        | Guarded::ScenariosAdopted(_)
+        | Guarded::PoliciesAdopted(_)
+        | Guarded::StepApproved(_)
+        | Guarded::HeldStepAllowed(_)
+        | Guarded::BreakerReset(_)
+        | Guarded::DeviceMarkedStolen(_)
+        | Guarded::UpdateCreated(_)
+        | Guarded::UpdatePlanned(_)
+        | Guarded::UpdatePushed(_) => return whole(),
     };
     ((event.kind(), subject.into_bytes()), terms)
 }

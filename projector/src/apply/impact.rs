@@ -1,6 +1,4 @@
-//! Computes which devices a write affects, before it is applied. Each event that takes something away needs a match arm
-//! here, and a description in the API's guard. Events that grant service are only recorded, so they never wait for
-//! approval.
+//! Computes which devices a write affects, before it is applied.
 
 use super::license_undo::Reversal;
 use super::working_state::WorkingState;
@@ -17,9 +15,12 @@ use crate::vocabulary::subject::FlagSubject;
 use events::ids::{CodeDigest, DeviceId, LicenseId, Slot, SourceId, StationId};
 use events::time::Timestamp;
 use events::update::SignedOffer;
+use events::vocabulary::description::Guarded;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use events::vocabulary::{Event, OperationOrdered, SourceBanned, UpdatePushed};
+use events::vocabulary::{
+    Event, LicenseChangeUndone, OperationOrdered, PlanChanged, SourceBanned, UpdatePushed,
+};
 use std::collections::BTreeSet;
 
 /// The targets of one write's events. Each counts once, however often it is named.
@@ -64,27 +65,32 @@ impl WorkingState {
         hits
     }
 
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn add_targets<'a>(&'a self, event: &'a Event, targets: &mut Targets<'a>) {
+        let Some(event) = event.description().guard.event() else { return };
+        let license = |id| self.licenses.get(self.license_by_id(id)?);
+        let mut add_if_supported = |hit: Option<(Slot, Harm)>| {
+            targets.terminals.extend(hit.filter(|_| self.has_level(features::SUBSCRIPTIONS)));
+        };
         match event {
-            Event::SourceBanned(ban) if !self.is_banned_as_long(ban) => {
-                targets.sources.insert(&ban.source);
-            }
-            Event::OperationOrdered(order) => targets.terminals.extend(self.hit_by_order(order)),
-            Event::ChallengeOrdered(order) => {
+            Guarded::SourceBanned(ban) if self.is_banned_as_long(ban) => {}
+            Guarded::SourceBanned(ban) => _ = targets.sources.insert(&ban.source),
+            Guarded::OperationOrdered(order) => targets.terminals.extend(self.hit_by_order(order)),
+            Guarded::ChallengeOrdered(order) => {
                 targets.terminals.extend(self.hit(&order.device, Harm::Challenged))
             }
-            Event::LicenseSuspended(event) => {
+            Guarded::LicenseSuspended(event) => {
                 targets.terminals.extend(self.hit_by_license(&event.license));
             }
-            Event::LicenseTransferred(event) => {
+            Guarded::LicenseTransferred(event) => {
                 let hit = self.hit_by_license(&event.license);
                 targets.terminals.extend(hit.filter(|(slot, _)| self.device_at(*slot) == Some(event.from)));
             }
-            Event::LicenseCancelled(event) => {
+            Guarded::LicenseCancelled(event) => {
                 let at = self.license_by_id(&event.license);
                 targets.terminals.extend(at.and_then(|at| self.hit_by_end(at, event.ends)));
             }
-            Event::SaleVoided(event) => {
+            Guarded::SaleVoided(event) => {
                 for digest in &event.codes {
                     match self.code(digest).map(|code| code.status) {
                         Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
@@ -94,14 +100,16 @@ impl WorkingState {
                             let hit = self.hit_by_end(at, Timestamp::ZERO);
                             targets.terminals.extend(hit.map(|(slot, _)| (slot, Harm::LosesServiceLater)));
                         }
-                        _ => _ = targets.codes.insert(digest),
+                        Some(CodeStatus::Unused | CodeStatus::Void) | None => {
+                            _ = targets.codes.insert(digest)
+                        }
                     }
                 }
             }
-            Event::CodeVoided(event) => _ = targets.codes.insert(&event.code),
-            Event::CodeReplaced(event) => _ = targets.codes.insert(&event.code),
-            Event::StationRevoked(event) => _ = targets.stations.insert(&event.station),
-            Event::HeldStepAllowed(event) => {
+            Guarded::CodeVoided(event) => _ = targets.codes.insert(&event.code),
+            Guarded::CodeReplaced(event) => _ = targets.codes.insert(&event.code),
+            Guarded::StationRevoked(event) => _ = targets.stations.insert(&event.station),
+            Guarded::HeldStepAllowed(event) => {
                 let flag = self.index.flags.get(&event.flag);
                 let held = flag.and_then(|flag| self.held_for(*flag, event.policy.as_deref()));
                 if let Some((rung, (_, climb))) = held.and_then(|held| Some((self.rung_of(held.0)?, held))) {
@@ -109,7 +117,7 @@ impl WorkingState {
                 }
             }
             // A reset releases held steps only up to the limit. The circuit breaker then blocks the rest again.
-            Event::BreakerReset(_) => {
+            Guarded::BreakerReset(_) => {
                 let allowed = Breaker::default().left(self.stamp, &self.limits()) as usize;
                 for (at, (key, climb)) in self.held().enumerate() {
                     targets.findings.insert(climb.flag);
@@ -119,86 +127,76 @@ impl WorkingState {
                 }
             }
             // If the policy requires several approvals, the step already has a second approver.
-            Event::StepApproved(event) => {
+            Guarded::StepApproved(event) => {
                 if let Some(case) = self.cases.get(event.case)
                     && let Some(ask) = case.ask.as_ref().filter(|ask| !ask.settled && ask.needed == 1)
                 {
                     self.add_step(case.flag, ask.kind, targets);
                 }
             }
-            Event::UpdateCreated(event) => self.add_rollout(&event.offer, |_| true, targets),
-            Event::UpdatePlanned(event) => self.add_rollout(&event.offer, |_| true, targets),
-            Event::UpdatePushed(event) => self.add_phase(event, targets),
-            Event::DeviceMarkedStolen(event) => {
+            Guarded::UpdateCreated(event) => self.add_rollout(&event.offer, |_| true, targets),
+            Guarded::UpdatePlanned(event) => self.add_rollout(&event.offer, |_| true, targets),
+            Guarded::UpdatePushed(event) => self.add_phase(event, targets),
+            Guarded::DeviceMarkedStolen(event) => {
                 targets.terminals.extend(self.hit(&event.device, Harm::LosesService))
             }
-            Event::HardwareKeyBound(event) => {
+            Guarded::HardwareKeyBound(event) => {
                 let binds = |slot| self.bound_key(slot).is_none() && self.may_bind(slot, event.key).is_ok();
                 let slot = self.slot_of(&event.device).filter(|slot| binds(*slot));
                 targets.terminals.extend(slot.zip(Some(Harm::KeyBound)));
             }
-            Event::HardwareKeyUnbound(event) => {
+            Guarded::HardwareKeyUnbound(event) => {
                 let slot = self.slot_of(&event.device).filter(|slot| self.bound_key(*slot).is_some());
                 targets.terminals.extend(slot.zip(Some(Harm::KeyUnbound)));
             }
             // An undo can remove service only if it binds the device again.
-            Event::BindingChangeUndone(event) => {
+            Guarded::BindingChangeUndone(event) => {
                 let is_unbound = |slot: &Slot| self.key_record(*slot).is_some_and(|known| !known.is_bound);
                 targets
                     .terminals
                     .extend(self.slot_of(&event.device).filter(is_unbound).zip(Some(Harm::KeyBound)));
             }
-            _ if self.has_level(features::SUBSCRIPTIONS) => {
-                targets.terminals.extend(self.hit_in_subscription(event))
+            Guarded::LicensePaused(event) => add_if_supported(self.hit_by_license(&event.license)),
+            Guarded::LicenseConvertedToCode(event) => {
+                let at = self.license_by_id(&event.license);
+                add_if_supported(at.and_then(|at| self.hit_by_end(at, Timestamp::ZERO)));
             }
-            _ => {}
+            Guarded::LicenseRenewed(event) => {
+                let extended = license(&event.license).filter(|it| ends_before(it.expires, event.expires));
+                add_if_supported(extended.map(|license| (license.slot, Harm::Extended)));
+            }
+            Guarded::LicenseResumed(event) => {
+                let resumed = license(&event.license).filter(|it| it.state == LicenseState::Suspended);
+                add_if_supported(resumed.map(|license| (license.slot, Harm::Resumed)));
+            }
+            Guarded::PlanChanged(event) => add_if_supported(self.hit_by_plan(event)),
+            Guarded::LicenseChangeUndone(event) => add_if_supported(self.hit_by_undo(event)),
+            // The node that proposes rules evaluates them, and logs the count as `hit_by_rules`.
+            Guarded::ScenariosAdopted(_) | Guarded::PoliciesAdopted(_) => {}
         }
     }
 
-    fn hit_in_subscription(&self, event: &Event) -> Option<(Slot, Harm)> {
-        let license = |id| self.license_by_id(id).and_then(|at| Some((at, self.licenses.get(at)?)));
-        let plan_change = |from: &Plan, to: &[String]| match loses_entitlements(&from.entitlements, to) {
-            true => Harm::LosesEntitlements,
-            false => Harm::Upgraded,
+    fn hit_by_plan(&self, event: &PlanChanged) -> Option<(Slot, Harm)> {
+        let license = self.licenses.get(self.license_by_id(&event.license)?).filter(|it| !it.has_ended())?;
+        let plan = self.plan_of(license)?;
+        let differs = (&plan.name, &plan.entitlements) != (&event.name, &event.entitlements);
+        differs.then(|| (license.slot, plan_change(plan, &event.entitlements)))
+    }
+
+    fn hit_by_undo(&self, event: &LicenseChangeUndone) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(&event.license)?;
+        let license = self.licenses.get(at)?;
+        let Reversal { from, to, .. } = self.reversal(at, event.change).ok()?;
+        let harm = match (from.state, to.state) {
+            (LicenseState::Expired, _) => return None,
+            (LicenseState::Active, LicenseState::Suspended) | (_, LicenseState::Expired) => {
+                Harm::LosesService
+            }
+            (LicenseState::Suspended, LicenseState::Active) => return None,
+            _ if ends_before(to.expires, from.expires) => Harm::LosesServiceLater,
+            _ => plan_change(self.plan_of(license)?, &self.plan_with(license, to.subscription)?.entitlements),
         };
-        match event {
-            Event::LicensePaused(event) => self.hit_by_license(&event.license),
-            Event::LicenseConvertedToCode(event) => {
-                self.hit_by_end(license(&event.license)?.0, Timestamp::ZERO)
-            }
-            Event::LicenseRenewed(event) => {
-                let (_, license) = license(&event.license)?;
-                ends_before(license.expires, event.expires).then_some((license.slot, Harm::Extended))
-            }
-            Event::LicenseResumed(event) => {
-                let (_, license) = license(&event.license)?;
-                (license.state == LicenseState::Suspended).then_some((license.slot, Harm::Resumed))
-            }
-            Event::PlanChanged(event) => {
-                let (_, license) = license(&event.license).filter(|(_, license)| !license.has_ended())?;
-                let plan = self.plan_of(license)?;
-                let differs = (&plan.name, &plan.entitlements) != (&event.name, &event.entitlements);
-                differs.then(|| (license.slot, plan_change(plan, &event.entitlements)))
-            }
-            Event::LicenseChangeUndone(event) => {
-                let (at, license) = license(&event.license)?;
-                let Reversal { from, to, .. } = self.reversal(at, event.change).ok()?;
-                let harm = match (from.state, to.state) {
-                    (LicenseState::Expired, _) => return None,
-                    (LicenseState::Active, LicenseState::Suspended) | (_, LicenseState::Expired) => {
-                        Harm::LosesService
-                    }
-                    (LicenseState::Suspended, LicenseState::Active) => return None,
-                    _ if ends_before(to.expires, from.expires) => Harm::LosesServiceLater,
-                    _ => plan_change(
-                        self.plan_of(license)?,
-                        &self.plan_with(license, to.subscription)?.entitlements,
-                    ),
-                };
-                (!harm.is_gift()).then_some((license.slot, harm))
-            }
-            _ => None,
-        }
+        (!harm.is_gift()).then_some((license.slot, harm))
     }
 
     fn is_banned_as_long(&self, ban: &SourceBanned) -> bool {
@@ -283,6 +281,10 @@ impl WorkingState {
             |device: &DeviceId| next.includes(device.as_bytes()) && !now.includes(device.as_bytes());
         self.add_rollout(&now.signed, is_added, targets);
     }
+}
+
+fn plan_change(from: &Plan, to: &[String]) -> Harm {
+    if loses_entitlements(&from.entitlements, to) { Harm::LosesEntitlements } else { Harm::Upgraded }
 }
 
 const fn harm_of(kind: OperationKind) -> Option<Harm> {

@@ -172,6 +172,6 @@ impl Projector {
     /// The devices that an event would affect if it were applied next.
     #[must_use]
     pub fn devices_of(&self, event: &Event) -> Vec<DeviceId> {
-        self.state.devices_of_event(event)
+        self.state.resolve_devices(&event.description().subjects)
     }
 }

@@ -5,9 +5,10 @@ use crate::apply::projector::Projector;
 use crate::state::license::license_id;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
-use events::ids::{DeviceId, LicenseId, LogIndex};
+use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::Event;
+use events::vocabulary::description::{Description, GuardClass, Guarded};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Lines beyond this limit are only counted.
@@ -27,20 +28,18 @@ impl Projector {
 
     /// A line for each license and device that was changed after the request at index `asked`.
     pub(super) fn changed_since(&self, asked: LogIndex, author: &str, events: &[Event]) -> Vec<String> {
-        let of_event = |event: &Event| match event {
-            Event::LicenseSuspended(event) => self.license_changed(event.license, asked),
-            Event::LicenseResumed(event) => self.license_changed(event.license, asked),
-            Event::LicenseRenewed(event) => self.license_changed(event.license, asked),
-            Event::LicenseTransferred(event) => self.license_changed(event.license, asked),
-            Event::LicenseCancelled(event) => self.license_changed(event.license, asked),
-            Event::LicensePaused(event) => self.license_changed(event.license, asked),
-            Event::PlanChanged(event) => self.license_changed(event.license, asked),
-            Event::LicenseConvertedToCode(event) => self.license_changed(event.license, asked),
-            Event::LicenseChangeUndone(event) => self.license_changed(event.license, asked),
-            Event::OperationOrdered(event) => self.device_ordered(event.device, asked),
-            _ => None,
-        };
-        let lines: BTreeSet<_> = events.iter().filter_map(of_event).collect();
+        let mut lines = BTreeSet::new();
+        let descriptions = events.iter().map(Event::description);
+        for Description { subjects, .. } in
+            descriptions.filter(|it| !matches!(it.guard, GuardClass::Auxiliary))
+        {
+            let licenses: Vec<_> = subjects.iter().filter_map(|it| self.state.resolve_license(*it)).collect();
+            if licenses.is_empty() {
+                let devices = self.state.resolve_devices(&subjects);
+                lines.extend(devices.into_iter().filter_map(|device| self.device_ordered(device, asked)));
+            }
+            lines.extend(licenses.into_iter().filter_map(|at| self.license_changed(at, asked)));
+        }
         let more = lines.len().checked_sub(STEPS_MAX).filter(|more| *more > 0);
         let is_revoked =
             self.names_of_person(author).iter().filter_map(|name| self.login(name)).any(|it| it.is_revoked);
@@ -52,7 +51,8 @@ impl Projector {
             .collect()
     }
 
-    fn license_changed(&self, license: LicenseId, after: LogIndex) -> Option<String> {
+    fn license_changed(&self, at: u32, after: LogIndex) -> Option<String> {
+        let license = self.state.id_of_license(at)?;
         let last = self.state.index.moves_of.get(&license)?.iter().next_back()?;
         let last = self.state.moves.get(*last).filter(|last| last.index > after)?;
         let what = match last.what {
@@ -76,6 +76,7 @@ impl Projector {
         Some(format!("{device} received the command {}", last.directive.kind))
     }
 
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn describe(&self, event: &Event) -> Vec<String> {
         // Omit the time of day, so that the items of one list are grouped together.
         let day = |time: Timestamp| time.to_string().split('T').next().unwrap_or_default().to_owned();
@@ -86,50 +87,54 @@ impl Projector {
             Some(reference) => format!("of the order {reference}"),
             None => "without a reference".to_owned(),
         };
+        let Description { action, guard, .. } = event.description();
+        let event = match guard {
+            GuardClass::Removes(event) | GuardClass::Grants(event) => event,
+            GuardClass::Unguarded => return vec![action.to_owned()],
+            GuardClass::Auxiliary => return Vec::new(),
+        };
         vec![match event {
-            Event::SaleVoided(sale) => {
-                return sale
-                    .codes
-                    .iter()
-                    .map(|code| format!("void a code or end its license, {}", of_order(code)))
-                    .collect();
+            Guarded::SaleVoided(sale) => {
+                return sale.codes.iter().map(|code| format!("{action}, {}", of_order(code))).collect();
             }
-            Event::CodeVoided(event) => format!("void a code {}", of_order(&event.code)),
-            Event::LicenseSuspended(_) => "suspend a license".to_owned(),
-            Event::LicenseResumed(_) => "resume a license".to_owned(),
-            Event::LicenseRenewed(event) => format!("renew a license {}", until(event.expires)),
-            Event::LicenseTransferred(event) => {
-                format!("transfer a license from {} to {}", event.from, event.to)
-            }
-            Event::LicenseCancelled(event) if event.ends <= self.state.stamp => {
-                "cancel a license now".to_owned()
-            }
-            Event::LicenseCancelled(event) => format!("cancel a license as of {}", day(event.ends)),
-            Event::LicensePaused(event) => format!("pause a license {}", until(event.until)),
-            Event::PlanChanged(event) => {
+            Guarded::CodeVoided(event) => format!("{action} {}", of_order(&event.code)),
+            Guarded::CodeReplaced(event) => format!("{action} {}", of_order(&event.code)),
+            Guarded::LicenseRenewed(event) => format!("{action} {}", until(event.expires)),
+            Guarded::LicenseTransferred(event) => format!("{action} from {} to {}", event.from, event.to),
+            Guarded::LicenseCancelled(event) if event.ends <= self.state.stamp => format!("{action} now"),
+            Guarded::LicenseCancelled(event) => format!("{action} as of {}", day(event.ends)),
+            Guarded::LicensePaused(event) => format!("{action} {}", until(event.until)),
+            Guarded::PlanChanged(event) => {
                 let when = if event.starts > self.state.stamp {
                     format!("on {}", day(event.starts))
                 } else {
                     "now".to_owned()
                 };
-                format!("change a plan to {} [{}] {when}", event.name, event.entitlements.join(", "))
+                format!("{action} to {} [{}] {when}", event.name, event.entitlements.join(", "))
             }
-            Event::LicenseConvertedToCode(_) => {
-                "end a license now, and keep its remaining time as a code".to_owned()
+            Guarded::OperationOrdered(order) => format!("order {} {}", order.kind, until(order.expires)),
+            Guarded::SourceBanned(ban) => format!("ban {} {}", ban.source, until(ban.until)),
+            Guarded::ChallengeOrdered(event) => {
+                let factors: Vec<_> = event.factors.iter().map(|factor| factor.as_str()).collect();
+                format!("{action} for {}", factors.join(", "))
             }
-            Event::LicenseChangeUndone(_) => "undo a change of a license".to_owned(),
-            Event::CodeRestored(_) => "make a void code valid again".to_owned(),
-            Event::HardwareKeyBound(_) => "bind a device to its hardware key".to_owned(),
-            Event::HardwareKeyUnbound(_) => "unbind a device from its hardware key".to_owned(),
-            Event::BindingChangeUndone(_) => "undo the binding or unbinding of a device".to_owned(),
-            Event::DeviceMarkedStolen(_) => "mark a device as stolen".to_owned(),
-            Event::OperationOrdered(order) => format!("order {} {}", order.kind, until(order.expires)),
-            Event::SourceBanned(ban) => format!("ban {} {}", ban.source, until(ban.until)),
-            // These events only accompany others.
-            Event::LicenseTokenRecalled(_) | Event::WriteConditioned(_) | Event::LargeChangeUndone(_) => {
-                return Vec::new();
-            }
-            other => other.name().to_owned(),
+            Guarded::StationRevoked(_)
+            | Guarded::LicenseSuspended(_)
+            | Guarded::LicenseResumed(_)
+            | Guarded::LicenseConvertedToCode(_)
+            | Guarded::LicenseChangeUndone(_)
+            | Guarded::HardwareKeyBound(_)
+            | Guarded::HardwareKeyUnbound(_)
+            | Guarded::BindingChangeUndone(_)
+            | Guarded::ScenariosAdopted(_)
+            | Guarded::PoliciesAdopted(_)
+            | Guarded::StepApproved(_)
+            | Guarded::HeldStepAllowed(_)
+            | Guarded::BreakerReset(_)
+            | Guarded::DeviceMarkedStolen(_)
+            | Guarded::UpdateCreated(_)
+            | Guarded::UpdatePlanned(_)
+            | Guarded::UpdatePushed(_) => action.to_owned(),
         }]
     }
 }

@@ -60,6 +60,38 @@ fn two_lists_with_one_reason_are_two_changes() {
 }
 
 #[test]
+fn the_approver_of_a_refund_sees_a_renewal_since_the_request() {
+    let mut world = World::new();
+    fleet(&mut world, 12);
+    let refund =
+        SaleVoided { codes: (1..=12).map(code).collect(), by: "kim".into(), reason: "refund".into() };
+    assert_eq!(ask(&mut world, "kim", "refund", &[refund.into()]), WAITS);
+    let id = latest(&world).id;
+    world.accept(renewal(2, Timestamp::ZERO));
+    let since = world.fold.large_change_in_detail(id).unwrap().changed_since;
+    assert!(matches!(&since[..], [only] if only.contains(&license(2).to_string())), "{since:?}");
+}
+
+#[test]
+fn a_pending_challenge_names_its_factors_instead_of_its_event() {
+    let mut world = World::new();
+    let factor = shared::Factor::ALL[0];
+    let challenge = |terminal: &Terminal| {
+        Event::from(ChallengeOrdered {
+            device: terminal.id,
+            factors: vec![factor],
+            expires: Timestamp::ZERO,
+            by: "kim".into(),
+            reason: "audit".into(),
+        })
+    };
+    let challenges: Vec<_> = fleet(&mut world, 12).iter().map(challenge).collect();
+    assert_eq!(ask(&mut world, "kim", "audit", &challenges), WAITS);
+    let steps = world.fold.large_change_in_detail(latest(&world).id).unwrap().steps;
+    assert!(steps[0].contains(factor.as_str()) && !steps[0].contains(challenges[0].name()), "{steps:?}");
+}
+
+#[test]
 fn the_second_approver_sees_every_step_the_order_and_what_has_changed() {
     let mut world = World::new();
     fleet(&mut world, 14);

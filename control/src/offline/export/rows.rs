@@ -3,7 +3,7 @@
 use super::data::data_of;
 use super::outcome::outcome_value;
 use super::sheet::{Cell, Column, json, number, text, time};
-use crate::offline::affected::devices_of;
+use crate::offline::affected::devices_by_event;
 use crate::offline::fold::{Fold, FoldedEntry};
 use crate::offline::moment::Moment;
 use anyhow::{Context as _, Result};
@@ -160,13 +160,16 @@ pub(super) fn write(
     go_on: &mut dyn FnMut(&Fold) -> Result<()>,
     put: Put<'_>,
 ) -> Result<()> {
-    while let Some(folded) = fold.next_up_to(until)? {
+    while let Some(entry) = fold.read_up_to(until)? {
+        let devices =
+            if matches!(table, Table::Events) { devices_by_event(&entry, fold.state()) } else { Vec::new() };
+        let folded = fold.apply(&entry)?;
         go_on(fold)?;
         if filter.since.is_after(folded.index, fold.stamp()) {
             continue;
         }
         match table {
-            Table::Events => events(fold, &folded, filter, put)?,
+            Table::Events => events(&folded, devices, filter, put)?,
             Table::Heartbeats => heartbeats(fold, &folded, filter, put)?,
             Table::Devices | Table::Flags | Table::Operations | Table::Licenses => {}
         }
@@ -186,12 +189,13 @@ pub(super) fn write(
     }
 }
 
-fn events(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) -> Result<()> {
+fn events(folded: &FoldedEntry, devices: Vec<Vec<DeviceId>>, filter: &Filter, put: Put<'_>) -> Result<()> {
     let Some((bytes, outcomes)) = &folded.batch else { return Ok(()) };
     let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;
-    for (ordinal, (event, outcome)) in batch.decode_events().zip(&outcomes.events).enumerate() {
+    for (ordinal, ((event, outcome), devices)) in
+        batch.decode_events().zip(&outcomes.events).zip(devices).enumerate()
+    {
         let event = event.with_context(|| format!("entry {}", folded.index))?;
-        let devices = devices_of(&event, fold.state());
         if !filter.wants_kind(event.name()) || !filter.wants_any(&devices) {
             continue;
         }
