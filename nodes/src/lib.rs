@@ -15,6 +15,7 @@
 //! | [`clock`], [`entropy`] | the only sources of time and randomness |
 //! | [`reloadable`] | values that are reloaded when their files change |
 //! | [`crypto_engine`] | the P-384 implementation for nodes |
+//! | [`supervisor`] | starts long-lived tasks, and stops the node if one fails |
 //! | [`tls`] | certificates and keys for all TLS connections |
 //! | [`feed`] | state changes, broadcast to live watchers |
 //! | [`config`] | the node's TOML file, parsed once into validated types |
@@ -70,6 +71,7 @@ mod rare_log;
 pub mod reloadable;
 pub mod shared_projector;
 pub mod storage;
+pub mod supervisor;
 pub mod telemetry;
 pub mod tls;
 pub mod troubles;

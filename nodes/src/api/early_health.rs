@@ -8,6 +8,7 @@ use super::serve::{self, ApiAcceptor};
 use super::shapes::{Liveness, RefusalCode};
 use super::unread_body;
 use crate::config::ApiConfig;
+use crate::supervisor::Supervisor;
 use crate::troubles::STARTING;
 use axum::http::StatusCode;
 use axum::middleware::from_fn;
@@ -29,14 +30,18 @@ pub struct EarlyHealth {
 
 impl EarlyHealth {
     /// Serves on a socket that the API takes over later.
-    pub fn start(listener: std::net::TcpListener, config: &ApiConfig) -> Result<Self, ApiError> {
+    pub fn start(
+        supervisor: &Supervisor,
+        listener: std::net::TcpListener,
+        config: &ApiConfig,
+    ) -> Result<Self, ApiError> {
         let door = ApiAcceptor::new(serve::tls(config)?, config.limits.connections);
         let handle = Handle::new();
         let server = axum_server::from_tcp(listener)?
             .acceptor(door)
             .handle(handle.clone())
             .first_request_timeout(serve::HEAD_WITHIN);
-        let task = tokio::spawn(async move {
+        let task = supervisor.spawn_finite("startup health server", async move {
             if let Err(error) = server.serve(router().into_make_service()).await {
                 tracing::error!(%error, "health checks are unavailable until the log is open");
             }

@@ -106,6 +106,7 @@ use crate::raft::older_disk::DiskGuard;
 use crate::shared_projector::SharedProjector;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::node_history::NodeHistory;
+use crate::supervisor::Supervisor;
 use crate::telemetry::measures::Measures;
 use crate::tls::TlsError;
 use crate::troubles::Finding;
@@ -285,12 +286,18 @@ pub struct ApiServer {
 
 impl ApiServer {
     /// Serves on a socket that is bound already.
-    pub fn start(listener: std::net::TcpListener, deps: ApiDeps) -> Result<Self, ApiError> {
+    pub fn start(
+        supervisor: &Supervisor,
+        listener: std::net::TcpListener,
+        deps: ApiDeps,
+    ) -> Result<Self, ApiError> {
         let limits = &deps.config.api.limits;
         let door = serve::ApiAcceptor::new(serve::tls(&deps.config.api)?, limits.connections);
         let places = Places::new(limits);
-        let leadership =
-            tokio::spawn(tell_leadership(deps.raft.clone(), deps.projector.clone(), deps.measures.clone()));
+        let leadership = supervisor.spawn(
+            "leadership feed",
+            tell_leadership(deps.raft.clone(), deps.projector.clone(), deps.measures.clone()),
+        );
         let stopping = CancellationToken::new();
         let (counters, draining) = (ApiCounters::default(), Arc::<AtomicBool>::default());
         let inner = StateInner {
@@ -308,13 +315,13 @@ impl ApiServer {
         let app = routes::router(state.clone());
         let handle = Handle::new();
         let served = serve::serve(listener, door, handle.clone(), app)?;
-        let task = tokio::spawn(async move {
+        let task = supervisor.spawn("API server", async move {
             if let Err(error) = served.await {
                 tracing::error!(%error, "the operator API stopped");
             }
         });
-        tokio::spawn(authorizer::presence::share(state.clone()));
-        let troubles = tokio::spawn(troubles::watch(state));
+        supervisor.spawn("authorizer status", authorizer::presence::share(state.clone()));
+        let troubles = supervisor.spawn("health monitor", troubles::watch(state));
         Ok(ApiServer { handle, task, leadership, troubles, draining, stopping })
     }
 

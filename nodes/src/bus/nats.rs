@@ -13,6 +13,7 @@ use super::{
 };
 use crate::config::NatsConfig;
 use crate::rare_log::RareLog;
+use crate::supervisor::Supervisor;
 use async_nats::connection::State;
 use async_nats::{
     Client, ClientError, ConnectErrorKind, ConnectOptions, Event, ServerAddr, ServerError, ServerInfo,
@@ -73,13 +74,19 @@ impl NatsBus {
     /// Connects to NATS. If a server is unreachable, rejects the login or is too old, the bus retries in the background
     /// indefinitely, and reports `Disconnected` or `Refused` meanwhile. A node can vote and serve operators without
     /// NATS. An error means that the options are invalid.
-    pub fn connect(options: &NatsOptions) -> BoxFuture<'_, Result<NatsBus, BusError>> {
-        NatsBus::connect_to(options, Writers::Terminals).boxed()
+    pub fn connect<'a>(
+        supervisor: &'a Supervisor,
+        options: &'a NatsOptions,
+    ) -> BoxFuture<'a, Result<NatsBus, BusError>> {
+        NatsBus::connect_to(supervisor, options, Writers::Terminals).boxed()
     }
 
     /// Opens a connection for messages that the servers themselves send, as opposed to terminals.
-    pub(crate) async fn connect_to_servers(options: &NatsOptions) -> Result<NatsBus, BusError> {
-        NatsBus::connect_to(options, Writers::Servers).await
+    pub(crate) async fn connect_to_servers(
+        supervisor: &Supervisor,
+        options: &NatsOptions,
+    ) -> Result<NatsBus, BusError> {
+        NatsBus::connect_to(supervisor, options, Writers::Servers).await
     }
 
     /// The client, for requests to the servers.
@@ -87,7 +94,11 @@ impl NatsBus {
         self.client.clone()
     }
 
-    async fn connect_to(options: &NatsOptions, writers: Writers) -> Result<NatsBus, BusError> {
+    async fn connect_to(
+        supervisor: &Supervisor,
+        options: &NatsOptions,
+        writers: Writers,
+    ) -> Result<NatsBus, BusError> {
         let (events, received) = mpsc::channel(64);
         let parsed = |urls: &[String]| {
             let servers = urls.iter().map(|url| url.parse::<ServerAddr>()).collect::<Result<Vec<_>, _>>();
@@ -96,7 +107,7 @@ impl NatsBus {
         let (servers, far) = (parsed(&options.config.urls)?, parsed(&options.config.far_urls)?);
         let login = servers.iter().find(|server| server.has_user_pass()).cloned();
         let trust = Trust::of(&options.config).map_err(|error| unusable(options, &error))?;
-        let relay = Relay::listen_between(servers, far, trust, writers)
+        let relay = Relay::listen_between(supervisor, servers, far, trust, writers)
             .await
             .map_err(|error| unusable(options, &error))?;
         let client_options = |retry| client_options(options, login.as_ref(), events.clone(), retry);
@@ -114,7 +125,7 @@ impl NatsBus {
         let (report, health) = watch::channel(first);
         let dropped_answer = Arc::<AtomicBool>::default();
         let watching = watch_connection(client.clone(), received, report, dropped_answer.clone());
-        let watcher = tokio::spawn(watching).abort_handle();
+        let watcher = supervisor.spawn_finite("NATS connection monitor", watching).abort_handle();
         Ok(NatsBus { client, health, watcher, relay, dropped_answer })
     }
 

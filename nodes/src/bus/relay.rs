@@ -14,6 +14,7 @@ use super::server_choice::{ServerChoice, UsedServer, refuses_login};
 use super::trust::Trust;
 use super::unsubscribe::{ClientStream, PendingUnsubscribes};
 use crate::dial::any_address;
+use crate::supervisor::Supervisor;
 use async_nats::ServerAddr;
 use bytes::BytesMut;
 use futures::FutureExt;
@@ -78,11 +79,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 impl Relay {
     #[cfg(test)]
     pub async fn listen(servers: Vec<ServerAddr>, trust: Trust) -> io::Result<Relay> {
-        Relay::listen_between(servers, Vec::new(), trust, Writers::Terminals).await
+        Relay::listen_between(&Supervisor::default(), servers, Vec::new(), trust, Writers::Terminals).await
     }
 
     /// Relays to one of `servers`, or to one of `far` (in other regions) while none of `servers` is usable.
     pub async fn listen_between(
+        supervisor: &Supervisor,
         servers: Vec<ServerAddr>,
         far: Vec<ServerAddr>,
         trust: Trust,
@@ -94,7 +96,7 @@ impl Relay {
         let places = ServerChoice::new(far);
         let gathers_for = Mutex::new(GATHERS_FOR);
         let servers = Arc::new(Servers { configured, discovered, places, trust, writers, gathers_for });
-        let accepting = tokio::spawn(accept(listener, servers.clone())).abort_handle();
+        let accepting = supervisor.spawn("NATS relay", accept(listener, servers.clone())).abort_handle();
         Ok(Relay { address, accepting, servers })
     }
 

@@ -98,8 +98,15 @@ mod tests {
 
     async fn relay(home: SocketAddr, far: SocketAddr) -> (Relay, SocketAddr) {
         let url = |address: SocketAddr| vec![format!("nats://{address}").parse().unwrap()];
-        let relay =
-            Relay::listen_between(url(home), url(far), Trust::System, Writers::Terminals).await.unwrap();
+        let relay = Relay::listen_between(
+            &Default::default(),
+            url(home),
+            url(far),
+            Trust::System,
+            Writers::Terminals,
+        )
+        .await
+        .unwrap();
         let address = relay.url().trim_start_matches("nats://").parse().unwrap();
         (relay, address)
     }

@@ -2,6 +2,7 @@
 
 use crate::bus::subject::ReplyInbox;
 use crate::bus::{Bus, Outgoing};
+use crate::supervisor::Supervisor;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +22,9 @@ pub struct Outbox(mpsc::Sender<Vec<Outgoing>>);
 
 impl Outbox {
     #[must_use]
-    pub fn open(bus: Arc<dyn Bus>) -> (Outbox, JoinHandle<()>) {
+    pub fn open(supervisor: &Supervisor, bus: Arc<dyn Bus>) -> (Outbox, JoinHandle<()>) {
         let (outbox, bursts) = Outbox::channel();
-        (outbox, tokio::spawn(write(bus, bursts)))
+        (outbox, supervisor.spawn("outbox", write(bus, bursts)))
     }
 
     /// An outbox whose bursts the caller receives.

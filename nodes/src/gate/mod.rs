@@ -51,6 +51,7 @@ use crate::clock::Clock;
 use crate::config::{NatsConfig, NatsLogin, NodeConfig, Secret};
 use crate::entropy::Entropy;
 use crate::shared_projector::SharedProjector;
+use crate::supervisor::Supervisor;
 use crate::troubles::{GATE_FAILS, TroubleBoard};
 use admission::Admission;
 use cutter::Cutter;
@@ -90,10 +91,13 @@ impl Gate {
     /// Starts the service, if it is enabled. It has its own NATS connection, so that a login storm does not delay
     /// heartbeats.
     #[must_use]
-    pub fn start(deps: GateDeps) -> Option<Gate> {
+    pub fn start(supervisor: &Supervisor, deps: GateDeps) -> Option<Gate> {
         deps.config.nats.gate.then(|| {
             let counters = Arc::<GateCounters>::default();
-            Gate { task: tokio::spawn(run(deps, counters.clone())).abort_handle(), counters }
+            // It returns after reporting unusable NATS options as a health issue.
+            let task =
+                supervisor.spawn_finite("auth callout", run(supervisor.clone(), deps, counters.clone()));
+            Gate { task: task.abort_handle(), counters }
         })
     }
 
@@ -109,7 +113,7 @@ impl Drop for Gate {
     }
 }
 
-async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
+async fn run(supervisor: Supervisor, deps: GateDeps, counters: Arc<GateCounters>) {
     let GateDeps { config, keyring, projector, clock, entropy, serving, networks } = deps;
     let measures = projector.measures().clone();
     let network_key = Arc::new(NetworkKey::of(&keyring));
@@ -117,7 +121,7 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let name = format!("muster node {} ({}), gate", config.node, config.name);
     let options = NatsOptions { config: with_login(&config.nats, &keyring), name };
     // The bus monitors the connection for as long as it exists.
-    let link = match NatsBus::connect_to_servers(&options).await {
+    let link = match NatsBus::connect_to_servers(&supervisor, &options).await {
         Ok(link) => link,
         Err(error) => {
             return measures

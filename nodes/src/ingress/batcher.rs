@@ -13,6 +13,7 @@ use super::dispatcher::{Dispatcher, ENOUGH_ROWS, LANES};
 use super::queue::{Contents, Queue, QueueLimits};
 use crate::clock::Clock;
 use crate::proposer::{ProposeError, Proposer};
+use crate::supervisor::Supervisor;
 use events::ids::{LogIndex, NodeId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -104,8 +105,8 @@ impl<S: Settle> Batcher<S> {
     }
 
     /// Runs until [`Batcher::close`] was called and everything that waited is settled.
-    pub fn run(&self, log: LogAccess, settle: Arc<S>) -> JoinHandle<()> {
-        tokio::spawn(Dispatcher::new(Arc::clone(&self.0), log, settle).run())
+    pub fn run(&self, supervisor: &Supervisor, log: LogAccess, settle: Arc<S>) -> JoinHandle<()> {
+        supervisor.spawn("batcher", Dispatcher::new(Arc::clone(&self.0), log, settle).run())
     }
 
     /// Adds to the next batch under one lock. `applied` is this node's applied index.
@@ -242,6 +243,7 @@ mod tests {
         proposals: mpsc::UnboundedReceiver<Sent>,
         decided: mpsc::UnboundedReceiver<BatchResult<(), u32>>,
         task: JoinHandle<()>,
+        supervisor: Supervisor,
     }
 
     fn a_bench() -> Bench {
@@ -251,8 +253,9 @@ mod tests {
         let clock = Arc::new(crate::clock::SystemClock::new());
         let log =
             LogAccess { propose: Arc::new(ManualLog(propose)), clock, node: 7, boots: [96, 97, 98, 99] };
-        let task = batcher.run(log, Arc::new(RecordedResults(settle)));
-        Bench { batcher, proposals, decided, task }
+        let supervisor = Supervisor::default();
+        let task = batcher.run(&supervisor, log, Arc::new(RecordedResults(settle)));
+        Bench { batcher, proposals, decided, task, supervisor }
     }
 
     impl Bench {
@@ -267,6 +270,16 @@ mod tests {
         let batch = events::batch::Batch::new(BatchId { node: 1, boot: 1, counter: 1 }).encode().unwrap();
         let payload = events::batch::stamped(events::time::Timestamp::from_millis(1), &batch);
         fold.apply(1, &payload).unwrap().outcomes
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_in_one_proposal_reaches_the_supervisor() {
+        let mut bench = a_bench();
+        bench.put(1);
+        // The log panics if it gets no answer.
+        drop(bench.proposals.recv().await);
+        let failure = tokio::time::timeout(Duration::from_secs(60), bench.supervisor.failed()).await;
+        assert_eq!(failure, Ok(crate::supervisor::TaskFailure::Panicked("batcher")));
     }
 
     #[tokio::test(start_paused = true)]

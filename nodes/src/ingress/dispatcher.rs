@@ -15,6 +15,7 @@
 use super::batcher::{BatchResult, Inner, LogAccess, Settle};
 use super::queue::TakenBatch;
 use crate::proposer::ProposeError;
+use crate::supervisor::propagate_panic;
 use events::batch::BatchId;
 use events::ids::NodeId;
 use std::sync::Arc;
@@ -128,7 +129,7 @@ impl<S: Settle> Dispatcher<S> {
             }
             tokio::select! {
                 Some(freed) = self.freed.1.recv() => self.take_back(freed),
-                Some(_) = self.under_way.join_next(), if !self.under_way.is_empty() => {}
+                Some(joined) = self.under_way.join_next() => propagate_panic(joined),
                 () = self.work.inner.filled.notified() => {}
                 () = sleep_until(due_at.unwrap_or_else(Instant::now)), if due_at.is_some() => {}
             }
@@ -144,7 +145,9 @@ impl<S: Settle> Dispatcher<S> {
         while let Ok(freed) = self.freed.1.try_recv() {
             self.take_back(freed);
         }
-        while self.under_way.try_join_next().is_some() {}
+        while let Some(joined) = self.under_way.try_join_next() {
+            propagate_panic(joined);
+        }
         let queue = self.work.inner.queue.lock();
         let ((rows, events), budget) = (queue.waiting(), queue.budget());
         drop(queue);

@@ -80,6 +80,7 @@ use crate::egress::Outbox;
 use crate::entropy::Entropy;
 use crate::gate::Networks;
 use crate::shared_projector::SharedProjector;
+use crate::supervisor::Supervisor;
 use batcher::{Batcher, LogAccess};
 use context::IngressContext;
 use counters::Counters;
@@ -222,8 +223,8 @@ enum Patience {
 impl Ingress {
     /// Starts to take messages, in the current tokio runtime.
     #[must_use]
-    pub fn start(deps: IngressDeps) -> Ingress {
-        let (outbox, writing) = Outbox::open(Arc::clone(&deps.bus));
+    pub fn start(supervisor: &Supervisor, deps: IngressDeps) -> Ingress {
+        let (outbox, writing) = Outbox::open(supervisor, Arc::clone(&deps.bus));
         let (stop, stopped) = watch::channel(false);
         let limits = &deps.parts.limits.clone();
         let pool = Pool::new(limits.activations_parallel, limits.activations_waiting);
@@ -231,7 +232,8 @@ impl Ingress {
         let boots = std::array::from_fn(|_| context.entropy.number());
         let log =
             LogAccess { propose: deps.log, clock: Arc::clone(&context.clock), node: context.node, boots };
-        let batcher = context.batcher.run(log, Arc::new(Answers { context: Arc::clone(&context) }));
+        let batcher =
+            context.batcher.run(supervisor, log, Arc::new(Answers { context: Arc::clone(&context) }));
         let (is_member, joined) = watch::channel(false);
         let signals = Signals {
             serving: deps.serving,
@@ -241,13 +243,13 @@ impl Ingress {
         };
         let intake = Intake::new(Arc::clone(&context), deps.bus, limits, signals, is_member);
         Ingress {
-            intake: tokio::spawn(intake.run()),
-            spread: tokio::spawn(spread::run(
-                Arc::clone(&context),
-                limits.logins_per_second,
-                stopped.clone(),
-            )),
-            window: tokio::spawn(window::run(Arc::clone(&context), limits.window, stopped)),
+            intake: supervisor.spawn("intake", intake.run()),
+            spread: supervisor.spawn(
+                "login pacing",
+                spread::run(Arc::clone(&context), limits.logins_per_second, stopped.clone()),
+            ),
+            window: supervisor
+                .spawn("rejection summary", window::run(Arc::clone(&context), limits.window, stopped)),
             batcher,
             outbox: writing,
             joined,

@@ -7,7 +7,6 @@ mod parts;
 use super::NodeError;
 use super::form::form_cluster;
 use super::peer_handler::PeerHandler;
-use super::task_end::TaskEndNotice;
 use crate::clock::Clock;
 use crate::clock_guard::ClockGuard;
 use crate::config::NodeConfig;
@@ -41,6 +40,7 @@ use crate::storage::disk_space::DiskSpace;
 use crate::storage::error::PoisonError;
 use crate::storage::gaps::GapTracker;
 use crate::storage::node_history::NodeHistory;
+use crate::supervisor::{AbortOnDrop, Supervisor};
 use crate::telemetry::measures::Measures;
 use crate::webhooks::WebhookReadings;
 use events::keyring::Keyring;
@@ -50,10 +50,10 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 #[derive(Clone)]
 pub struct CoreDeps {
+    pub supervisor: Supervisor,
     pub config: Arc<NodeConfig>,
     pub keyring: Arc<Keyring>,
     pub clock: Arc<dyn Clock>,
@@ -87,9 +87,8 @@ pub struct Core {
     transfers: Transfers,
     grown: LogGrowth,
     /// Run until the core is closed or dropped.
-    tasks: Mutex<JoinSet<()>>,
-    /// The name of the first task that exited unexpectedly.
-    ended: watch::Sender<Option<&'static str>>,
+    tasks: Mutex<Vec<AbortOnDrop>>,
+    supervisor: Supervisor,
     gaps: Arc<GapTracker>,
     /// The tasks that maintain log and webhooks, by name. Taken by [`Core::run`].
     maintenance: Mutex<Vec<(&'static str, BoxFuture<'static, ()>)>>,
@@ -104,16 +103,17 @@ pub struct Core {
 impl Core {
     /// Starts Raft and the tasks around it.
     pub fn run(&self) {
-        let mut tasks = self.tasks.lock();
+        let keep = |task| self.tasks.lock().push(AbortOnDrop(task));
         let after_restore = self.after_restore();
         self.raft.run();
         if let Some(task) = after_restore {
-            tasks.spawn(task.run());
+            keep(self.supervisor.spawn_finite("restore", task.run()));
         }
-        tasks.spawn(form_cluster(self.raft.clone(), self.config.clone(), self.reports()));
+        let bootstrap = form_cluster(self.raft.clone(), self.config.clone(), self.reports());
+        keep(self.supervisor.spawn_finite("bootstrap", bootstrap));
         let disk =
             DiskTask { guard: self.disk_guard.clone(), raft: self.raft.clone(), reports: self.reports() };
-        tasks.spawn(self.must_not_end("the stale disk check", disk.run()));
+        keep(self.supervisor.spawn("stale disk check", disk.run()));
         let report_monitor = ReportMonitor {
             raft: self.raft.clone(),
             projector: self.projector.clone(),
@@ -125,14 +125,14 @@ impl Core {
             cluster: self.config.cluster,
             checkpoint_key: self.checkpoint_signer.key.public(),
         };
-        tasks.spawn(self.must_not_end("report_monitor", report_monitor.run()));
+        keep(self.supervisor.spawn("report monitor", report_monitor.run()));
         let keeper = MembershipKeeper {
             raft: self.raft.clone(),
             projector: self.projector.clone(),
             reports: self.reports(),
             roster: self.roster.clone(),
         };
-        tasks.spawn(self.must_not_end("membership", keeper.run()));
+        keep(self.supervisor.spawn("membership", keeper.run()));
         let serving = ServingMonitor {
             fence: self.proposer.fence().clone(),
             raft: self.raft.clone(),
@@ -144,7 +144,7 @@ impl Core {
             applied: self.projector.applied(),
             quorum_within: Duration::from_millis(2 * self.config.raft.election_ms_max),
         };
-        tasks.spawn(self.must_not_end("serving", serving.run(self.serving.clone())));
+        keep(self.supervisor.spawn("serving", serving.run(self.serving.clone())));
         let home = LeaderHome {
             raft: self.raft.clone(),
             reports: self.reports(),
@@ -154,7 +154,7 @@ impl Core {
             held: self.held.clone(),
             transport: self.transport.clone(),
         };
-        tasks.spawn(self.must_not_end("the leader placement task", home.run()));
+        keep(self.supervisor.spawn("leader placement", home.run()));
         let room = LeaderRoom {
             raft: self.raft.clone(),
             reports: self.reports(),
@@ -162,7 +162,7 @@ impl Core {
             roster: self.roster.clone(),
             transport: self.transport.clone(),
         };
-        tasks.spawn(self.must_not_end("the leader disk space check", room.run()));
+        keep(self.supervisor.spawn("leader disk space", room.run()));
         let succession = Succession {
             raft: self.raft.clone(),
             heard: self.heard.clone(),
@@ -170,19 +170,19 @@ impl Core {
             timers: self.config.raft.clone(),
             clock_guard: self.clock_guard.clone(),
         };
-        tasks.spawn(self.must_not_end("succession", succession.run()));
+        keep(self.supervisor.spawn("succession", succession.run()));
         let purging = PurgeTask {
             raft: self.raft.clone(),
             transfers: self.transfers.clone(),
             keep_entries: self.config.raft.keep_entries,
         };
-        tasks.spawn(self.must_not_end("purging", purging.run()));
+        keep(self.supervisor.spawn("purging", purging.run()));
         let snapshotting = SnapshotTask {
             raft: self.raft.clone(),
             grown: self.grown.clone(),
             entries: self.config.raft.snapshot_entries,
         };
-        tasks.spawn(self.must_not_end("snapshots", snapshotting.run()));
+        keep(self.supervisor.spawn("snapshots", snapshotting.run()));
         let duties = Duties {
             leadership: self.leadership.clone(),
             proposer: self.proposer.clone(),
@@ -201,9 +201,9 @@ impl Core {
             checkpoint_every: (self.config.limits.checkpoint_ms > 0)
                 .then(|| Duration::from_millis(self.config.limits.checkpoint_ms)),
         };
-        tasks.spawn(self.must_not_end("duties", duties.run()));
+        keep(self.supervisor.spawn("duties", duties.run()));
         for (name, task) in self.maintenance.lock().drain(..) {
-            tasks.spawn(self.must_not_end(name, task));
+            keep(self.supervisor.spawn(name, task));
         }
     }
 
@@ -238,20 +238,6 @@ impl Core {
     /// Adds a task that [`Core::run`] starts, and that must run as long as the core.
     pub(super) fn add_task(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.maintenance.lock().push((name, task));
-    }
-
-    /// Stops the node if the task exits or panics. Otherwise a leader that no longer runs its duties would look
-    /// healthy.
-    fn must_not_end(
-        &self,
-        name: &'static str,
-        task: impl Future<Output = ()> + Send + 'static,
-    ) -> impl Future<Output = ()> + Send + 'static {
-        let task_end = TaskEndNotice { name, ended: self.ended.clone() };
-        async move {
-            let _notice = task_end;
-            task.await;
-        }
     }
 
     /// The service that answers the other members.
@@ -304,9 +290,9 @@ impl Core {
         self.disk_space.subscribe()
     }
 
-    /// Resolves once storage, Raft or a watcher failed.
+    /// Resolves once storage, Raft or a supervised task has failed.
     pub async fn failed(&self) -> NodeError {
-        let (mut leadership, mut ended) = (self.leadership.clone(), self.ended.subscribe());
+        let mut leadership = self.leadership.clone();
         // Report the root cause first: a disk failure stops Raft, which in turn ends the tasks.
         let failed = |consequence| NodeError::Failed(self.projector.halt_cause().unwrap_or(consequence));
         tokio::select! {
@@ -319,9 +305,7 @@ impl Core {
                 let task_end = self.raft.metrics().borrow_watched().running_state.clone();
                 failed(task_end.map_or_else(|e| e.to_string(), |()| "raft stopped".to_owned()))
             }
-            Ok(name) = ended.wait_for(Option::is_some) => {
-                failed(format!("{} exited unexpectedly; see the log above", name.unwrap_or("a task")))
-            }
+            failure = self.supervisor.failed() => failed(format!("{failure}; see the log above")),
         }
     }
 
@@ -341,7 +325,7 @@ impl Core {
 
     /// Stops Raft and closes the disk.
     pub async fn close(self) -> Result<(), NodeError> {
-        self.tasks.lock().abort_all();
+        self.tasks.lock().clear();
         let stopped = self.raft.shutdown().await;
         self.store.close().await.map_err(NodeError::io)?;
         stopped.map_err(|e| NodeError::Failed(e.to_string()))

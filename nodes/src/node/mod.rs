@@ -6,7 +6,7 @@
 //!   stop    drain ingress ─▶ transfer leadership ─▶ API ─▶ Raft ─▶ peer server ─▶ close storage
 //! ```
 //!
-//! If storage or Raft fails, the node stops immediately and reports the cause. It neither replies nor retries.
+//! If storage, Raft or a supervised task fails, the node stops immediately and reports the cause. It neither replies nor retries.
 //!
 //! [`Node::start`], `Core::open` and `NatsBus::connect` return boxed futures. An `async fn` is compiled in each crate
 //! that awaits it, at that crate's optimization level and with everything that it spawns: here, Raft and all network
@@ -44,7 +44,6 @@ mod segment_repairer;
 mod segment_watch;
 mod service_switch;
 mod starting_points;
-mod task_end;
 mod tree_indexer;
 
 pub use check::check;

@@ -22,6 +22,7 @@ use crate::reloadable::Reloadable;
 use crate::storage::disk::{Disk, OsDisk};
 use crate::storage::history_record::is_rehearsal;
 use crate::storage::retention::{ArchiveGuard, ArchiveIdentity};
+use crate::supervisor::Supervisor;
 use crate::telemetry::measures::{MeasuredDisk, Measures};
 use events::keyring::Keyring;
 use events::spread::LOGINS_PER_SECOND;
@@ -35,6 +36,7 @@ use tokio::task::JoinHandle;
 /// The system services that a node uses; a simulation passes its own.
 #[derive(Clone)]
 pub struct NodeDeps {
+    pub supervisor: Supervisor,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub disk: Arc<dyn Disk>,
@@ -50,11 +52,13 @@ impl NodeDeps {
             true => gate::with_login(&config.nats, &keyring::load(config)?),
             false => config.nats.clone(),
         };
+        let supervisor = Supervisor::default();
         let bus: Arc<dyn Bus> = match is_rehearsal(&OsDisk, &config.data_directory) {
             true => Arc::new(MemBus::new()),
-            false => Arc::new(NatsBus::connect(&NatsOptions { config: nats, name }).await?),
+            false => Arc::new(NatsBus::connect(&supervisor, &NatsOptions { config: nats, name }).await?),
         };
         Ok(NodeDeps {
+            supervisor,
             clock: Arc::new(SystemClock::new()),
             entropy: Arc::new(OsEntropy),
             disk: Arc::new(OsDisk),
@@ -99,7 +103,11 @@ impl Node {
         let peers_listener = listen("peers", config.peers.listen).await?;
         let api_listener = listen("operators", config.api.listen).await?.into_std().map_err(NodeError::io)?;
         let api_address = api_listener.local_addr().map_err(NodeError::io)?;
-        let early = EarlyHealth::start(api_listener.try_clone().map_err(NodeError::io)?, &config.api)?;
+        let early = EarlyHealth::start(
+            &deps.supervisor,
+            api_listener.try_clone().map_err(NodeError::io)?,
+            &config.api,
+        )?;
 
         let (bus_health, bus_server) = (deps.bus.health(), deps.bus.server());
         let peer_counters = Arc::new(PeerCounters::default());
@@ -107,7 +115,15 @@ impl Node {
         let (measures, transport) = (core_deps.measures.clone(), core_deps.transport.clone());
         let serve_peers = |service| {
             let ids = (config.cluster, config.node);
-            PeerServer::start(peers_listener, tls.server, ids, roster, peer_counters.clone(), service)
+            PeerServer::start(
+                &deps.supervisor,
+                peers_listener,
+                tls.server,
+                ids,
+                roster,
+                peer_counters.clone(),
+                service,
+            )
         };
         let (core, peers) = open_core(core_deps, serve_peers).await?;
         let changes = blocking({
@@ -124,13 +140,14 @@ impl Node {
             FencingTask::new((core.generations(), core.raft().clone()), transport, keyring.clone(), &deps);
         core.add_task("fencing", Box::pin(fencing.run()));
         core.run();
-        let keeping = tokio::spawn(changes.clone().run(core.raft().clone()));
+        let keeping = deps.supervisor.spawn("recent changes", changes.clone().run(core.raft().clone()));
 
         let (networks, gate, ingress) = serve_terminals(&config, &keyring, &deps, &core);
         let (counters, levels) = (ingress.counters_reader(), ingress.levels_reader());
         let at_gate = gate.as_ref().map(Gate::counters);
         early.stop().await;
         let api = ApiServer::start(
+            &deps.supervisor,
             api_listener,
             ApiDeps {
                 config: config.clone(),
@@ -246,6 +263,7 @@ fn core_deps(
         disk = Arc::new(ArchiveGuard::new(archive, deps.entropy.clone()));
     }
     CoreDeps {
+        supervisor: deps.supervisor.clone(),
         roster,
         config: config.clone(),
         keyring: keyring.clone(),
@@ -265,15 +283,18 @@ fn serve_terminals(
     core: &Core,
 ) -> (Networks, Option<Gate>, Ingress) {
     let networks = Networks::new(core.projector().clone(), core.checkpoint_signer().levels.clone());
-    let gate = Gate::start(GateDeps {
-        networks: networks.clone(),
-        config: config.clone(),
-        keyring: keyring.clone(),
-        projector: core.projector().clone(),
-        clock: deps.clock.clone(),
-        entropy: deps.entropy.clone(),
-        serving: core.serving(),
-    });
+    let gate = Gate::start(
+        &deps.supervisor,
+        GateDeps {
+            networks: networks.clone(),
+            config: config.clone(),
+            keyring: keyring.clone(),
+            projector: core.projector().clone(),
+            clock: deps.clock.clone(),
+            entropy: deps.entropy.clone(),
+            serving: core.serving(),
+        },
+    );
     let parts = IngressParts {
         networks: gate.is_some().then(|| networks.clone()),
         projector: core.projector().clone(),
@@ -288,12 +309,15 @@ fn serve_terminals(
             ..IngressLimits::from(&config.limits)
         },
     };
-    let ingress = Ingress::start(IngressDeps {
-        parts,
-        bus: deps.bus.clone(),
-        log: Arc::new(core.proposer().clone()),
-        serving: core.serving(),
-    });
+    let ingress = Ingress::start(
+        &deps.supervisor,
+        IngressDeps {
+            parts,
+            bus: deps.bus.clone(),
+            log: Arc::new(core.proposer().clone()),
+            serving: core.serving(),
+        },
+    );
     (networks, gate, ingress)
 }
 
@@ -303,7 +327,7 @@ fn spawn_health_checks(config: &Arc<NodeConfig>, deps: NodeDeps, measures: Arc<M
     let disks = disk_forecast::run(config.clone(), deps.disk.clone(), measures.clone());
     let backups = backup_watch::run(config.clone(), deps.disk.clone(), deps.clock, measures.clone());
     let archive = archive_watch::run(ArchiveIdentity::of(config, deps.disk), measures.clone());
-    tokio::spawn(async move {
+    deps.supervisor.spawn_finite("health check", async move {
         tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks, backups, archive);
     })
 }

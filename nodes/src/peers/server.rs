@@ -9,6 +9,7 @@ use super::message::{PeerRequest, decode};
 use super::{PeerReply, PeerService, Roster, identity::IdentityError};
 use crate::rare_log::RareLog;
 use crate::reloadable::Reloadable;
+use crate::supervisor::Supervisor;
 use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
 use futures::{FutureExt, StreamExt};
@@ -67,6 +68,7 @@ pub struct PeerServer {
 impl PeerServer {
     /// Serves `service` on `listener` to the other members of `cluster`.
     pub fn start(
+        supervisor: &Supervisor,
         listener: TcpListener,
         tls: Reloadable<Arc<rustls::ServerConfig>>,
         (cluster, own): (ClusterId, NodeId),
@@ -79,10 +81,10 @@ impl PeerServer {
         let refusals = Arc::new(Refusals { handshakes: rare(), names: rare(), heads: rare() });
         let gate = PeerCheck { cluster, own, roster, counters, refusals };
         let (proven, incoming) = mpsc::channel(PROVEN_MAX);
-        tokio::spawn(accept(listener, tls, gate.clone(), proven, stopping.clone()));
+        supervisor.spawn("peer listener", accept(listener, tls, gate.clone(), proven, stopping.clone()));
         let endpoint = Endpoint { gate, service, stopping: stopping.clone() };
         let endpoint = service_fn(move |request| serve_line(endpoint.clone(), request).boxed());
-        let task = tokio::spawn(async move {
+        let task = supervisor.spawn("peer server", async move {
             let mut until = stopping;
             let until = async move {
                 let _ = until.wait_for(|stopping| *stopping).await;

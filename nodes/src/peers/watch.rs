@@ -2,6 +2,7 @@
 
 use super::{PeerAddress, PeerReply, PeerRequest, PeerStatus, PeerTransport, Roster};
 use crate::clock::Clock;
+use crate::supervisor::Supervisor;
 use events::ids::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -55,9 +56,14 @@ pub struct PeerWatch {
 }
 
 impl PeerWatch {
-    pub fn start(roster: Arc<Roster>, transport: Arc<dyn PeerTransport>, clock: Arc<dyn Clock>) -> Self {
+    pub fn start(
+        supervisor: &Supervisor,
+        roster: Arc<Roster>,
+        transport: Arc<dyn PeerTransport>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let (publish, reports) = watch::channel(Arc::new(PeerReports::new()));
-        let task = tokio::spawn(ask_for_ever(roster, transport, clock, publish));
+        let task = supervisor.spawn_finite("peer monitor", ask_for_ever(roster, transport, clock, publish));
         PeerWatch { reports, task }
     }
 

@@ -3,6 +3,7 @@
 use super::MusterRaft;
 use crate::peers::PeerAddress;
 use crate::raft_types::{TypeConfig, Vote, log_id};
+use crate::supervisor::Supervisor;
 use events::ids::NodeId;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -92,9 +93,9 @@ pub struct LeadershipWatch(watch::Receiver<Leadership>);
 impl LeadershipWatch {
     /// Follows this Raft until it ends.
     #[must_use]
-    pub fn start(raft: &MusterRaft) -> Self {
+    pub fn start(supervisor: &Supervisor, raft: &MusterRaft) -> Self {
         let (publish, leadership) = watch::channel(Leadership::now(raft));
-        tokio::spawn(follow(raft.metrics(), raft.server_metrics(), publish));
+        supervisor.spawn_finite("leadership monitor", follow(raft.metrics(), raft.server_metrics(), publish));
         LeadershipWatch(leadership)
     }
 

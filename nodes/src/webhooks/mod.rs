@@ -39,6 +39,7 @@ use crate::history::PastChanges;
 use crate::peers::{PeerTransport, Roster};
 use crate::raft::leadership::LeadershipWatch;
 use crate::shared_projector::SharedProjector;
+use crate::supervisor::propagate_panic;
 use cursor_exchange::CursorExchange;
 use delivery_worker::DeliveryWorker;
 use events::ids::ClusterId;
@@ -113,7 +114,12 @@ impl Webhooks {
         for delivery_worker in &self.workers {
             tasks.spawn(deliver_while_open(delivery_worker.clone(), self.fence.clone()));
         }
-        let raft_runs = leadership.follows().await;
+        let raft_runs = loop {
+            tokio::select! {
+                raft_runs = leadership.follows() => break raft_runs,
+                Some(joined) = tasks.join_next() => propagate_panic(joined),
+            }
+        };
         tasks.shutdown().await;
         self.sharing.exchange().await;
         raft_runs

@@ -10,6 +10,7 @@ use events::envelope::ticket::encode_hello;
 use futures::StreamExt;
 use nodes::bus::{Bus, BusError, BusHealth, NatsBus, NatsOptions};
 use nodes::config::{NatsConfig, NatsLogin, Secret};
+use nodes::supervisor::Supervisor;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -148,7 +149,7 @@ async fn a_server_with_known_auth_bypasses_is_refused_with_a_specific_error() {
         stream.write_all(b"PONG\r\n").await.unwrap();
         stream
     });
-    let bus = NatsBus::connect(&options(address)).await.unwrap();
+    let bus = NatsBus::connect(&Supervisor::default(), &options(address)).await.unwrap();
     let health = bus.health().borrow().clone();
     assert!(matches!(&health, BusHealth::Refused(why) if why.contains("old-nats")), "{health:?}");
     let refused = bus.subscribe("muster.>", "muster-nodes").await.err().expect("no group is joined there");
@@ -161,7 +162,7 @@ async fn a_node_waits_for_a_server_that_is_not_up_yet() {
     let Some(mut server) = Server::start().await else { return };
     server.child.kill().unwrap();
     server.child.wait().unwrap();
-    let bus = NatsBus::connect(&options(server.address)).await.unwrap();
+    let bus = NatsBus::connect(&Supervisor::default(), &options(server.address)).await.unwrap();
     assert_eq!(*bus.health().borrow(), BusHealth::Disconnected);
     server.child = spawn(&server.binary, server.address, server.folder.path());
     until_health(&bus, BusHealth::Connected).await;
@@ -172,7 +173,7 @@ async fn terminals_are_served_over_a_real_server_and_again_after_it_restarted() 
     let Some(mut server) = Server::start().await else { return };
     let mut world = World::new().await;
     let terminal = world.burn();
-    let bus = Arc::new(NatsBus::connect(&options(server.address)).await.unwrap());
+    let bus = Arc::new(NatsBus::connect(&Supervisor::default(), &options(server.address)).await.unwrap());
     let fold = world.nodes[0].fold.clone();
     let (ingress, _serving) = world.start_ingress(bus.clone(), fold, limits());
     let client = async_nats::connect(server.address.to_string()).await.unwrap();
@@ -200,7 +201,7 @@ async fn a_node_that_leaves_the_queue_group_receives_every_delivered_message() {
     let (counted, greeted) = (Arc::new(AtomicUsize::new(0)), Arc::new([false, false].map(AtomicBool::new)));
     let mut members = Vec::new();
     for member in 0..2 {
-        let bus = NatsBus::connect(&options(server.address)).await.unwrap();
+        let bus = NatsBus::connect(&Supervisor::default(), &options(server.address)).await.unwrap();
         let mut place = bus.subscribe("muster.v1.*.up.*.*.hello", "group").await.unwrap();
         let (counted, greeted) = (counted.clone(), greeted.clone());
         members.push(tokio::spawn(async move {
@@ -241,7 +242,7 @@ async fn a_node_that_cannot_commit_leaves_the_group_to_the_others() {
     let terminal = world.burn();
     let mut nodes = Vec::new();
     for _ in 0..2 {
-        let bus = Arc::new(NatsBus::connect(&options(server.address)).await.unwrap());
+        let bus = Arc::new(NatsBus::connect(&Supervisor::default(), &options(server.address)).await.unwrap());
         let fold = world.nodes[0].fold.clone();
         nodes.push(world.start_ingress(bus, fold, limits()));
     }
@@ -286,7 +287,9 @@ async fn a_refused_login_is_logged_and_repeated_until_it_succeeds() {
         ca_file: None,
         gate: false,
     };
-    let bus = NatsBus::connect(&NatsOptions { config, name: "muster-test".into() }).await.unwrap();
+    let bus = NatsBus::connect(&Supervisor::default(), &NatsOptions { config, name: "muster-test".into() })
+        .await
+        .unwrap();
     let health = bus.health().borrow().clone();
     assert!(matches!(&health, BusHealth::Refused(why) if why.contains("login")), "{health:?}");
     std::fs::write(server.folder.path().join("nats.conf"), CONFINED).unwrap();
@@ -339,7 +342,9 @@ async fn no_terminal_input_breaks_a_nodes_connection_and_all_of_it_is_charged_to
         ca_file: None,
         gate: false,
     };
-    let bus = NatsBus::connect(&NatsOptions { config, name: "muster-test".into() }).await.unwrap();
+    let bus = NatsBus::connect(&Supervisor::default(), &NatsOptions { config, name: "muster-test".into() })
+        .await
+        .unwrap();
     let bus = Arc::new(bus);
     let mut health = bus.health();
     until_health(&bus, BusHealth::Connected).await;

@@ -24,6 +24,7 @@ use nodes::ingress::buckets::Rate;
 use nodes::ingress::testing::LocalLog;
 use nodes::ingress::{Ingress, IngressCounters, IngressDeps, IngressLimits, IngressParts};
 use nodes::shared_projector::SharedProjector;
+use nodes::supervisor::Supervisor;
 use projector::{Outcome, Projector};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -165,8 +166,10 @@ impl World {
             node: self.started,
             limits,
         };
-        let ingress =
-            Ingress::start(IngressDeps { parts, bus, log: Arc::new(self.log.clone()), serving: is_serving });
+        let ingress = Ingress::start(
+            &Supervisor::default(),
+            IngressDeps { parts, bus, log: Arc::new(self.log.clone()), serving: is_serving },
+        );
         (ingress, serving)
     }
 

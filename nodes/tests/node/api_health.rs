@@ -9,6 +9,7 @@ use events::vocabulary::Event;
 use nodes::api::EarlyHealth;
 use nodes::api::shapes::{KeyUse, Liveness, NotReadyCode, Readiness, Refusal, RefusalCode, Status};
 use nodes::bus::BusHealth;
+use nodes::supervisor::Supervisor;
 use openraft::async_runtime::watch::WatchReceiver;
 use reqwest::StatusCode;
 use std::collections::BTreeSet;
@@ -124,7 +125,8 @@ async fn before_its_log_is_open_a_node_is_live_and_not_ready() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
-    let early = EarlyHealth::start(listener.try_clone().unwrap(), &config.api).unwrap();
+    let early =
+        EarlyHealth::start(&Supervisor::default(), listener.try_clone().unwrap(), &config.api).unwrap();
     // A client of its own each time: one that keeps connections may use the one that is just being closed.
     let ask = async |path: &str| client(&authority, None).get(format!("{url}{path}")).send().await.unwrap();
     let live = ask("/health/live").await;
@@ -136,7 +138,7 @@ async fn before_its_log_is_open_a_node_is_live_and_not_ready() {
     let other = ask("/v1/status").await;
     assert_eq!(other.json::<Refusal>().await.unwrap().code, RefusalCode::Unavailable);
     early.stop().await;
-    let again = EarlyHealth::start(listener, &config.api).unwrap();
+    let again = EarlyHealth::start(&Supervisor::default(), listener, &config.api).unwrap();
     assert_eq!(ask("/health/live").await.status(), StatusCode::OK, "the socket went over");
     again.stop().await;
 }

@@ -11,6 +11,7 @@ use nodes::peers::{
     PeerTransport, Roster, TonicTransport,
 };
 use nodes::raft_types::Membership;
+use nodes::supervisor::Supervisor;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -55,6 +56,7 @@ async fn node_1() -> Listening {
     let (greeter, counters) = (Arc::new(Greeter::default()), Arc::new(PeerCounters::default()));
     let roster = roster(dir.path(), 1, 3);
     let server = PeerServer::start(
+        &Supervisor::default(),
         listener,
         tls.server,
         (CLUSTER, 1),

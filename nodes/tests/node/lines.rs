@@ -10,6 +10,7 @@ use nodes::peers::{
     PeerAddress, PeerCounters, PeerError, PeerReply, PeerRequest, PeerServer, PeerService, TonicTransport,
 };
 use nodes::peers::{PeerStatus, PeerTransport};
+use nodes::supervisor::Supervisor;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -76,7 +77,15 @@ impl Pair {
 
     fn serve(&self, listener: TcpListener, service: Arc<dyn PeerService>) -> PeerServer {
         let (members, counters) = (roster(self.dir.path(), 1, 3), Arc::new(PeerCounters::default()));
-        PeerServer::start(listener, self.tls.server.clone(), (CLUSTER, 1), members, counters, service)
+        PeerServer::start(
+            &Supervisor::default(),
+            listener,
+            self.tls.server.clone(),
+            (CLUSTER, 1),
+            members,
+            counters,
+            service,
+        )
     }
 }
 

@@ -53,6 +53,7 @@ mod refused_snapshot;
 mod repair;
 mod restored;
 mod snapshot;
+mod supervision;
 mod support;
 mod throughput;
 mod trace;

@@ -9,6 +9,7 @@ use nodes::node::core::Core;
 use nodes::raft::leadership::LeadershipWatch;
 use nodes::storage::disk::Disk;
 use nodes::storage::error::StorageError;
+use nodes::supervisor::Supervisor;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ async fn a_leader_whose_disk_failed_stops_leading() {
     let disk = FaultyDisk::default();
     let members = Members::on_disk(1, disk.clone()).await;
     let core = members.core(1);
-    let mut leadership = LeadershipWatch::start(core.raft());
+    let mut leadership = LeadershipWatch::start(&Supervisor::default(), core.raft());
     assert!(in_time("its leadership", leadership.leads()).await);
     disk.fail_syncs(true);
     core.proposer().propose_events(&[lot_created(1)]).await.unwrap_err();

@@ -14,6 +14,7 @@ use nodes::entropy::OsEntropy;
 use nodes::node::{Node, NodeDeps};
 use nodes::proposer::Proposer;
 use nodes::raft::leadership::Leadership;
+use nodes::supervisor::Supervisor;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -36,6 +37,7 @@ async fn the_process_that_is_one_node() {
     let Ok(node) = std::env::var(NODE_VARIABLE) else { return };
     let disk = FaultyDisk::default();
     let deps = NodeDeps {
+        supervisor: Supervisor::default(),
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(OsEntropy),
         disk: Arc::new(disk.clone()),

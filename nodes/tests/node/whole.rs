@@ -13,6 +13,7 @@ use nodes::entropy::{Entropy as _, EntropyRng, OsEntropy};
 use nodes::node::{Node, NodeDeps, NodeError};
 use nodes::raft::leadership::Leadership;
 use nodes::storage::disk::OsDisk;
+use nodes::supervisor::Supervisor;
 use openraft::async_runtime::watch::WatchReceiver;
 use projector::Outcome;
 use std::net::{Ipv4Addr, TcpListener};
@@ -127,6 +128,7 @@ impl House {
 
     async fn start(&self, config: NodeConfig) -> Result<Node, NodeError> {
         let deps = NodeDeps {
+            supervisor: Supervisor::default(),
             clock: Arc::new(SystemClock::new()),
             entropy: Arc::new(OsEntropy),
             disk: Arc::new(OsDisk),

@@ -32,6 +32,7 @@ use nodes::storage::disk::OsDisk;
 use nodes::storage::node_history::NodeHistory;
 use nodes::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes::storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
+use nodes::supervisor::Supervisor;
 use ops::spent::memory_bytes;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,6 +96,7 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
     let config = Arc::new(config(dir.path(), &data, &keyring)?);
     let began = Instant::now();
     let core = Core::open(CoreDeps {
+        supervisor: Supervisor::default(),
         roster: Arc::new(Roster::open(&config, Arc::new(OsDisk))),
         config,
         keyring,
@@ -107,7 +109,7 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
     .await?;
     let open_seconds = began.elapsed().as_secs_f64();
     core.run();
-    let leads = LeadershipWatch::start(core.raft()).leads().await;
+    let leads = LeadershipWatch::start(&Supervisor::default(), core.raft()).leads().await;
     let in_service_seconds = began.elapsed().as_secs_f64();
     let applied = core.projector().read(|fold| fold.applied());
     ensure!(

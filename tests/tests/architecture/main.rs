@@ -330,3 +330,24 @@ fn the_agent_stays_on_pure_rust_arithmetic() {
         assert!(!has_aws_lc(member), "{member} must not link aws-lc");
     }
 }
+
+#[test]
+fn only_tasks_for_one_connection_or_request_bypass_the_supervisor() {
+    let allowed = [
+        ("nodes/src/supervisor.rs", 1),
+        ("nodes/src/api/live.rs", 1),
+        ("nodes/src/api/unread_body.rs", 1),
+        ("nodes/src/bus/relay.rs", 1),
+        ("nodes/src/leader/transfer.rs", 1),
+        ("nodes/src/peers/client.rs", 1),
+        ("nodes/src/peers/line.rs", 1),
+        ("nodes/src/peers/server.rs", 2),
+        ("nodes/src/peers/watch.rs", 1),
+    ];
+    for path in sources_of("nodes").into_iter().filter(|path| !is_for_tests(path)) {
+        let text = std::fs::read_to_string(&path).unwrap();
+        let spawns = code(&text).filter(|(_, line)| line.contains("::spawn(")).count();
+        let expected = allowed.iter().find(|(file, _)| *file == shown(&path)).map_or(0, |(_, count)| *count);
+        assert_eq!(spawns, expected, "{}: start a long-lived task with `Supervisor::spawn`", shown(&path));
+    }
+}

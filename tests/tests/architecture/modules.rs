@@ -16,6 +16,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "clock",
             "entropy",
             "reloadable",
+            "supervisor",
             "dial",
             "rare_log",
             "connection_limiter",

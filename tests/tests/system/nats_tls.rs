@@ -12,6 +12,7 @@ use events::vocabulary::shared::ComponentKind;
 use nodes::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use nodes::config::NodeConfig;
 use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes::supervisor::Supervisor;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -65,7 +66,9 @@ async fn server(dir: &Path, address: SocketAddr) -> Server {
 /// The health of a node's NATS connection after a connection attempt.
 async fn health_under(config: &Path) -> BusHealth {
     let config = NodeConfig::load(config).unwrap().nats;
-    let bus = NatsBus::connect(&NatsOptions { config, name: "muster-test".into() }).await.unwrap();
+    let bus = NatsBus::connect(&Supervisor::default(), &NatsOptions { config, name: "muster-test".into() })
+        .await
+        .unwrap();
     bus.health().borrow().clone()
 }
 
@@ -100,7 +103,9 @@ async fn a_node_connects_only_to_servers_of_the_configured_ca_and_reloads_renewe
     let (authority, password) = (dir.path().join("c/stranger.pem"), dir.path().join("c/nats.password"));
     std::fs::write(&password, "of last year").unwrap();
     let config = NodeConfig::load(&config).unwrap().nats;
-    let bus = NatsBus::connect(&NatsOptions { config, name: "muster-test".into() }).await.unwrap();
+    let bus = NatsBus::connect(&Supervisor::default(), &NatsOptions { config, name: "muster-test".into() })
+        .await
+        .unwrap();
     let becomes = async |wanted: fn(&BusHealth) -> bool| {
         tokio::time::timeout(PATIENCE, bus.health().wait_for(wanted)).await.is_ok()
     };

@@ -91,10 +91,15 @@ impl Core {
             (deps.disk.clone(), deps.config.data_directory.clone()),
         ));
         let raft = build_raft(&deps, &recovered.store, machine, &transfers, &disk_guard).await?;
-        let leadership = LeadershipWatch::start(&raft);
+        let leadership = LeadershipWatch::start(&deps.supervisor, &raft);
         let clock_guard = Arc::new(ClockGuard::new(deps.clock.clone(), deps.roster.voters().len()));
         let proposer = proposer(&deps, &recovered, &raft, &clock_guard);
-        let watch = PeerWatch::start(deps.roster.clone(), deps.transport.clone(), deps.clock.clone());
+        let watch = PeerWatch::start(
+            &deps.supervisor,
+            deps.roster.clone(),
+            deps.transport.clone(),
+            deps.clock.clone(),
+        );
         let point_keeper = point_keeper(&deps, &recovered)?;
         let history = point_keeper.history.clone();
         let past_changes = PastChanges::new(
@@ -116,7 +121,7 @@ impl Core {
             ("scrubbing", scrubbing.run().then(|()| std::future::pending()).boxed()),
             ("segment watch", segment_watch.run().boxed()),
             ("replay snapshots", point_keeper.run().boxed()),
-            ("the Merkle tree index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
+            ("Merkle tree index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
         ];
         maintenance.extend(retaining.map(|retaining| ("retention", retaining.run().boxed())));
         let serving = watch::Sender::new(false);
@@ -166,7 +171,7 @@ impl Core {
             transfers,
             grown,
             tasks: Mutex::default(),
-            ended: watch::Sender::new(None),
+            supervisor: deps.supervisor.clone(),
             gaps: recovered.gaps,
             maintenance: Mutex::new(maintenance),
             webhook_readings,

@@ -20,6 +20,7 @@ use nodes::raft::leadership::Leadership;
 use nodes::storage::birth::BirthFile;
 use nodes::storage::disk::{Disk, OsDisk};
 use nodes::storage::error::StorageError;
+use nodes::supervisor::Supervisor;
 use nodes::telemetry::measures::Measures;
 use projector::StateDigest;
 use std::collections::BTreeMap;
@@ -179,6 +180,7 @@ impl Members {
             ..config(self.dir.path(), node, self.count.max(node), self.timers.clone())
         };
         CoreDeps {
+            supervisor: Supervisor::default(),
             roster: Arc::new(Roster::open(&config, self.disks[&node].clone())),
             config: Arc::new(config),
             keyring: self.keyring.clone(),

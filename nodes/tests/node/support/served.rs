@@ -12,6 +12,7 @@ use nodes::config::{AccessRole, ApiClient, ApiConfig, ApiToken, CallerRole, Job,
 use nodes::entropy::OsEntropy;
 use nodes::ingress::IngressCounters;
 use nodes::peers::PeerCounters;
+use nodes::supervisor::Supervisor;
 use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -120,7 +121,7 @@ pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -
         generations: core.generations(),
         bus_server: None,
     };
-    let server = ApiServer::start(listener, deps).unwrap();
+    let server = ApiServer::start(&Supervisor::default(), listener, deps).unwrap();
     let http = client(&authority, None);
     members.leader().await;
     Served { members, server, http, url, bus, joined, authority }
