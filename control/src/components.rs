@@ -1,10 +1,10 @@
 //! Reads the values of a terminal's hardware components from files.
 
-use crate::exit::usage;
 use anyhow::{Context as _, Result};
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::limits::COMPONENT_VALUE_BYTES_MAX;
 use events::vocabulary::shared::ComponentKind;
+use nodes_client::exit::usage;
 use provisioning::otp::{Board, Host as _};
 use provisioning::saved_value::{self, UnlikelyValue};
 use std::path::PathBuf;
@@ -33,7 +33,7 @@ impl Value {
 
 pub fn read_values(files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
     let read = |(kind, file): &(ComponentKind, PathBuf)| {
-        let bytes = crate::files::read_bytes(file).with_context(|| format!("component {kind}"))?;
+        let bytes = nodes_client::files::read_bytes(file).with_context(|| format!("component {kind}"))?;
         let real = file.canonicalize().unwrap_or_default();
         let is_first_hand = real.starts_with("/sys") || real.starts_with("/proc");
         Ok(Value { kind: *kind, file: file.clone(), is_first_hand, bytes })

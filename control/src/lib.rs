@@ -8,25 +8,22 @@
 //!   exit.rs, output.rs, files.rs, times.rs    exit codes, text and JSON output, files, time parsing
 //! ```
 
-#![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]
+#![warn(clippy::print_stderr, reason = "`stderr::say` does not panic on a full disk")]
 
-pub mod api;
 pub mod cluster;
 pub mod components;
-pub mod context;
-pub mod exit;
-pub mod files;
+pub mod config;
+pub mod dirs;
+pub mod exit_code;
 pub mod listing;
 pub mod nats;
 pub mod offline;
 pub mod output;
-pub mod random;
 pub mod stop;
 pub mod times;
-pub mod tls;
 pub mod top;
 pub mod unfinished;
-pub mod unknown_kinds;
+pub mod uploads;
 pub mod views;
 
 /// The allocator of `muster` and of the benchmarks, configured in `.cargo/config.toml`. It is defined here because

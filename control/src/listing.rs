@@ -3,10 +3,10 @@
 pub mod pages;
 pub mod with_unknown;
 
-use crate::api::{Api, Query};
 use crate::output::{Column, Format, Table, counted, line, part};
-use crate::unknown_kinds::MaybeKnown;
 use anyhow::{Context, Result};
+use nodes_client::unknown_kinds::MaybeKnown;
+use nodes_client::{Api, Query};
 use pages::Page;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -37,15 +37,15 @@ pub use moment::{Moment, Span};
 pub use signals::SignalStore;
 pub use start::{open_after_point, open_fold, open_near, starting_points};
 
-use crate::exit::{USAGE, coded};
-use crate::files::read_text;
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
-use nodes::storage::disk::OsDisk;
-use nodes::storage::gaps::BACKFILL_FOLDER;
-use nodes::storage::log_reader::{History, LogReader};
-use nodes::storage::retention::MANIFEST_FILE;
+use nodes_client::exit::{USAGE, coded};
+use nodes_client::files::read_text;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::gaps::BACKFILL_FOLDER;
+use nodes_storage::log_reader::{History, LogReader};
+use nodes_storage::retention::MANIFEST_FILE;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -103,7 +103,7 @@ fn log_folder(data: &Path) -> Result<PathBuf> {
         let what = format!("{} is not a directory; expected a node's data directory", data.display());
         return Err(coded(USAGE, what));
     }
-    let within = data.join(nodes::storage::LOG_FOLDER);
+    let within = data.join(nodes_storage::LOG_FOLDER);
     let folder = if within.is_dir() { within } else { data.to_owned() };
     // All segments of an archive may be in cold storage.
     if holds_segments(&folder)? || folder.join(MANIFEST_FILE).exists() {

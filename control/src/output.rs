@@ -95,12 +95,6 @@ pub fn part(text: &str) -> Result<()> {
     }
 }
 
-/// Prints one line to stderr. If that fails, for example on a full disk, the command continues. `eprintln!` would
-/// panic, and so change the exit code.
-pub fn say(text: &str) {
-    let _ = std::io::stderr().write_all(format!("{text}\n").as_bytes());
-}
-
 /// Prompts the user for confirmation. Without a TTY there is no prompt, and the answer is yes.
 pub fn agrees(question: &str) -> Result<bool> {
     if !std::io::stdin().is_terminal() {

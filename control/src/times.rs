@@ -1,4 +1,4 @@
-//! Parses user-supplied times. As in API requests, `nodes::api::shapes::calendar` parses dates and clock times, and
+//! Parses user-supplied times. As in API requests, `nodes_api::calendar` parses dates and clock times, and
 //! [`events::span`] parses durations.
 //!
 //! ```text
@@ -12,13 +12,13 @@
 //!
 //! A time without an offset is UTC, like all printed times. Ambiguous dates (`11/12/2026`) are rejected.
 
-use crate::output::say;
 use events::span::{self, SpanError};
 use events::text::{is_dash, trim};
 pub use events::time::DAY_MILLIS;
 use events::time::Timestamp;
-use nodes::api::shapes::calendar::{self, DayOrMoment};
-use nodes::clock::{Clock, SystemClock};
+use nodes_api::calendar::{self, DayOrMoment};
+use nodes_client::stderr::say;
+use nodes_common::clock::{Clock, SystemClock};
 
 pub use events::span::{Unit, in_words, read as lasting};
 

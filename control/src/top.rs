@@ -5,7 +5,7 @@ use crate::views::overview::{Overview, OverviewReader, region_name};
 use crate::views::series::{self, Series};
 use anyhow::{Context as _, Result};
 use events::vocabulary::shared::Legitimacy;
-use nodes::troubles::Severity;
+use nodes_api::health_issues::Severity;
 use ratatui::backend::TermionBackend;
 use ratatui::layout::{Constraint, Layout, Margin, Rect};
 use ratatui::style::{Color, Stylize as _};
@@ -326,7 +326,7 @@ mod tests {
             .for_each(|words| assert!(found.contains(words), "{words}: {found}"));
         let well = drawn(&Overview { flags: [].into(), ..now() }, 120, 30);
         assert!(well.contains("no issues") && !found.contains("no issues"), "{well}");
-        let trouble = nodes::troubles::NO_ROOM.found().into();
+        let trouble = nodes_api::health_issues::NO_ROOM.found().into();
         let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 80, 30);
         assert!(ill.contains("NO_ROOM: the disk is nearly full") && !ill.contains("no issues"), "{ill}");
         assert!(

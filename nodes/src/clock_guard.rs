@@ -8,8 +8,8 @@
 //! - If log time is ahead of the clocks, it advances at three quarters of their speed, so that timers and limits still
 //!   work.
 
-use crate::clock::Clock;
 use events::time::Timestamp;
+use nodes_common::clock::Clock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

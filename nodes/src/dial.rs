@@ -7,9 +7,6 @@ use std::time::Duration;
 use tokio::net::{ToSocketAddrs, lookup_host};
 use tokio::time::sleep;
 
-/// What `muster` and its nodes send as `User-Agent`.
-pub const USER_AGENT: &str = concat!("muster/", env!("CARGO_PKG_VERSION"));
-
 /// The delay between attempts on successive addresses. The total timeout for connecting to a peer is less than a
 /// second.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(100);

@@ -6,17 +6,17 @@ mod point_upkeep;
 pub use past_changes::PastChanges;
 pub use point_upkeep::PointUpkeep;
 
-use crate::storage::error::StorageError;
-use crate::storage::log_reader::EntryPlace;
-use crate::storage::node_history::{NodeHistory, PlacedEntry, SPAN_READ_BYTES};
-use crate::storage::retention::MissingSegments;
-use crate::storage::tree_index::{EntrySink, HistorySource};
+use nodes_storage::error::StorageError;
+use nodes_storage::log_reader::EntryPlace;
+use nodes_storage::node_history::{NodeHistory, PlacedEntry, SPAN_READ_BYTES};
+use nodes_storage::retention::MissingSegments;
+use nodes_storage::tree_index::{EntrySink, HistorySource};
 
-use crate::storage::starting_points::FoldStart;
-use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::record::EntryBody;
 use events::time::Timestamp;
+use nodes_storage::starting_points::FoldStart;
+use nodes_storage::view::LogEntry;
 use projector::{AppliedEntry, ApplyError, Projector};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
@@ -208,8 +208,8 @@ impl HistorySource for &HistoryReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::disk::OsDisk;
     use events::log::keys::{KeyEncryptionKey, SegmentKeys};
+    use nodes_storage::disk::OsDisk;
 
     #[test]
     fn reading_stops_when_nobody_waits_for_it() {

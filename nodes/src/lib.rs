@@ -40,24 +40,20 @@
 
 #![warn(clippy::print_stderr, reason = "it panics on a full disk, and the exit code says nothing")]
 
-pub use dial::USER_AGENT;
-
 pub mod api;
 pub mod applied_tree;
 pub mod authorizers;
 pub mod bus;
 pub mod certificate_ends;
-pub mod clock;
 pub mod clock_guard;
 pub mod config;
 mod connection_limiter;
-pub mod crypto_engine;
 mod dial;
 pub mod egress;
-pub mod entropy;
 pub mod feed;
 pub mod fence;
 pub mod gate;
+pub mod health_board;
 pub mod history;
 pub mod ingress;
 pub mod leader;
@@ -68,11 +64,8 @@ pub mod raft;
 pub mod raft_format;
 pub mod raft_types;
 mod rare_log;
-pub mod reloadable;
 pub mod shared_projector;
-pub mod storage;
 pub mod supervisor;
 pub mod telemetry;
 pub mod tls;
-pub mod troubles;
 pub mod webhooks;

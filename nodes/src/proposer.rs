@@ -19,7 +19,6 @@
 //! - Batches in one sequence are proposed one at a time, since the projector treats a lower number as a duplicate.
 
 use crate::clock_guard::ClockGuard;
-use crate::entropy::Entropy;
 use crate::fence::{Closed, Fence};
 pub use crate::peers::ProposeError;
 use crate::peers::message::ForwardedBatch;
@@ -33,6 +32,7 @@ use bytes::Bytes;
 use events::batch::{self, Batch, BatchId};
 use events::ids::NodeId;
 use events::vocabulary::Event;
+use nodes_common::entropy::Entropy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;

@@ -1,12 +1,13 @@
 //! The projector of this node, shared by one writer (the state machine) and many readers.
 
 use crate::applied_tree::AppliedTree;
-use crate::clock::Clock;
 use crate::feed::{ChangeFeed, ChangedDevices, LastRestore};
 use crate::telemetry::measures::Measures;
 use crate::telemetry::traced_batches::TracedBatches;
 use events::ids::LogIndex;
 use events::time::Timestamp;
+use nodes_api::DigestAt;
+use nodes_common::clock::Clock;
 use parking_lot::{Mutex, RwLock};
 pub use projector::StateDigest;
 use projector::{ApplyError, Effect, Outcomes, Projector};
@@ -58,6 +59,13 @@ struct Inner {
     has_peers: bool,
     /// Why an entry could not be applied.
     halt_cause: OnceLock<String>,
+}
+
+impl From<LevelDigest> for DigestAt {
+    fn from(at: LevelDigest) -> Self {
+        let LevelDigest { level, index, digest } = at;
+        DigestAt { level, index, digest }
+    }
 }
 
 impl SharedProjector {

@@ -1,10 +1,11 @@
 //! Reads lists of devices from a file: one ID per line, or a table that contains IDs.
 
 use anyhow::{Error, Result};
-use control::exit::{in_words, usage};
-use control::files::read_list;
-use control::output::{lines_in_words, say};
+use control::output::lines_in_words;
 use events::ids::DeviceId;
+use nodes_client::exit::{in_words, usage};
+use nodes_client::files::read_list;
+use nodes_client::stderr::say;
 use provisioning::table::{Devices, read_devices};
 use std::path::{Path, PathBuf};
 
@@ -59,7 +60,8 @@ impl DeviceList {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::exit::{REFUSED, code_of, coded};
+    use control::exit_code::code_of;
+    use nodes_client::exit::{REFUSED, coded};
 
     #[test]
     fn devices_named_in_a_refusal_are_mapped_to_their_input_lines() {

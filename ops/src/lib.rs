@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Every command prints text for people, and JSON with `--json`. An error says what to do, and its exit code (see
-//! [`control::exit`]) gives its kind.
+//! [`nodes_client::exit`]) gives its kind.
 
 #![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]
 

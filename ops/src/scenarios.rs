@@ -1,8 +1,8 @@
 //! Reads scenarios from files. Each file may have test cases next to it (`NAME.cases.toml`).
 
 use anyhow::{Context as _, Result};
-use control::exit::usage;
-use control::files::read_toml;
+use nodes_client::exit::usage;
+use nodes_client::files::read_toml;
 use projector::RuleError;
 use projector::scenario::cases::{self, Case};
 use projector::scenario::{SHIPPED, ScenarioSet, ShippedFile};

@@ -1,7 +1,7 @@
 //! Seeded, reproducible random numbers. SplitMix64 (Steele, Lea, Flood 2014) is not cryptographically secure, but
 //! nothing here is secret.
 
-use nodes::entropy::Entropy;
+use nodes_common::entropy::Entropy;
 use parking_lot::Mutex;
 use rand_core::{Infallible, TryCryptoRng, TryRng};
 

@@ -1,7 +1,7 @@
 //! Virtual time. It moves to the next planned event once all events of the present moment are done.
 
 use events::time::Timestamp;
-use nodes::clock::Clock;
+use nodes_common::clock::Clock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) const SECOND: u64 = 1_000;

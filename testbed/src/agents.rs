@@ -3,14 +3,14 @@
 use crate::children::{Child, spawn_with_output};
 use crate::cluster::REGION;
 use crate::cluster::nats::User;
-use crate::cluster::tap::HeartbeatName;
-use crate::cluster::tap::is_in_log;
+use crate::cluster::tap::{HeartbeatName, is_in_log};
 use crate::factory::{BurnedTerminal, hardware_files};
 use crate::wait;
 use anyhow::{Context as _, Result, bail};
-use control::files::{copy_dir, create_dir, read_text, write_secret};
+use control::dirs::{copy_dir, create_dir};
 use events::envelope::HeartbeatStatus;
 use events::ids::{DeviceId, Epoch, GATE, Sequence};
+use nodes_client::files::{read_text, write_secret};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -97,7 +97,7 @@ impl AgentHome {
     fn configure(&self, user: &User) -> Result<()> {
         let state = self.dir.join("state");
         create_dir(&state)?;
-        control::files::close_dir(&state)?;
+        control::dirs::close_dir(&state)?;
         write_secret(&self.dir.join("nats.password"), user.password.as_bytes())?;
         write_secret(&self.config(), self.config_text(user)?.as_bytes())
     }
@@ -159,7 +159,7 @@ impl AgentHome {
 
     /// The events that this terminal's agent has reported so far.
     pub fn events(&self) -> Result<Vec<ReportedEvent>> {
-        Ok(read_events(&control::files::read_list(&self.dir.join("events.jsonl"))?))
+        Ok(read_events(&nodes_client::files::read_list(&self.dir.join("events.jsonl"))?))
     }
 
     /// Runs `muster-agent activate` with a code on standard input. If an agent is running, it receives the code.
@@ -192,7 +192,7 @@ impl AgentHome {
 impl RunningAgent {
     /// All its events so far.
     pub fn events(&self) -> Result<Vec<ReportedEvent>> {
-        Ok(read_events(&control::files::read_list(&self.events)?))
+        Ok(read_events(&nodes_client::files::read_list(&self.events)?))
     }
 
     /// Waits until its events match a condition.

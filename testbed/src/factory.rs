@@ -4,7 +4,7 @@
 
 use anyhow::{Context as _, Result};
 use control::components::{SLOT_BYTES, read_fingerprint};
-use control::files::{create_dir, write_secret};
+use control::dirs::create_dir;
 use control::times::{DAY_MILLIS, now};
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
 use events::identity::key::PublicKey;
@@ -14,7 +14,8 @@ use events::identity::otp::{OpenedRecord, OtpRecord};
 use events::ids::{DeviceId, LotId, RecordDigest};
 use events::keyring::ClusterPublic;
 use events::vocabulary::shared::ComponentKind;
-use nodes::entropy::{Entropy, EntropyRng, OsEntropy};
+use nodes_client::files::write_secret;
+use nodes_common::entropy::{Entropy, EntropyRng, OsEntropy};
 use provisioning::ceremony::create_factory_key;
 use provisioning::lot::{FIRMWARE_FILE, Lot};
 use provisioning::otp::FileOtp;

@@ -1,7 +1,7 @@
 //! Finds free loopback ports, for processes that must know each other's ports before they start.
 
 use anyhow::{Context, Result};
-use nodes::entropy::{Entropy, OsEntropy};
+use nodes_common::entropy::{Entropy, OsEntropy};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 

@@ -1,9 +1,9 @@
 //! Generates logs, and runs a single-node cluster on such a log.
 
 use anyhow::{Context as _, Result, ensure};
-use control::api::Api;
-use control::context::Context;
-use nodes::api::shapes::Status;
+use nodes_api::Status;
+use nodes_client::Api;
+use nodes_client::context::Context;
 use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};

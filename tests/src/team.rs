@@ -2,9 +2,9 @@
 
 use crate::wait::until_true;
 use anyhow::{Context as _, Result, ensure};
-use control::context::Context;
-use control::files::{read_text, write_secret};
 use nodes::config::TokenDigest;
+use nodes_client::context::Context;
+use nodes_client::files::{read_text, write_secret};
 use reqwest::header::{COOKIE, HeaderMap, LOCATION, ORIGIN, SET_COOKIE};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use std::collections::BTreeMap;
@@ -104,7 +104,7 @@ impl TeamConsole {
 
     /// A browser without cookies.
     pub fn visitor(&self) -> Result<Visitor> {
-        control::tls::install_provider();
+        nodes_client::tls::install_provider();
         let authority = reqwest::Certificate::from_pem(read_text(&self.dir.join("ca.pem"))?.as_bytes())?;
         let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([authority]).no_proxy();
         let http = http.redirect(reqwest::redirect::Policy::none()).timeout(PATIENCE).build()?;

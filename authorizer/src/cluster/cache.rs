@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 use events::ids::{ClusterId, Generation};
 use events::time::Timestamp;
 use fileio::atomic_file::{self, NewFile};
-use nodes::api::shapes::{AuthorizationPage, AuthorizerKeys};
+use nodes_api::{AuthorizationPage, AuthorizerKeys};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! The names by which the cluster tells authorizers apart, even if they share a credential.
 
-use control::files::{read_text, write_secret};
-use nodes::authorizers::plain_name;
-use nodes::entropy::{Entropy as _, OsEntropy};
+use nodes_api::authorizer_status::plain_name;
+use nodes_client::files::{read_text, write_secret};
+use nodes_common::entropy::{Entropy as _, OsEntropy};
 use std::path::Path;
 
 const INSTALLATION_FILE: &str = "installation-id";

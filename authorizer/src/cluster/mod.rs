@@ -8,14 +8,14 @@ pub use identity::ProcessIdentity;
 
 use crate::decision::{Authorizer, KeySet};
 use anyhow::{Context as _, Result, bail, ensure};
-use control::api::Api;
-use control::exit::{UNREACHABLE, coded, refusal_of};
 use events::ids::{ClusterId, Generation, LogIndex};
-use nodes::api::shapes::{
+use nodes_api::{
     AuthorizationPage, AuthorizerKeys, AuthorizerStatus, Done, RefusalCode, RotateAuthorizerKeys,
     UsageReceipt, UsageReport,
 };
-use nodes::clock::Clock;
+use nodes_client::Api;
+use nodes_client::exit::{UNREACHABLE, coded, refusal_of};
+use nodes_common::clock::Clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

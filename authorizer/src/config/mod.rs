@@ -168,10 +168,10 @@ fn ranges<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<IpNet>, D::Error> {
 impl Config {
     /// Reads and checks a file. Its relative paths are relative to its folder.
     pub fn load(path: &Path) -> anyhow::Result<Self> {
-        let mut config: Config = control::files::load_toml(path)?;
+        let mut config: Config = nodes_client::files::load_toml(path)?;
         if let Err((field, expected)) = config.check() {
-            let line = fileio::toml_text::line_of(&control::files::read_toml(path)?, field);
-            return Err(control::exit::usage(format!(
+            let line = fileio::toml_text::line_of(&nodes_client::files::read_toml(path)?, field);
+            return Err(nodes_client::exit::usage(format!(
                 "{}, line {line}: `{field}` must be {expected}",
                 path.display()
             )));

@@ -10,7 +10,7 @@ use super::{Authorizer, seconds};
 use crate::config::{Config, Mode};
 use events::ids::{AppName, DeviceId};
 use events::time::Timestamp;
-use nodes::api::shapes::AuthorizedPlan;
+use nodes_api::AuthorizedPlan;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 use std::sync::Arc;

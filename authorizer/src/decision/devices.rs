@@ -5,7 +5,7 @@ use super::refusal::Refusal;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, LicenseId};
 use events::time::Timestamp;
-use nodes::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
+use nodes_api::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use projector::view::{LostPeriod, ServiceReason};
 use std::collections::{BTreeMap, HashMap};

@@ -12,7 +12,7 @@ use events::identity::key::PublicKey;
 use events::ids::ClusterId;
 use events::license::KeyThumbprint;
 use events::time::Timestamp;
-use nodes::api::shapes::{AuthorizerKey, AuthorizerKeys};
+use nodes_api::{AuthorizerKey, AuthorizerKeys};
 use serde_json::{Value, json};
 
 /// The DER encoding of a P-384 `SubjectPublicKeyInfo`, up to its point (RFC 5480).

@@ -34,7 +34,7 @@ use attempts::Attempts;
 use devices::DeviceTable;
 use events::keyring::engine::P384Engine;
 use events::time::Timestamp;
-use nodes::api::shapes::AuthorizationPage;
+use nodes_api::AuthorizationPage;
 use nonce::UsedNonces;
 use parking_lot::RwLock;
 use report::SupersededTokens;

@@ -7,9 +7,7 @@ use super::{Authorizer, seconds};
 use crate::config::{AuthorizerMode, Config};
 use events::ids::DeviceId;
 use events::time::Timestamp;
-use nodes::api::shapes::{
-    DeviceLimit, LimitViolation, ReportedSession, SESSIONS_MAX, UsageReport, VIOLATIONS_MAX,
-};
+use nodes_api::{DeviceLimit, LimitViolation, ReportedSession, SESSIONS_MAX, UsageReport, VIOLATIONS_MAX};
 use parking_lot::Mutex;
 use projector::view::CROWD_MIN;
 use std::cmp::Reverse;

@@ -19,7 +19,7 @@ use events::ids::{AppName, DeviceId};
 use events::license::{self, KeyThumbprint, ProofStatement, TokenError};
 use events::service::ServiceReason;
 use events::time::Timestamp;
-use nodes::api::shapes::AuthorizedPlan;
+use nodes_api::AuthorizedPlan;
 use serde::{Deserialize, Serialize};
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;

@@ -13,14 +13,14 @@ use crate::cluster::{Cache, Follower, ProcessIdentity, send_report};
 use crate::config::{AuthorizerMode, Config};
 use crate::decision::{Allowed, Authorizer, Refusal};
 use anyhow::{Context as _, Result};
-use control::api::Api;
-use control::context::Context;
 use hyper::HeaderMap;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use metrics::Metrics;
-use nodes::clock::Clock;
+use nodes_client::Api;
+use nodes_client::context::Context;
+use nodes_common::clock::Clock;
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -69,7 +69,7 @@ impl Server {
     pub async fn start(config: Config, context: &Context, clock: Arc<dyn Clock>) -> Result<Self> {
         let (api, cluster, dir, listen) =
             (Api::of(context)?, context.cluster, config.state_dir.clone(), config.listen);
-        let authorizer = Arc::new(Authorizer::new(config, nodes::crypto_engine::node_engine()));
+        let authorizer = Arc::new(Authorizer::new(config, nodes_common::crypto_engine::node_engine()));
         let loaded = authorizer.clone();
         let cache = tokio::task::spawn_blocking(move || Cache::open(&dir, cluster, loaded)).await??;
         listener::raise_file_limit();

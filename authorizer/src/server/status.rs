@@ -3,8 +3,8 @@
 use super::Shared;
 use crate::cluster::{ProcessIdentity, send_status};
 use crate::config::AuthorizerMode;
-use control::api::Api;
-use nodes::authorizers::{AuthorizerRequests, AuthorizerStatus, STATUS_INTERVAL, plain_name};
+use nodes_api::authorizer_status::{AuthorizerRequests, AuthorizerStatus, STATUS_INTERVAL, plain_name};
+use nodes_client::Api;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

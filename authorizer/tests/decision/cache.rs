@@ -5,7 +5,7 @@ use authorizer::Config;
 use authorizer::cluster::Cache;
 use authorizer::decision::{Authorizer, Refusal};
 use events::ids::ClusterId;
-use nodes::api::shapes::{AuthorizationPage, DeviceAuthorization};
+use nodes_api::{AuthorizationPage, DeviceAuthorization};
 use projector::AuthorizerKeyNumbers;
 use projector::view::ServiceReason::Revoked;
 use std::os::unix::fs::PermissionsExt as _;

@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER;
 use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::license::ProofStatement;
 use events::service::ServiceReason;
-use nodes::api::shapes::DeviceAuthorization;
+use nodes_api::DeviceAuthorization;
 use std::sync::Arc;
 
 const LACKS_KEY: Result<String, Refusal> = Err(Refusal::Device(ServiceReason::HardwareKey));

@@ -4,7 +4,7 @@ use crate::support::{HOME, World, network};
 use authorizer::Config;
 use authorizer::config::Mode;
 use authorizer::decision::Refusal;
-use nodes::api::shapes::{DeviceAuthorization, DeviceLimit};
+use nodes_api::{DeviceAuthorization, DeviceLimit};
 
 #[test]
 fn the_burst_and_rate_limits_of_a_device_apply_across_all_its_sessions() {

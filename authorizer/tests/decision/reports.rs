@@ -2,7 +2,7 @@
 
 use crate::support::{World, network};
 use authorizer::Config;
-use nodes::api::shapes::DeviceLimit;
+use nodes_api::DeviceLimit;
 use std::net::IpAddr;
 
 /// Sends one request per second for half a minute, from the given addresses. Returns the networks that are reported.

@@ -4,7 +4,7 @@ use crate::support::{World, network};
 use authorizer::Config;
 use authorizer::config::AuthorizerMode;
 use authorizer::decision::Refusal;
-use nodes::api::shapes::DeviceAuthorization;
+use nodes_api::DeviceAuthorization;
 use projector::view::ServiceReason;
 
 fn shadow() -> Config {

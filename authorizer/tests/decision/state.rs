@@ -3,7 +3,7 @@
 use crate::support::{HOME, World};
 use authorizer::Config;
 use authorizer::decision::Refusal;
-use nodes::api::shapes::{AuthorizationPage, DeviceAuthorization};
+use nodes_api::{AuthorizationPage, DeviceAuthorization};
 use projector::view::LostPeriod;
 use projector::view::ServiceReason::{self, *};
 

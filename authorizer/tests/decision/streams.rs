@@ -3,7 +3,7 @@
 use crate::support::{Terminal, World, network};
 use authorizer::Config;
 use authorizer::decision::{Authorizer, KeySet, Refusal, Stream, StreamKind};
-use nodes::api::shapes::{DeviceAuthorization, DeviceLimit};
+use nodes_api::{DeviceAuthorization, DeviceLimit};
 use projector::AuthorizerKeyNumbers;
 use projector::view::ServiceReason;
 use std::sync::Arc;

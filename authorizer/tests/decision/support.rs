@@ -9,7 +9,7 @@ use events::keyring::Keyring;
 use events::keyring::engine::P384Engine;
 use events::license::{Claims, KeyThumbprint, ProofStatement, token};
 use events::time::Timestamp;
-use nodes::api::shapes::{AuthorizationPage, AuthorizedPlan, AuthorizerKeys, DeviceAuthorization};
+use nodes_api::{AuthorizationPage, AuthorizedPlan, AuthorizerKeys, DeviceAuthorization};
 use projector::AuthorizerKeyNumbers;
 use rand_core::{Rng as _, UnwrapErr};
 use std::cell::Cell;
@@ -57,7 +57,7 @@ impl World {
         let keyring = Keyring::generate(&mut UnwrapErr(getrandom::SysRng), CLUSTER);
         World {
             keyring,
-            engine: nodes::crypto_engine::node_engine(),
+            engine: nodes_common::crypto_engine::node_engine(),
             now: Cell::new(Timestamp::from_millis(1_800_000_000_000)),
         }
     }
@@ -71,7 +71,7 @@ impl World {
     }
 
     pub fn keys(&self, numbers: &AuthorizerKeyNumbers) -> AuthorizerKeys {
-        nodes::api::authorizer_keys(&self.keyring, numbers).unwrap()
+        nodes_api::authorizer_keys(&self.keyring, numbers).unwrap()
     }
 
     /// An authorizer that has never reached the cluster.

@@ -6,7 +6,7 @@
 
 use anyhow::{Context, Result, ensure};
 use events::ids::{ClusterId, NodeId};
-use nodes::config::AccessRole;
+use nodes_api::roles::AccessRole;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,

@@ -3,14 +3,16 @@
 use super::certificates::{Authority, CertificateWithKey, is_built_in, node_name, signing_request};
 use super::nats_servers::certify_region;
 use super::regions::Regions;
-use crate::context::{ClientCertificate, Context};
-use crate::exit::usage;
-use crate::files::{create_dir, read_pem, read_text, write_public, write_secret};
+use crate::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, NodeId, RegionName};
 use events::time::{DAY_MILLIS, Timestamp};
-use nodes::config::{AccessRole, NodeConfig};
+use nodes::config::NodeConfig;
 use nodes::tls::certificates;
+use nodes_api::roles::AccessRole;
+use nodes_client::context::{ClientCertificate, Context};
+use nodes_client::exit::usage;
+use nodes_client::files::{read_pem, read_text, write_public, write_secret};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 

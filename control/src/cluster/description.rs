@@ -4,12 +4,12 @@
 use super::certificates::{Authority, CertificateWithKey};
 use super::nats_servers::{ServerKeys, lay_out_region, write_servers};
 use super::regions::{DESCRIPTION_FILE, NatsHost, Regions, round_trip};
-use crate::exit::usage;
-use crate::files::{read_text, write_secret};
 use crate::offline::read_keyring;
 use anyhow::Result;
 use events::ids::{NodeId, RegionName};
 use nodes::config::NodeConfig;
+use nodes_client::exit::usage;
+use nodes_client::files::{read_text, write_secret};
 use provisioning::ceremony::KEYRING_FILE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

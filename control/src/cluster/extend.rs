@@ -3,18 +3,19 @@
 use super::certify::renew_certificate;
 use super::description::{ClusterDescription, RegionAdditions, node_configs};
 use super::init::DATA_FOLDER;
-use crate::context::Context;
-use crate::exit::usage;
-use crate::files::{create_dir, read_node_config, read_text, write_public, write_secret};
+use crate::config::read_node_config;
+use crate::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::NodeConfig;
-use nodes::entropy::Entropy;
-use nodes::storage::birth::BirthFile;
-use nodes::storage::disk::OsDisk;
+use nodes_client::context::Context;
+use nodes_client::exit::usage;
+use nodes_client::files::{read_text, write_public, write_secret};
+use nodes_common::entropy::Entropy;
+use nodes_storage::birth::BirthFile;
+use nodes_storage::disk::OsDisk;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use toml::Value;
@@ -266,8 +267,9 @@ mod tests {
     use crate::cluster::init::tests::plan;
     use crate::cluster::regions::tests::three_regions;
     use crate::cluster::regions::{NatsHost, Regions};
-    use crate::exit::{USAGE, code_of};
-    use nodes::entropy::OsEntropy;
+    use crate::exit_code::code_of;
+    use nodes_client::exit::USAGE;
+    use nodes_common::entropy::OsEntropy;
 
     fn extension<'a>(dir: &'a Path, like: &'a Path, node: Option<NodeId>, host: &'a str) -> Extension<'a> {
         Extension {

@@ -4,18 +4,19 @@ use super::certificates::Authority;
 use super::nats_servers::{ServerKeys, lay_out_region};
 use super::node_config::node_config_text;
 use super::regions::Regions;
-use crate::context::Context;
-use crate::exit::usage;
-use crate::files::{create_dir, write_public, write_secret};
+use crate::dirs::create_dir;
 use crate::nats::NODES;
 use crate::offline::read_keyring;
-use crate::random::random_text;
 use anyhow::{Result, bail};
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::{HEARTBEAT_MS, TokenDigest, nats_server};
-use nodes::entropy::{Entropy, EntropyRng};
-use nodes::storage::birth::BirthFile;
-use nodes::storage::disk::OsDisk;
+use nodes_client::context::Context;
+use nodes_client::exit::usage;
+use nodes_client::files::{write_public, write_secret};
+use nodes_client::random::random_text;
+use nodes_common::entropy::{Entropy, EntropyRng};
+use nodes_storage::birth::BirthFile;
+use nodes_storage::disk::OsDisk;
 use provisioning::ceremony::{CLUSTER_PUBLIC_FILE, KEYRING_FILE, create_keyring};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -228,8 +229,9 @@ fn context_of(cluster: ClusterId, plan: &ClusterPlan) -> Context {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::exit::{USAGE, code_of};
-    use nodes::entropy::OsEntropy;
+    use crate::exit_code::code_of;
+    use nodes_client::exit::USAGE;
+    use nodes_common::entropy::OsEntropy;
 
     pub fn plan() -> ClusterPlan {
         let node = |id: NodeId| NodePlan {

@@ -13,11 +13,12 @@
 
 use super::certificates::{Authority, CertificateWithKey};
 use super::regions::{NatsHost, Regions};
-use crate::files::{create_dir, write_public, write_secret};
+use crate::dirs::create_dir;
 use crate::nats::{Registry, ServerTls};
 use anyhow::Result;
 use events::ids::{ClusterId, RegionName};
 use events::keyring::Keyring;
+use nodes_client::files::{write_public, write_secret};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;

@@ -1,11 +1,11 @@
 //! A cluster's regions and the round trips between them. `muster cluster init` writes them to `DIR/cluster.toml`, and
 //! later commands use them.
 
-use crate::exit::usage;
-use crate::files::{load_toml, write_public};
 use anyhow::{Context as _, Result};
 use events::ids::RegionName;
 use events::span::{self, Unit};
+use nodes_client::exit::usage;
+use nodes_client::files::{load_toml, write_public};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -169,7 +169,8 @@ pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::exit::{USAGE, code_of};
+    use crate::exit_code::code_of;
+    use nodes_client::exit::USAGE;
 
     fn region(name: &str) -> RegionName {
         name.parse().unwrap()

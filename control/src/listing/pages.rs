@@ -1,12 +1,12 @@
 //! Reads paginated lists from the operator API.
 
-use crate::api::{Api, Query};
-use crate::output::say;
 use anyhow::Result;
-use nodes::api::shapes::{
+use nodes_api::{
     AuditPage, BanPage, BatchPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage,
     FlagPage, HeldPage, LargeChangePage, LicensePage, OperationPage, ResellerPage, SalePage, SoldCode,
 };
+use nodes_client::stderr::say;
+use nodes_client::{Api, Query};
 use projector::view::{
     AuditEntry, BanView, CodeBatchView, DeviceSummary, FlagView, LargeChangeView, LicenseView, OperationView,
     ResellerView,

@@ -1,8 +1,8 @@
 //! A page that keeps all its items, including those of kinds that this version does not know.
 
 use super::pages::Page;
-use crate::unknown_kinds::MaybeKnown;
-use nodes::api::shapes::Cursor;
+use nodes_api::Cursor;
+use nodes_client::unknown_kinds::MaybeKnown;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};

@@ -2,16 +2,17 @@
 //! the `nats.conf` generated from it, and a password file for each user.
 
 use super::config::{Permissions, ServerTls, User, config_text, websocket_text};
-use crate::exit::usage;
-use crate::files::{create_dir, read_list, write_secret};
-use crate::random::random_text;
+use crate::dirs::create_dir;
 use anyhow::{Context, Result, bail};
 use data_encoding::HEXLOWER;
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceName};
 use events::json;
 use events::keyring::{GateSecret, Keyring};
-use nodes::entropy::Entropy;
 use nodes::gate::{GatePublic, SourcePasswords, SpeaksFor};
+use nodes_client::exit::usage;
+use nodes_client::files::{read_list, write_secret};
+use nodes_client::random::random_text;
+use nodes_common::entropy::Entropy;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -336,9 +337,10 @@ fn check_listen(listen: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exit::{USAGE, code_of};
+    use crate::exit_code::code_of;
     use events::ids::ClusterId;
-    use nodes::entropy::{EntropyRng, OsEntropy};
+    use nodes_client::exit::USAGE;
+    use nodes_common::entropy::{EntropyRng, OsEntropy};
 
     fn registry(dir: &Path) -> Registry {
         Registry::create(dir, "home".parse().unwrap(), "0.0.0.0:4222", None, &OsEntropy).unwrap()

@@ -7,7 +7,7 @@ use events::ids::DeviceId;
 use events::log::record::EntryBody;
 use events::vocabulary::Event;
 use events::vocabulary::description::Description;
-use nodes::storage::log_reader::HistoryEntry;
+use nodes_storage::log_reader::HistoryEntry;
 use projector::Projector;
 
 /// The devices of each event in an entry. `projector` has the state before the entry. An event of an unknown kind has

@@ -15,7 +15,7 @@ use events::log::merkle::{Frontier, TreeHash};
 use events::log::recent::RecentTree;
 use events::log::record::EntryBody;
 use events::vocabulary::{CheckpointSigned, Event};
-use nodes::storage::log_reader::HistoryEntry;
+use nodes_storage::log_reader::HistoryEntry;
 use serde::Serialize;
 use std::collections::BTreeMap;
 

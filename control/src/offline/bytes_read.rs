@@ -1,7 +1,7 @@
 //! Counts the bytes of a log that were read, from the positions of its entries. It is cheap enough to be updated for
 //! each entry.
 
-use nodes::storage::log_reader::{History, HistoryEntry};
+use nodes_storage::log_reader::{History, HistoryEntry};
 use std::path::Path;
 use std::sync::Arc;
 

@@ -6,13 +6,13 @@
 use super::affected::in_words;
 use super::fold::{Fold, FoldedEntry};
 use super::moment::Moment;
-use crate::exit::{USAGE, coded};
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex, Slot};
 use events::log::record::EntryBody;
 use events::time::Timestamp;
-use nodes::storage::log_reader::HistoryEntry;
+use nodes_client::exit::{USAGE, coded};
+use nodes_storage::log_reader::HistoryEntry;
 use projector::reasons::evidence;
 use projector::view::{FlagSubject, FlagView};
 use projector::{Change, Flag, Projector, WantOperation};

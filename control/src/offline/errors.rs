@@ -1,8 +1,8 @@
 //! Converts storage errors into messages and exit codes for commands that only read the log.
 
-use crate::exit::{CHECK_FAILED, USAGE, coded};
 use events::ids::LogIndex;
-use nodes::storage::error::StorageError;
+use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
+use nodes_storage::error::StorageError;
 
 /// Describes the error and what can still be read. `readable` is the last entry before it.
 pub fn refusal(error: StorageError, readable: Option<LogIndex>) -> anyhow::Error {

@@ -3,7 +3,6 @@
 use super::logs::Logs;
 use super::moment::{Moment, Span};
 use super::rewrite::with_events_replaced;
-use crate::exit::{CHECK_FAILED, coded};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use events::batch::{BatchError, split_stamp};
@@ -11,7 +10,8 @@ use events::ids::LogIndex;
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
 use events::vocabulary::{Event, EventError, Tick};
-use nodes::storage::log_reader::HistoryEntry;
+use nodes_client::exit::{CHECK_FAILED, coded};
+use nodes_storage::log_reader::HistoryEntry;
 use projector::scenario::Note;
 use projector::settings::Settings;
 use projector::{AppliedEntry, ApplyError, Change, Effect, Outcomes, Projector};

@@ -5,14 +5,14 @@ use super::bytes_read::BytesRead;
 use super::errors::{advice, refusal};
 use super::moment::Moment;
 use super::read_ahead::ReadAhead;
-use crate::exit::{CHECK_FAILED, coded};
 use anyhow::Result;
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use nodes::storage::disk::OsDisk;
-use nodes::storage::error::StorageError;
-use nodes::storage::log_reader::{EntryPlace, History, HistoryEntry, LogReader, LogReport};
-use nodes::storage::retention::{Manifest, MissingSegments};
+use nodes_client::exit::{CHECK_FAILED, coded};
+use nodes_storage::disk::OsDisk;
+use nodes_storage::error::StorageError;
+use nodes_storage::log_reader::{EntryPlace, History, HistoryEntry, LogReader, LogReport};
+use nodes_storage::retention::{Manifest, MissingSegments};
 use std::path::PathBuf;
 
 /// Several logs that are read in parallel.

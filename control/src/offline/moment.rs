@@ -4,7 +4,7 @@ use crate::times::{TimeError, TimeRole, time};
 use events::ids::LogIndex;
 use events::text::trim;
 use events::time::Timestamp;
-use nodes::storage::log_reader::HistoryEntry;
+use nodes_storage::log_reader::HistoryEntry;
 
 /// The end of a replay. The state at a time is the one after the last entry with that time or an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

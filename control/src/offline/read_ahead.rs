@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
-use nodes::storage::error::StorageError;
-use nodes::storage::log_reader::{History, LogReader, LogReport};
+use nodes_storage::error::StorageError;
+use nodes_storage::log_reader::{History, LogReader, LogReport};
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

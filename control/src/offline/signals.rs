@@ -10,7 +10,7 @@
 mod file;
 
 use super::fold::{Fold, FoldedEntry};
-use crate::files::create_dir;
+use crate::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
 use events::keyring::Keyring;

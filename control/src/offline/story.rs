@@ -2,9 +2,9 @@
 
 use super::fold::Fold;
 use super::moment::Moment;
-use crate::exit::{REFUSED, coded};
 use anyhow::Result;
 use events::ids::{DeviceId, LogIndex};
+use nodes_client::exit::{REFUSED, coded};
 use projector::WholeStory;
 use projector::view::{DeviceSummary, StoryLine};
 use serde::Serialize;

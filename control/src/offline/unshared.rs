@@ -2,15 +2,15 @@
 
 use super::affected::{devices_by_event, in_words};
 use super::{Fold, Moment, entries_end, open_log, open_near, refusal};
-use crate::exit::usage;
 use anyhow::Result;
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::time::Timestamp;
 use events::vocabulary::Event;
-use nodes::storage::backup::name_of_change;
-use nodes::storage::view::LogEntry;
+use nodes_client::exit::usage;
+use nodes_storage::backup::name_of_change;
+use nodes_storage::view::LogEntry;
 use projector::Outcome;
 use serde::Serialize;
 use serde_json::Value;

@@ -15,7 +15,7 @@ use events::ids::FlagId;
 use events::log::record::EntryBody;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::{Event, OperationOrdered};
-use nodes::storage::log_reader::HistoryEntry;
+use nodes_storage::log_reader::HistoryEntry;
 use projector::{Effect, Projector, WantOperation};
 
 /// Commands that are not in the log are numbered from here, above the numbers of any batch.

@@ -1,7 +1,7 @@
 //! The list of authorizers, as `muster cluster status` and the console show it.
 
 use crate::output::{Table, counted, joined, or_dash, thousands};
-use nodes::api::shapes::{AuthorizerView, Status};
+use nodes_api::{AuthorizerView, Status};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

@@ -1,12 +1,12 @@
 //! Items that need an operator's decision: cases, worst first, and flags without a case.
 
-use crate::api::{Api, Query};
-use crate::exit::catch_refusal;
 use crate::listing::pages;
 use anyhow::Result;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::vocabulary::shared::OperationKind;
-use nodes::api::shapes::{CasePage, FlagPage, Story};
+use nodes_api::{CasePage, FlagPage, Story};
+use nodes_client::exit::catch_refusal;
+use nodes_client::{Api, Query};
 use projector::view::{FlagView, StoryLine};
 use projector::{CaseStanding, CaseView};
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Determines which leader the nodes agree on. During an election, a node may still report the previous leader.
 
-use nodes::api::shapes::{MemberStanding, MemberView, Role, Status};
+use nodes_api::{MemberStanding, MemberView, Role, Status};
 
 /// The number of voting members, according to the node with the newest state; `None` if no node reports it. The context
 /// may list fewer or more nodes.

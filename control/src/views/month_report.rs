@@ -93,7 +93,7 @@ pub fn lasted(millis: u64) -> String {
 mod tests {
     use super::*;
     use events::time::Timestamp;
-    use nodes::api::shapes::Month;
+    use nodes_api::Month;
 
     #[test]
     fn a_duration_is_shown_in_suitable_units() {

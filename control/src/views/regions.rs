@@ -2,7 +2,7 @@
 
 use super::leader;
 use crate::output::Table;
-use nodes::api::shapes::{MemberView, Status};
+use nodes_api::{MemberView, Status};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 

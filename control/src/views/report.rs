@@ -1,7 +1,6 @@
 //! A summary of activity since a given time: detections, the resulting actions, and operator decisions.
 
 use super::shared_properties::{SharedProperty, flagged, shared};
-use crate::api::Api;
 use crate::listing::pages;
 use crate::offline::Moment;
 use anyhow::Result;
@@ -10,7 +9,8 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, OperationKind};
-use nodes::api::shapes::{BanPage, CasePage, FlagPage, HeldPage, OperationPage};
+use nodes_api::{BanPage, CasePage, FlagPage, HeldPage, OperationPage};
+use nodes_client::Api;
 use projector::view::{FlagSubject, FlagView};
 use projector::{CaseStanding, CaseView, HeldStep};
 use serde::Serialize;

@@ -1,12 +1,12 @@
 //! The codes of an order or a batch, for the command line and the console.
 
-use crate::api::Api;
 use crate::listing::pages;
 use crate::times;
 use anyhow::Result;
 use events::ids::CodeBatchId;
 use events::vocabulary::license::Plan;
-use nodes::api::shapes::{BatchPage, CodeFate, LicenseAction, SalePage, SoldCode};
+use nodes_api::{BatchPage, CodeFate, LicenseAction, SalePage, SoldCode};
+use nodes_client::Api;
 use projector::view::{CodeKind, LicenseState, LicenseView};
 
 /// A set of codes.

@@ -1,11 +1,11 @@
 //! The detection rules (scenarios) in force.
 
-use crate::api::Api;
-use crate::exit::catch_refusal;
 use crate::output::{counted, joined};
 use anyhow::Result;
 use events::ids::LogIndex;
-use nodes::api::shapes::ScenariosInForce;
+use nodes_api::ScenariosInForce;
+use nodes_client::Api;
+use nodes_client::exit::catch_refusal;
 use projector::scenario::{BackTestReport, Reactions};
 
 /// Older nodes have no adopted scenarios.

@@ -1,9 +1,9 @@
 //! Search by any identifier that a customer can read out to support.
 
-use crate::api::Api;
 use anyhow::Result;
 use events::ids::DeviceId;
-use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+use nodes_client::Api;
 use projector::view::Service;
 
 /// An empty query returns no results.

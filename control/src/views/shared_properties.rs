@@ -1,11 +1,11 @@
 //! Finds the properties that the devices in many cases share. During an attack, they point to its origin.
 
 use super::cases::LOOK_FOR;
-use crate::api::Api;
 use crate::listing::pages;
 use anyhow::Result;
 use events::ids::DeviceId;
-use nodes::api::shapes::DevicePage;
+use nodes_api::DevicePage;
+use nodes_client::Api;
 use projector::view::DeviceSummary;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

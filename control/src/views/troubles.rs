@@ -1,14 +1,15 @@
 //! The health issues of a whole cluster: those that its nodes report, and those that are visible only by comparing all
-//! nodes. `nodes::troubles` has the list.
+//! nodes. `nodes_api::health_issues` has the list.
 
 use super::leader::{agreed_leader, voters};
 use super::regions::{RegionStatus, by_region};
-use crate::api::Api;
-use crate::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, code_of, in_words, refusal_of};
+use crate::exit_code::code_of;
 use anyhow::Result;
-use nodes::api::shapes::{DigestAt, NatsView, Role, Status, TroubleView};
 use nodes::api::troubles_in;
-use nodes::troubles::{self, Finding, Severity, position};
+use nodes_api::health_issues::{self, Finding, Severity, position};
+use nodes_api::{DigestAt, NatsView, Role, Status, TroubleView};
+use nodes_client::Api;
+use nodes_client::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, in_words, refusal_of};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -101,10 +102,10 @@ impl Survey {
             found.iter_mut().for_each(|one| one.trouble.severity = Severity::Warning);
         }
         found.extend(self.between_nodes().into_iter().map(Into::into));
-        let has_no_leader = found.iter().any(|one| one.trouble.code == troubles::NO_LEADER.code);
+        let has_no_leader = found.iter().any(|one| one.trouble.code == health_issues::NO_LEADER.code);
         for status in self.answered() {
             for mut trouble in reported_by(status) {
-                let is_said = has_no_leader && trouble.code == troubles::NO_LEADER.code;
+                let is_said = has_no_leader && trouble.code == health_issues::NO_LEADER.code;
                 if is_said || (trouble.of_cluster && Some(status.node) != newest) {
                     continue;
                 }
@@ -118,12 +119,14 @@ impl Survey {
                 }
             }
         }
-        if found.iter().any(|one| one.trouble.code == troubles::RESTORE_WAITS.code) {
+        if found.iter().any(|one| one.trouble.code == health_issues::RESTORE_WAITS.code) {
             // Members that were not restored report only the symptoms, so replace those with the cause.
-            let effects = [&troubles::NO_LEADER, &troubles::NO_QUORUM, &troubles::LOG_STANDS_STILL];
+            let effects =
+                [&health_issues::NO_LEADER, &health_issues::NO_QUORUM, &health_issues::LOG_STANDS_STILL];
             let worst = found.iter().map(|one| one.trouble.severity).max().unwrap_or(Severity::Outage);
             found.retain(|one| effects.iter().all(|effect| one.trouble.code != effect.code));
-            let waiting = found.iter_mut().filter(|one| one.trouble.code == troubles::RESTORE_WAITS.code);
+            let waiting =
+                found.iter_mut().filter(|one| one.trouble.code == health_issues::RESTORE_WAITS.code);
             waiting.for_each(|one| one.trouble.severity = worst);
         }
         found.sort_by_key(|one| (Reverse(one.trouble.severity), position(&one.trouble.code)));
@@ -151,8 +154,8 @@ impl Survey {
     fn seen_from_outside(&self) -> Vec<Finding> {
         let failed =
             self.answers.iter().filter_map(|(url, answer)| Some(without_answer(url, answer.as_ref().err()?)));
-        let unknown = crate::unknown_kinds::left_out().into_values();
-        failed.chain(unknown.map(|part| troubles::PROGRAM_OLDER.because(part))).collect()
+        let unknown = nodes_client::unknown_kinds::left_out().into_values();
+        failed.chain(unknown.map(|part| health_issues::PROGRAM_OLDER.because(part))).collect()
     }
 
     fn between_nodes(&self) -> Vec<Finding> {
@@ -160,7 +163,7 @@ impl Survey {
         let mut found = Vec::from_iter(self.without_leader());
         let is_reported = answered.iter().any(|status| !status.automation.running);
         if !is_reported && differ(answered.iter().flat_map(|status| &status.digests)) {
-            found.push(troubles::STATE_DIFFERS.because("the state digests of the nodes differ"));
+            found.push(health_issues::STATE_DIFFERS.because("the state digests of the nodes differ"));
         }
         for RegionStatus { region, others_go_on, .. } in self.regions().iter().filter(|region| region.dark) {
             let effect = match others_go_on {
@@ -171,13 +174,14 @@ impl Survey {
                     "the other regions have no quorum, so the cluster accepts no changes until it recovers"
                 }
             };
-            found
-                .push(troubles::REGION_DARK.because(format!("no node of region {region} answers; {effect}")));
+            found.push(
+                health_issues::REGION_DARK.because(format!("no node of region {region} answers; {effect}")),
+            );
         }
         let groups = self.by_receivers();
         if groups.len() > 1 {
             let what = format!("the webhook receivers differ between {}", groups.join(" and "));
-            found.push(troubles::WEBHOOKS_DIFFER.because(what));
+            found.push(health_issues::WEBHOOKS_DIFFER.because(what));
         }
         found
     }
@@ -192,11 +196,11 @@ impl Survey {
             status.leader.is_some() && 2 * reached.count() > voters
         };
         Some(match 2 * count <= voters && answered.iter().any(sees_a_cluster) {
-            true => troubles::TOO_FEW_ANSWER.because(format!(
+            true => health_issues::TOO_FEW_ANSWER.because(format!(
                 "only {count} of {voters} voters respond to this client, although the nodes can reach each other"
             )),
             false => {
-                troubles::NO_LEADER.because("the nodes do not agree on a leader: the cluster accepts no changes")
+                health_issues::NO_LEADER.because("the nodes do not agree on a leader: the cluster accepts no changes")
             }
         })
     }
@@ -229,17 +233,17 @@ fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     let address = url.trim_start_matches("https://");
     let (trouble, what) = if says(&["invalid peer certificate"]) {
         (
-            &troubles::API_UNTRUSTED,
+            &health_issues::API_UNTRUSTED,
             format!("node {address} presents a certificate that does not match this context"),
         )
     } else if (is_refusal && refusal_of(error).is_some())
         || says(&["alert: UnknownCA", "Certificate", "DecryptError"])
     {
-        (&troubles::ACCESS_REFUSED, format!("node {address} rejects the credentials of this context"))
+        (&health_issues::ACCESS_REFUSED, format!("node {address} rejects the credentials of this context"))
     } else if is_refusal || says(&["corrupt message", "unexpected response"]) {
-        (&troubles::NOT_A_NODE, format!("the server at {address} is not the API of a node"))
+        (&health_issues::NOT_A_NODE, format!("the server at {address} is not the API of a node"))
     } else {
-        (&troubles::NODE_AWAY, format!("node {address} does not answer"))
+        (&health_issues::NODE_AWAY, format!("node {address} does not answer"))
     };
     trouble.because(format!("{what}: {why}"))
 }

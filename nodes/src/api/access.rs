@@ -12,8 +12,7 @@
 
 use super::ApiState;
 use super::refusal::Refused;
-use super::shapes::{PERSON_HEADER, Person, RefusalCode};
-use crate::config::{AccessRole, ApiConfig, CallerRole, Job, Right, TokenDigest};
+use crate::config::{ApiConfig, TokenDigest};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
@@ -24,6 +23,8 @@ use events::ids::{ClusterId, LogIndex};
 use events::time::{HOUR_MILLIS, Timestamp};
 use events::vocabulary::{Event, LicenseResumed, LicenseSuspended, WriteAttributed};
 use futures::StreamExt as _;
+use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
+use nodes_api::{PERSON_HEADER, Person, RefusalCode};
 use projector::view::LoginView;
 use rustls::pki_types::CertificateDer;
 use std::collections::BTreeSet;

@@ -5,9 +5,9 @@ use super::cursor::PageRequest;
 use super::extract::QueryParams;
 use super::logins::unknown_login;
 use super::refusal::ApiResult;
-use super::shapes::{AuditPage, AuditQuery};
 use super::unknown_names::{self, of_empty_page};
 use axum::Json;
+use nodes_api::{AuditPage, AuditQuery};
 use projector::Projector;
 use projector::view::AuditFilter;
 

@@ -4,7 +4,6 @@ use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{BanPage, BanQuery, BanSource, Done, UnbanSource};
 use super::unknown_names::{self, of_empty_page};
 use super::write::{author_and_reason, commit};
 use axum::Json;
@@ -12,6 +11,7 @@ use events::ids::SourceId;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::{SourceBanned, SourceUnbanned};
+use nodes_api::{BanPage, BanQuery, BanSource, Done, UnbanSource};
 use projector::view::{BanView, FlagSubject};
 use projector::{Ban, Projector, names};
 

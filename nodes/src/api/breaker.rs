@@ -3,9 +3,9 @@
 use super::ApiState;
 use super::extract::Write;
 use super::refusal::ApiResult;
-use super::shapes::{Done, SetBreaker};
 use super::write::{author_and_reason, commit};
 use events::vocabulary::{BreakerReset, BreakerTripped};
+use nodes_api::{Done, SetBreaker};
 
 /// Resets the circuit breaker, so that automation resumes. Review the devices that automation restricted
 /// first.

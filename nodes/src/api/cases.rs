@@ -6,15 +6,15 @@ use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
 use super::reads::from_end;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{
-    CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
-};
 use super::unknown_names::{self, of_empty_page};
 use super::write::{author_and_reason, commit, done, propose};
 use axum::Json;
 use events::case_number::CaseNumber;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::{CaseDecided, Event, StepApproved, StepRejected};
+use nodes_api::{
+    CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
+};
 use projector::view::FlagSubject;
 use projector::{CaseStanding, CaseView, Decline, Outcome};
 

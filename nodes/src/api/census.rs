@@ -1,11 +1,11 @@
 //! Cached fleet-wide counts: how many terminals are silent, and which keys wrap their secrets.
 
 use super::ApiState;
-use super::shapes::KeyUse;
 use events::ids::SourceId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use events::time::DAY_MILLIS;
+use nodes_api::KeyUse;
 use projector::view::{Charts, RestoreProgress};
 use projector::{FrozenState, RegionTerminals, WrappedCounts};
 use std::collections::BTreeMap;

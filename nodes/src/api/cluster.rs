@@ -4,12 +4,12 @@ use super::ApiState;
 use super::census::key_uses;
 use super::extract::Write;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{KeyUse, LeaderTransfer, RefusalCode, SnapshotAnswer, TransferLeader};
 use crate::leader::transfer;
 use crate::peers::{PeerError, PeerReply, PeerRequest};
 use crate::raft::leadership::Leadership;
 use axum::Json;
 use events::ids::NodeId;
+use nodes_api::{KeyUse, LeaderTransfer, RefusalCode, SnapshotAnswer, TransferLeader};
 use std::time::Duration;
 
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(3);

@@ -1,16 +1,10 @@
 //! Activation codes. Requests carry them in plain text inside TLS; the node keeps and logs only keyed digests.
 
-use super::ApiState;
 use super::extract::Write;
-use super::naming;
 use super::refusal::{ApiResult, Refused, each_row};
 use super::rows::commit_rows;
-use super::shapes::{
-    CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, ROWS_MAX, RefusalCode, RowsDone,
-    TopUp, UseCode, VoidCode, VoidCodes,
-};
 use super::write::{author_and_reason, commit, commit_with, words};
-use crate::entropy::EntropyRng;
+use super::{ApiState, naming};
 use axum::Json;
 use events::ids::{CodeBatchId, CodeDigest, LicenseId};
 use events::license::code::ActivationCode;
@@ -20,6 +14,11 @@ use events::vocabulary::license::Plan;
 use events::vocabulary::{
     CodeRestored, CodeVoided, CodesIssued, Event, ReferenceSet, TopUpCodesIssued, WriteKeyed,
 };
+use nodes_api::{
+    CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, ROWS_MAX, RefusalCode, RowsDone,
+    TopUp, UseCode, VoidCode, VoidCodes,
+};
+use nodes_common::entropy::EntropyRng;
 use projector::Decline;
 use projector::view::{CodeBatchView, CodeState};
 use zeroize::Zeroizing;

@@ -10,10 +10,10 @@
 
 use super::ApiState;
 use super::refusal::Refused;
-use super::shapes::Cursor;
 use crate::feed::LastRestore;
 use data_encoding::BASE64URL_NOPAD;
 use events::time::Timestamp;
+use nodes_api::Cursor;
 use sha2::{Digest, Sha256};
 
 /// The default and maximum page sizes.

@@ -1,20 +1,19 @@
 //! Serves health checks before the log is open, reporting the node as live but not ready. Repairing the log can take a
 //! long time, and an orchestrator would otherwise keep killing the node.
 
-use super::ApiError;
 use super::health::with_troubles;
 use super::refusal::Refused;
 use super::serve::{self, ApiAcceptor};
-use super::shapes::{Liveness, RefusalCode};
-use super::unread_body;
+use super::{ApiError, unread_body};
 use crate::config::ApiConfig;
 use crate::supervisor::Supervisor;
-use crate::troubles::STARTING;
 use axum::http::StatusCode;
 use axum::middleware::from_fn;
 use axum::routing::get;
 use axum::{Json, Router};
 use axum_server::Handle;
+use nodes_api::health_issues::STARTING;
+use nodes_api::{Liveness, RefusalCode};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::task::JoinHandle;

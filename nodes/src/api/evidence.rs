@@ -5,19 +5,19 @@ use super::extract::{QueryParams, Write};
 use super::history::with_history;
 use super::limits::LargePlace;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{
-    AskProof, CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode, SignCheckpoint,
-    TreeHead,
-};
 use crate::applied_tree::{Head, Verdict};
 use crate::leader::checkpoint_signer::SignCheckpointError;
-use crate::storage::tree_index::{LogTree, TreeError};
 use axum::Json;
 use axum::extract::Extension;
 use data_encoding::BASE64;
 use events::identity::key::PublicKey;
 use events::ids::ClusterId;
 use events::log::prover::{ProofRequest, ProverError};
+use nodes_api::{
+    AskProof, CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode, SignCheckpoint,
+    TreeHead,
+};
+use nodes_storage::tree_index::{LogTree, TreeError};
 use projector::view::CheckpointView;
 
 /// Lists the latest signed checkpoints, and whether this node's log has the same Merkle root.
@@ -80,7 +80,7 @@ pub(super) async fn prove(
     })?;
     let head = last.checkpoint(state.deps.config.cluster);
     let note = head.note(&last.signature, &state.deps.checkpoint_signer.key.public());
-    let index = state.deps.history.tree_index(&state.deps.config, &state.deps.keyring);
+    let index = state.deps.history.tree_index(&state.deps.config.storage(), &state.deps.keyring);
     let size = state.deps.projector.read(|fold| fold.applied()) + 1;
     let proof = with_history(&state.deps.history, place, move |log| {
         LogTree::open(&index, log, size).prove(ask, head, &note).map_err(|error| match error {

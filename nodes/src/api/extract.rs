@@ -3,7 +3,6 @@
 use super::access::Caller;
 use super::limits::{LargePlace, body_limit};
 use super::refusal::Refused;
-use super::shapes::{RefusalCode, UNCHANGED_SINCE_HEADER};
 use axum::RequestExt;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
@@ -11,6 +10,7 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
 use events::ids::LogIndex;
 use events::vocabulary::WriteKeyed;
+use nodes_api::{RefusalCode, UNCHANGED_SINCE_HEADER};
 use projector::names;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -257,8 +257,8 @@ fn plain(error: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::shapes::LicenseQuery;
     use events::time::Timestamp;
+    use nodes_api::LicenseQuery;
 
     #[tokio::test]
     async fn an_invalid_query_names_the_parameter_and_the_expected_value() {

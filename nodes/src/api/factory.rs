@@ -4,9 +4,7 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{Base64, CertifyStation, CreateLot, Done, Reason, StationAnswer};
 use super::write::{commit, trusted_key, words};
-use crate::entropy::EntropyRng;
 use axum::Json;
 use events::identity::certificate::{CertifiedStation, StationCertificate};
 use events::identity::key::PublicKey;
@@ -14,6 +12,8 @@ use events::identity::lot::{LotDeclaration, TamperKey};
 use events::ids::StationId;
 use events::keyring::Purpose;
 use events::vocabulary::{LotCreated, StationCertified, StationRevoked};
+use nodes_api::{Base64, CertifyStation, CreateLot, Done, Reason, StationAnswer};
+use nodes_common::entropy::EntropyRng;
 
 /// Registers a lot that the factory signed.
 #[utoipa::path(post, path = "/v1/lots", tag = "factory", request_body = CreateLot,

@@ -3,11 +3,11 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{ClearFlag, Done, FlagDetail};
 use super::write::{author_and_reason, commit};
 use axum::Json;
 use events::ids::FlagId;
 use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
+use nodes_api::{ClearFlag, Done, FlagDetail};
 
 /// Returns a flag with its devices, its case and the next steps.
 #[utoipa::path(get, path = "/v1/flags/{id}", tag = "flags", params(("id" = FlagId, Path)),

@@ -8,7 +8,6 @@
 //! ```
 
 use super::refusal::Refused;
-use super::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER};
 use super::{ApiState, CATCH_UP_WITHIN};
 use crate::peers::{PeerReply, PeerRequest};
 use axum::body::Body;
@@ -20,6 +19,7 @@ use events::ids::{LogIndex, NodeId};
 use events::time::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use nodes_api::{READ_HEADER, RefusalCode, STATE_AGE_HEADER};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -4,11 +4,11 @@ use super::ApiState;
 use super::extract::{Id, Write};
 use super::orders::{DEVICES_MAX, OrderedMany, for_each_device};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{BindDevice, ChangeBindings, Done, SwitchLicense};
 use super::write::{author_and_reason, commit};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
 use events::vocabulary::{HardwareKeyBound, HardwareKeyUnbound};
+use nodes_api::{BindDevice, ChangeBindings, Done, SwitchLicense};
 use projector::features;
 
 /// Binds a device to the hardware key that signed its latest session request. The device then cannot open a

@@ -7,11 +7,11 @@
 //! | `/health/ready` | counting nodes that serve terminals | the same, and NATS delivers terminals' messages |
 
 use super::ApiState;
-use super::shapes::{Liveness, NotReadyCode, NotReadyReason, Readiness};
 use super::troubles::readiness;
-use crate::troubles::{Finding, position};
 use axum::Json;
 use axum::http::StatusCode;
+use nodes_api::health_issues::{Finding, position};
+use nodes_api::{Liveness, NotReadyCode, NotReadyReason, Readiness};
 use openraft::async_runtime::watch::WatchReceiver;
 
 /// Checks that the process responds and Raft is running. A node without a quorum passes too, because a restart would not help.

@@ -3,11 +3,11 @@
 use super::ApiState;
 use super::extract::Write;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{Done, SetHeartbeatInterval};
 use super::write::{author_and_reason, commit};
 use crate::config::HEARTBEAT_MS;
 use events::span::in_words;
 use events::vocabulary::HeartbeatIntervalSet;
+use nodes_api::{Done, SetHeartbeatInterval};
 use projector::{Decline, Projector, features};
 
 /// Sets the heartbeat interval. Each terminal receives it with its next verdict.

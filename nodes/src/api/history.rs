@@ -2,9 +2,9 @@
 
 use super::limits::LargePlace;
 use super::refusal::Refused;
-use super::shapes::RefusalCode;
 use crate::history::{HistoryError, HistoryReader};
-use crate::storage::node_history::NodeHistory;
+use nodes_api::RefusalCode;
+use nodes_storage::node_history::NodeHistory;
 use std::sync::Arc;
 
 /// Runs `work` with the log on a thread for blocking work. Reading stops when the client disconnects.

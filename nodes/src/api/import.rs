@@ -6,16 +6,16 @@ use super::ApiState;
 use super::extract::Write;
 use super::factory::{factory_key, lot_created, station_certified};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{ImportManifest, ImportReport, RefusedUnit};
 use super::write::append;
-use crate::crypto_engine::node_engine;
-use crate::entropy::EntropyRng;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::identity::manifest::{EntryBody, Manifest, ManifestError, OpenEntries, OpenedManifest};
 use events::ids::LogIndex;
 use events::keyring::Purpose;
 use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
+use nodes_api::{ImportManifest, ImportReport, RefusedUnit};
+use nodes_common::crypto_engine::node_engine;
+use nodes_common::entropy::EntropyRng;
 use projector::Outcome;
 
 /// Devices per batch, far below the maximum batch size.
@@ -54,7 +54,7 @@ pub(super) async fn manifest(
         events.extend(some.iter().filter_map(binding));
         let outcomes = append(&state, &events).await?;
         for (entry, outcome) in some.iter().zip(&outcomes.events) {
-            report.count(entry, outcome);
+            count(&mut report, entry, outcome);
         }
         index = outcomes.index;
     }
@@ -144,17 +144,12 @@ fn provisioned(state: &ApiState, entry: &EntryBody) -> DeviceProvisioned {
     }
 }
 
-impl ImportReport {
-    fn count(&mut self, entry: &EntryBody, outcome: &Outcome) {
-        match outcome {
-            Outcome::Imported { .. } | Outcome::Accepted => self.imported += 1,
-            Outcome::Duplicate => self.duplicate += 1,
-            Outcome::Declined(decline) => self.refuse(entry, decline.to_string()),
-            other => self.refuse(entry, format!("unexpected outcome from the log: {other:?}")),
-        }
-    }
-
-    fn refuse(&mut self, entry: &EntryBody, why: String) {
-        self.refused.push(RefusedUnit { unit: entry.unit, device: entry.device(), why });
+fn count(report: &mut ImportReport, entry: &EntryBody, outcome: &Outcome) {
+    let mut refuse = |why| report.refused.push(RefusedUnit { unit: entry.unit, device: entry.device(), why });
+    match outcome {
+        Outcome::Imported { .. } | Outcome::Accepted => report.imported += 1,
+        Outcome::Duplicate => report.duplicate += 1,
+        Outcome::Declined(decline) => refuse(decline.to_string()),
+        other => refuse(format!("unexpected outcome from the log: {other:?}")),
     }
 }

@@ -6,14 +6,14 @@ use super::access::{Caller, FEW_DEVICES_AT_ONCE};
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{LargeChangeDecision, LargeChangeDone, LargeChangePage, LargeChangeQuery};
 use super::write::{author_and_reason, done, propose};
 use super::write_guard::{check_all_parts, require_number, stop_if_dry_run};
-use crate::config::Right;
 use axum::Json;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone};
+use nodes_api::roles::Right;
+use nodes_api::{LargeChangeDecision, LargeChangeDone, LargeChangePage, LargeChangeQuery};
 use projector::view::{ImpactEffect, LargeChangeStanding, LargeChangeView};
 use projector::{Decline, Outcome};
 

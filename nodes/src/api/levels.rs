@@ -3,8 +3,8 @@
 
 use super::ApiState;
 use super::refusal::Refused;
-use super::shapes::RefusalCode;
 use events::vocabulary::Event;
+use nodes_api::RefusalCode;
 
 /// Whether every member can read events of this level.
 pub(super) fn all_know(state: &ApiState, level: u16) -> bool {

@@ -1,18 +1,12 @@
 //! Endpoints that read and change licenses. Every write specifies its result (old and new device, or end date), so it
 //! is idempotent.
 
-use super::ApiState;
-use super::codes;
 use super::extract::{Id, UnchangedSince, Write};
 use super::levels::all_know;
 use super::refusal::{ApiResult, Refused, each_row};
 use super::rows::commit_rows;
-use super::shapes::{
-    CancelLicense, ChangeLicenses, Done, LicenseAction, LicenseDone, LicenseRow, ROWS_MAX, ReissueLicense,
-    RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
-};
 use super::write::{author_and_reason, commit_unless_changed, commit_with};
-use crate::config::Right;
+use super::{ApiState, codes};
 use axum::Json;
 use events::ids::LicenseId;
 use events::time::{DAY_MILLIS, Timestamp};
@@ -20,6 +14,11 @@ use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
     CodeVoided, Event, LicenseCancelled, LicensePaused, LicenseReissued, LicenseRenewed, LicenseResumed,
     LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, PlanChanged, WriteKeyed, WriteSubject,
+};
+use nodes_api::roles::Right;
+use nodes_api::{
+    CancelLicense, ChangeLicenses, Done, LicenseAction, LicenseDone, LicenseRow, ROWS_MAX, ReissueLicense,
+    RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
 };
 use projector::view::{LicenseState, LicenseView};
 use projector::{Decline, Order};

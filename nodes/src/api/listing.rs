@@ -6,8 +6,8 @@
 
 use super::ApiState;
 use super::cursor::{ListPosition, PageRequest};
-use super::shapes::Cursor;
 use events::time::Timestamp;
+use nodes_api::Cursor;
 use projector::Projector;
 use std::collections::BTreeMap;
 

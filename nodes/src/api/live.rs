@@ -1,13 +1,10 @@
 //! Streams live changes as server-sent events. Each watcher reads from a ring buffer that the projector writes without
 //! blocking. A watcher that is too slow is notified and disconnected; one that does not read at all loses its slot.
 
-use super::ApiState;
 use super::access::Caller;
-use super::clock_times;
 use super::extract::QueryParams;
-use super::limits;
 use super::refusal::Refused;
-use super::shapes::LiveEvent;
+use super::{ApiState, clock_times, limits};
 use crate::feed::{ChangeFeed, FeedContent, FeedEntry, FeedSubscription, LastRestore, index_of};
 use crate::shared_projector::SharedProjector;
 use axum::Extension;
@@ -16,6 +13,7 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use events::ids::LogIndex;
 use futures::{Stream, StreamExt};
+use nodes_api::LiveEvent;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -5,14 +5,14 @@ use super::ApiState;
 use super::access::Caller;
 use super::extract::Write;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{
-    AccessList, AccountLogin, AccountName, CallerAccess, Done, Identity, LoginList, RefusalCode, SwitchLogin,
-};
 use super::write::{author_and_reason, commit, words};
-use crate::config::{AccessRole, CallerRole, Right};
 use axum::{Extension, Json};
 use events::text::bare;
 use events::vocabulary::{AccountNamed, LoginRestored, LoginRevoked};
+use nodes_api::roles::{AccessRole, CallerRole, Right};
+use nodes_api::{
+    AccessList, AccountLogin, AccountName, CallerAccess, Done, Identity, LoginList, RefusalCode, SwitchLogin,
+};
 use projector::view::AuditFilter;
 use projector::{Projector, features, names};
 

@@ -4,11 +4,11 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{AddMember, Done, RemoveMember};
 use super::write::{author_and_reason, commit, words};
 use crate::config::{MEMBERS_MAX, is_address};
 use events::ids::NodeId;
 use events::vocabulary::{MemberAdded, MemberPlace, MemberRemoved};
+use nodes_api::{AddMember, Done, RemoveMember};
 
 /// Adds a cluster member. It receives the log as soon as it is reachable, and becomes a voter once it has
 /// caught up. The id of a removed member cannot be reused.

@@ -4,9 +4,9 @@ mod readings;
 
 use super::ApiState;
 use super::refusal::Refused;
-use super::shapes::RefusalCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use nodes_api::RefusalCode;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 

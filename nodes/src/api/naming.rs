@@ -1,18 +1,13 @@
 //! Endpoints for labels and references: free text that operators attach to units, codes and licenses, and can change or
 //! erase.
 
-use super::ApiState;
 use super::codes::digest;
 use super::extract::{Id, QueryParams, Write};
 use super::refusal::{ApiResult, Refused, each_row};
 use super::rows::commit_rows;
-use super::shapes::{
-    DeviceLabel, Done, LabelUnits, PartialNaming, ROWS_MAX, ReferToCodes, ReferToLicense, ReferenceRow,
-    RowsDone, SetReferences,
-};
 use super::steering::name_unknown;
-use super::unknown_items;
 use super::write::{author, commit};
+use super::{ApiState, unknown_items};
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -20,6 +15,10 @@ use events::ids::{CodeDigest, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::vocabulary::naming::UnitLabel;
 use events::vocabulary::{Event, ReferenceSet, UnitsLabelled, WriteKeyed};
+use nodes_api::{
+    DeviceLabel, Done, LabelUnits, PartialNaming, ROWS_MAX, ReferToCodes, ReferToLicense, ReferenceRow,
+    RowsDone, SetReferences,
+};
 use projector::Decline;
 use serde::Deserialize;
 use utoipa::IntoParams;

@@ -3,10 +3,10 @@
 mod generators;
 
 use super::routes;
-use super::shapes::{DeviceOrder, HardwareKeyFilter, LicenseOrder, Refusal};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use nodes_api::{DeviceOrder, HardwareKeyFilter, LicenseOrder, Refusal};
 use serde_json::Value;
 use std::sync::LazyLock;
 use utoipa::OpenApi;

@@ -3,12 +3,12 @@
 
 use super::ApiState;
 use super::refusal::Refused;
-use super::shapes::RefusalCode;
 use axum::extract::Request;
 use axum::http::{Method, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use events::ids::LogIndex;
+use nodes_api::RefusalCode;
 
 /// The query parameter, which every read accepts.
 pub(super) const MIN_INDEX: &str = "min_index";

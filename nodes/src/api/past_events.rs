@@ -3,11 +3,11 @@
 use super::ApiState;
 use super::extract::QueryParams;
 use super::refusal::ApiResult;
-use super::shapes::{LiveEvent, PastEventPage, PastEventQuery};
 use crate::feed::{FeedContent, FeedEntry, LastRestore, index_of};
 use crate::history::{HistoryError, PastChanges};
 use axum::Json;
 use events::ids::LogIndex;
+use nodes_api::{LiveEvent, PastEventPage, PastEventQuery};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 

@@ -3,10 +3,10 @@
 use super::ApiState;
 use super::extract::{UnchangedSince, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, RefusalCode};
 use super::write::{author_and_reason, commit_unless_changed};
 use axum::Json;
 use events::vocabulary::{PoliciesAdopted, WriteSubject};
+use nodes_api::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, RefusalCode};
 use projector::AdoptionPreview;
 use projector::policy::{self, Policy, PolicyTargets};
 

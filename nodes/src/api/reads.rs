@@ -6,11 +6,6 @@ use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams};
 use super::listing::{LOOKED_AT_MAX, ListedPage, Listing, Of};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{
-    Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, HardwareKeyFilter,
-    LicenseOrder, LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage,
-    Story,
-};
 use super::unknown_names::{self, of_empty_page};
 use axum::Json;
 use axum::http::HeaderMap;
@@ -18,6 +13,11 @@ use axum::http::header::USER_AGENT;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
+use nodes_api::{
+    Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, HardwareKeyFilter,
+    LicenseOrder, LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage,
+    Story,
+};
 use projector::names::{same, unknown};
 use projector::view::{Charts, FlagSubject, LicenseView, OperationView, PLAYS, ServiceReason, StationView};
 use projector::{DeviceView, Flag, Order, Projector};

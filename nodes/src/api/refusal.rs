@@ -1,11 +1,11 @@
 //! API error responses: an HTTP status, a code, a reason, a message, and advice on what to do.
 
-use super::shapes::{Refusal, RefusalCode};
 use crate::proposer::ProposeError;
 use axum::Json;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use nodes_api::{Refusal, RefusalCode};
 use projector::Decline;
 
 /// What a handler returns.

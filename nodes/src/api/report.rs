@@ -3,8 +3,8 @@
 use super::ApiState;
 use super::extract::QueryParams;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{Month, RefusalCode};
 use axum::Json;
+use nodes_api::{Month, RefusalCode};
 use projector::Projector;
 use projector::view::MonthReport;
 use serde::Deserialize;

@@ -4,7 +4,6 @@ use super::access::Requirement;
 use super::authorizer::{feed, keys, presence, usage};
 use super::limits::{Bounds, bound};
 use super::refusal::Refused;
-use super::shapes::RefusalCode;
 use super::{
     ApiState, access, audit, bans, batches, breaker, cases, clock_times, cluster, codes, connections,
     evidence, factory, findings, freshness, hardware_keys, health, heartbeat_interval, held_steps, import,
@@ -12,10 +11,11 @@ use super::{
     past_events, policies, reads, report, sales, scenarios, search, status, steering, subscriptions,
     takeover, theft, unread_body, updates, whole_story, write_request,
 };
-use crate::config::Right;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
+use nodes_api::RefusalCode;
+use nodes_api::roles::Right;
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

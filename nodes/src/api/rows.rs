@@ -1,12 +1,11 @@
 //! Multi-row writes for codes and licenses. All rows go into one log entry, and each has its own result.
 
-use super::ApiState;
 use super::refusal::Refused;
-use super::shapes::{RowDone, RowsDone};
-use super::unknown_items;
 use super::write::{done, propose};
+use super::{ApiState, unknown_items};
 use events::ids::CodeDigest;
 use events::vocabulary::{Event, WriteKeyed};
+use nodes_api::{RowDone, RowsDone};
 use projector::{Decline, Outcome};
 
 /// Each row is a code and its events, the first of which determines the row's result. A row with an unknown code is

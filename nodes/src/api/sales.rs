@@ -1,19 +1,16 @@
 //! Endpoints for the codes sold under an order or customer reference: list them, refund them, and replace a lost card.
 
-use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{QueryParams, Write};
 use super::refusal::{ApiResult, Refused};
 use super::search::found_device;
-use super::shapes::{
-    CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale,
-};
 use super::write::{author_and_reason, commit, done, propose};
-use super::{codes, freshness, unknown_names};
+use super::{ApiState, codes, freshness, unknown_names};
 use axum::Json;
 use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
 use events::vocabulary::{CodeReplaced, SaleVoided};
+use nodes_api::{CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale};
 use projector::names::same;
 use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, LicenseView};
 use projector::{Decline, Projector};

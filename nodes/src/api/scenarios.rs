@@ -1,28 +1,26 @@
 //! Endpoints to list, back-test and adopt detection rules (scenarios), and to exempt subjects from them.
 
-use super::ApiState;
 use super::extract::{UnchangedSince, Write};
 use super::history::with_history;
 use super::limits::LargePlace;
-use super::policies;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{
-    AdoptScenarios, AllowSubject, Done, RefusalCode, ScenarioReport, ScenarioText, ScenariosInForce,
-    TryScenarios, UNTESTED,
-};
 use super::standings::standings;
 use super::whole_story::refuse_large_fold;
 use super::write::{author_and_reason, commit, commit_unless_changed};
+use super::{ApiState, policies};
 use crate::history::{HistoryError, HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
-use events::ids::LogIndex;
-use events::ids::SourceId;
+use events::ids::{LogIndex, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed, WriteSubject};
+use nodes_api::{
+    AdoptScenarios, AllowSubject, Done, RefusalCode, ScenarioReport, ScenarioText, ScenariosInForce,
+    TryScenarios, UNTESTED,
+};
 use projector::Projector;
 use projector::policy::{Policy, PolicyTargets};
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};

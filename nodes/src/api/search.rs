@@ -7,15 +7,14 @@
 //!                 └─▶ still no match: explain what the term looks like, and why it matches nothing
 //! ```
 
-use super::ApiState;
-use super::codes;
 use super::extract::QueryParams;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{FoundBy, FoundDevice, FoundLicense, PlainCode, SearchAnswer, SearchQuery, SearchResult};
+use super::{ApiState, codes};
 use axum::Json;
 use events::case_number::{CaseNumber, CaseNumberError};
 use events::ids::{CodeDigest, FlagId, LicenseId, LotId, RolloutId, Slot};
 use events::license::code::{ActivationCode, CodeError};
+use nodes_api::{FoundBy, FoundDevice, FoundLicense, PlainCode, SearchAnswer, SearchQuery, SearchResult};
 use projector::Projector;
 use projector::find::{Hit, SearchWords};
 use projector::view::{CodeState, CodeUse, FlagSubject};

@@ -1,11 +1,11 @@
 //! Flag statistics for each scenario and for each kind of detection that the protocol proves: the number of flags, the
 //! licensed devices affected, and how often operators confirmed them.
 
-use super::shapes::{ScenarioStanding, ScenariosInForce};
 use events::case_notice::reason;
 use events::ids::DeviceId;
 use events::time::{DAY_MILLIS, Timestamp};
 use events::vocabulary::shared::FlagKind;
+use nodes_api::{ScenarioStanding, ScenariosInForce};
 use projector::policy::PROVEN;
 use projector::scenario::{Scenario, ScenarioSet, Status};
 use projector::{Flag, Projector};

@@ -1,10 +1,6 @@
 //! The status of this node and what it knows of the others.
 
 use super::census::FleetCounts;
-use super::shapes::{
-    AutomationView, ClockView, DigestAt, DistanceView, MemberStanding, MemberView, NatsView,
-    RecentHeartbeats, RegionTerminalsView, Role, Status,
-};
 use super::{ApiDeps, ApiState, troubles};
 use crate::bus::BusHealth;
 use crate::clock_guard::ClockVerdict;
@@ -18,6 +14,10 @@ use axum::Json;
 use data_encoding::BASE64;
 use events::ids::NodeId;
 use events::vocabulary::MemberPlace;
+use nodes_api::{
+    AutomationView, ClockView, DigestAt, DistanceView, MemberStanding, MemberView, NatsView,
+    RecentHeartbeats, RegionTerminalsView, Role, Status,
+};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use projector::view::RestoreProgress;
@@ -79,7 +79,7 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
         heartbeat_ms: Some(deps.projector.read(Projector::heartbeat_millis)),
         members: members(state, &reports, applied),
         webhook_receivers: Some(receivers_digest(&deps.config.webhooks)),
-        archive: deps.measures.archive.lock().clone().map(Into::into),
+        archive: deps.measures.archive.lock().clone(),
         distance: Some(distance(state, &reports)),
         nats: Some(nats(deps)),
         counts,

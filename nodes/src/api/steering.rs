@@ -5,16 +5,16 @@ use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{
-    AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, RefusalCode, SwitchUpdate,
-    UpdateDevices, UpdateDone,
-};
 use super::updates::commit;
 use super::write::author_and_reason;
 use axum::Json;
 use events::ids::{DeviceId, RolloutId, Slot};
 use events::limits::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX};
 use events::vocabulary::{DeviceGroupChanged, UpdatePushed, UpdateRetried};
+use nodes_api::{
+    AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, RefusalCode, SwitchUpdate,
+    UpdateDevices, UpdateDone,
+};
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use projector::{Decline, names};
 use std::collections::BTreeSet;

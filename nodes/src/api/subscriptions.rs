@@ -1,18 +1,17 @@
 //! Endpoints for plan changes, pauses, top-ups, conversions to a code, and undoing them. All are idempotent.
 
-use super::ApiState;
-use super::codes;
 use super::extract::{Id, Write};
 use super::licenses::commit;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{ChangePlan, LicenseDone, PauseLicense, ReissueLicense, UndoLicenseChange, UseCode};
 use super::write::author_and_reason;
+use super::{ApiState, codes};
 use axum::Json;
 use events::ids::LicenseId;
 use events::time::Timestamp;
 use events::vocabulary::{
     LicenseChangeUndone, LicenseConvertedToCode, LicensePaused, LicenseToppedUp, PlanChanged,
 };
+use nodes_api::{ChangePlan, LicenseDone, PauseLicense, ReissueLicense, UndoLicenseChange, UseCode};
 use projector::Decline;
 
 /// Changes a license's plan and entitlements, now or on a given date. The end date is unchanged. This

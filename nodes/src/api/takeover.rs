@@ -3,13 +3,13 @@
 use super::ApiState;
 use super::extract::Write;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{DeclareRestore, Done, RefusalCode, TakeOver};
 use super::write::{commit, propose};
 use crate::fence::Closed;
-use crate::storage::backup::{RestoreNote, generation_at};
 use axum::Json;
 use events::ids::Generation;
 use events::vocabulary::Event;
+use nodes_api::{DeclareRestore, Done, RefusalCode, TakeOver};
+use nodes_storage::backup::{RestoreNote, generation_at};
 use projector::Projector;
 
 /// Generations only rise, so a mistyped one must not be far ahead of the clock.

@@ -1,15 +1,14 @@
 //! Endpoints that mark a device as stolen. Support can set the mark, but only an operator can remove it.
 
-use super::ApiState;
 use super::extract::{Id, Write};
-use super::licenses;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{Done, MarkStolen, StolenDone, SwitchLicense};
 use super::write::{author_and_reason, commit, done, propose};
-use crate::config::Right;
+use super::{ApiState, licenses};
 use axum::Json;
 use events::ids::{DeviceId, LicenseId};
 use events::vocabulary::{DeviceMarkedStolen, LicenseTransferred, StolenMarkLifted};
+use nodes_api::roles::Right;
+use nodes_api::{Done, MarkStolen, StolenDone, SwitchLicense};
 use projector::Projector;
 use projector::view::LicenseMove;
 

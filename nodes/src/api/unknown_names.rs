@@ -3,8 +3,8 @@
 
 use super::ApiState;
 use super::search::look_through;
-use super::shapes::Cursor;
 use events::ids::{DeviceId, RegionName};
+use nodes_api::Cursor;
 use projector::Projector;
 use projector::find::SearchWords;
 use projector::names::{same, unknown};

@@ -5,7 +5,6 @@ use super::ApiState;
 
 use super::extract::{Id, Write};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
 use super::steering::{name_unknown, too_many};
 use super::write::{author_and_reason, trusted_key};
 use axum::Json;
@@ -18,6 +17,7 @@ use events::vocabulary::rollout::{FirstPhase, RolloutPlan};
 use events::vocabulary::{
     Event, UpdateAborted, UpdateCreated, UpdatePaused, UpdatePlanned, UpdateResumed, WriteKeyed,
 };
+use nodes_api::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
 use projector::view::RolloutView;
 use projector::{Decline, Projector, names};
 

@@ -6,11 +6,11 @@ use super::extract::Id;
 use super::history::with_history;
 use super::limits::LargePlace;
 use super::refusal::{ApiResult, Refused};
-use super::shapes::Story;
 use crate::history::{HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
 use events::ids::{DeviceId, LogIndex};
+use nodes_api::Story;
 use projector::view::FlagSubject;
 use projector::{Projector, WholeStory};
 

@@ -1,16 +1,15 @@
 //! The API's write path: proposes events, and converts their outcomes to responses.
 
-use super::ApiState;
 use super::access::{Caller, limit_reach, limit_shop};
 use super::extract::UnchangedSince;
 use super::levels::{all_know, require_known};
 use super::refusal::{ApiResult, Refused};
-use super::shapes::{Base64, Done};
-use super::write_guard;
+use super::{ApiState, write_guard};
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
 use events::vocabulary::{Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteListed, WriteSubject};
+use nodes_api::{Base64, Done};
 use projector::{Outcome, Outcomes};
 
 /// The maximum length of a name or a reason, in characters.

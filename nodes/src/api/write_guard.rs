@@ -10,12 +10,12 @@
 use super::ApiState;
 use super::access::Caller;
 use super::refusal::Refused;
-use super::shapes::{Refusal, RefusalCode};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::update::SignedOffer;
 use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};
+use nodes_api::{Refusal, RefusalCode};
 use projector::large_change::FEW;
 use projector::view::Impact;
 use projector::{Decline, Outcome, features};

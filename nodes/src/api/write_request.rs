@@ -2,8 +2,6 @@
 //! confirmed.
 
 use super::refusal::Refused;
-use super::shapes::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode};
-use crate::config::Right;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -11,6 +9,8 @@ use axum::http::header::CONTENT_LENGTH;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use nodes_api::roles::Right;
+use nodes_api::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode};
 use parking_lot::Mutex;
 use projector::view::Impact;
 use serde_json::{Map, Value};

@@ -4,10 +4,8 @@
 //! each other, so every node lists every authorizer. Nothing is written to the log.
 
 mod registry;
-mod status;
 
 pub use registry::AuthorizerRegistry;
-pub use status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView, STATUS_INTERVAL, plain_name};
 
 #[cfg(test)]
 mod tests;

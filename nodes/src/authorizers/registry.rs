@@ -1,8 +1,8 @@
 //! One node's table of authorizers, with a row for each process.
 
-use super::status::{AuthorizerStatus, AuthorizerView, plain_name};
-use crate::clock::{Clock, SystemClock};
 use bytes::Bytes;
+use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, plain_name};
+use nodes_common::clock::{Clock, SystemClock};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

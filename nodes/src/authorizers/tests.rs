@@ -1,7 +1,8 @@
 use super::registry::AUTHORIZERS_MAX;
 use super::*;
-use crate::clock::Clock;
 use events::time::Timestamp;
+use nodes_api::authorizer_status::*;
+use nodes_common::clock::Clock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

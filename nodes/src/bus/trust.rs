@@ -4,8 +4,8 @@
 //! middle could otherwise strip the server's TLS requirement and read the login.
 
 use crate::config::NatsConfig;
-use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, provider, roots, roots_of_this_host};
+use nodes_common::reloadable::Reloadable;
 use std::io;
 use std::sync::Arc;
 use tokio_rustls::rustls::client::Resumption;

@@ -1,7 +1,7 @@
 //! The callers that a node's configuration lists: tokens and certificates.
 
-use super::roles::{AccessRole, CallerRole};
 use events::text::bare;
+use nodes_api::roles::{AccessRole, CallerRole};
 use serde::Deserialize;
 
 /// SHA-256 of a bearer token. A node keeps nothing else of the token.

@@ -2,12 +2,14 @@
 
 use super::file::{ApiFile, NodeFile, RetentionFile};
 use super::{
-    AccessRole, ApiClient, ApiConfig, ApiLimits, ApiToken, CallerRole, ConfigError, HEARTBEAT_MS, Limits,
-    MemberConfig, NodeConfig, PeersConfig, RetentionConfig, Secret, TelemetryConfig, TokenDigest,
+    ApiClient, ApiConfig, ApiLimits, ApiToken, ConfigError, HEARTBEAT_MS, Limits, MemberConfig, NodeConfig,
+    PeersConfig, Secret, TelemetryConfig, TokenDigest,
 };
 use crate::tls::roots;
 use events::ids::RegionName;
 use events::limits::{BATCH_HEARTBEATS_MAX, SEGMENT_BYTES_TARGET};
+use nodes_api::roles::{AccessRole, CallerRole};
+use nodes_storage::config::RetentionConfig;
 use std::path::{Component, Path, PathBuf};
 
 /// The longest name of a caller, in bytes.

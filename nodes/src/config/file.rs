@@ -1,10 +1,11 @@
 //! The raw serde types of the configuration file, where they differ from the validated configuration. Unknown fields
 //! are rejected.
 
-use super::{AccessRole, ApiClient, Job, Limits, MemberConfig, PeersConfig, TelemetryConfig};
+use super::{ApiClient, Limits, MemberConfig, PeersConfig, TelemetryConfig};
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, NodeId, RegionName};
 use events::span;
+use nodes_api::roles::{AccessRole, Job};
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::path::PathBuf;

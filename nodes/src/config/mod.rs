@@ -14,7 +14,6 @@ mod check;
 mod error;
 mod file;
 mod nats;
-mod roles;
 mod secret;
 mod signing_secret;
 mod timers;
@@ -24,7 +23,6 @@ pub use access::{ApiClient, ApiToken, TokenDigest};
 pub use check::{MEMBERS_MAX, check_caller_name, is_address};
 pub use error::ConfigError;
 pub use nats::nats_server;
-pub use roles::{AccessRole, CallerRole, Job, Right};
 pub use secret::Secret;
 pub use signing_secret::{SigningSecret, UnfitSecret};
 pub use timers::RaftTimeouts;
@@ -35,6 +33,7 @@ use events::ids::{ClusterId, NodeId, RegionName};
 use events::span;
 use fileio::text_file::read_text;
 use fileio::toml_text;
+use nodes_storage::config::{RetentionConfig, StorageConfig};
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -216,30 +215,6 @@ pub struct RaftTimers {
     pub leader_regions: Vec<RegionName>,
 }
 
-/// Where history is archived, and how much of it stays on the node. Without a limit everything stays, and the archive is a
-/// copy of it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetentionConfig {
-    /// Each node writes to its own subdirectory.
-    pub archive_directory: PathBuf,
-    /// A segment whose last entry is older than this is removed once it is archived, in milliseconds.
-    pub age_millis_max: Option<u64>,
-    /// The oldest archived segments are removed while the log is larger than this, in bytes.
-    pub bytes_max: Option<u64>,
-    /// Whether the oldest archived segments are also removed before the disk is full.
-    pub make_room: bool,
-    /// How often limits and archive are checked, in seconds.
-    pub check_seconds: u64,
-}
-
-impl RetentionConfig {
-    /// The directory of one node's archived segments and their manifest.
-    #[must_use]
-    pub fn archive_of(&self, node: NodeId) -> PathBuf {
-        self.archive_directory.join(format!("node-{node}"))
-    }
-}
-
 /// Limits of what this node accepts, as in the file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -321,6 +296,18 @@ pub enum LogFormat {
 }
 
 impl NodeConfig {
+    #[must_use]
+    pub fn storage(&self) -> StorageConfig {
+        StorageConfig {
+            cluster: self.cluster,
+            node: self.node,
+            data_directory: self.data_directory.clone(),
+            retention: self.retention.clone(),
+            disk_reserve_bytes: self.limits.disk_reserve_bytes,
+            keep_entries: self.raft.keep_entries,
+        }
+    }
+
     /// Reads, parses and checks the file and the secrets that it names.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = read_text(path)

@@ -1,10 +1,10 @@
 //! Encrypts the verdicts of a burst into a shared buffer, so that many verdicts cost one allocation.
 
 use super::nonces::Nonces;
-use crate::entropy::Entropy;
 use bytes::{Bytes, BytesMut};
 use events::envelope::verdict::VERDICT_BYTES;
 use events::envelope::{RequestDigest, SessionKeys, VerdictBody, VerdictTrailer};
+use nodes_common::entropy::Entropy;
 use std::sync::Arc;
 
 /// How many verdicts share a buffer. A buffer is freed when the last of them is sent.

@@ -19,14 +19,14 @@ pub use announcement::{Announcement, Probe};
 pub use sightings::{Rival, Sightings};
 
 use crate::config::NodeConfig;
-use crate::entropy::Entropy;
 use crate::shared_projector::SharedProjector;
-use crate::storage::backup::RESTORED_FILE;
-use crate::storage::disk::Disk;
-use crate::storage::history_record::{HistoryRecord, is_rehearsal};
 use events::ids::Generation;
 use events::keyring::Keyring;
 use events::log::takeover::{Takeover, TakeoverStatement};
+use nodes_common::entropy::Entropy;
+use nodes_storage::backup::RESTORED_FILE;
+use nodes_storage::disk::Disk;
+use nodes_storage::history_record::{HistoryRecord, is_rehearsal};
 use parking_lot::Mutex;
 use projector::Projector;
 use std::collections::BTreeSet;

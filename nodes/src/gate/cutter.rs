@@ -11,11 +11,11 @@
 //! reject its messages (`ingress/ban_list`).
 
 use super::counters::GateCounters;
-use crate::entropy::Entropy;
 use crate::shared_projector::SharedProjector;
 use async_nats::{Client, Message};
 use events::ids::{GATE, LogIndex, SourceId};
 use futures::StreamExt;
+use nodes_common::entropy::Entropy;
 use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! FIFO order, every response would arrive just after the server gave up.
 
 use super::counters::GateCounters;
-use crate::clock::Clock;
+use nodes_common::clock::Clock;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;

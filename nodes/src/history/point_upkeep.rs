@@ -2,17 +2,17 @@
 //! missing ones. A node does this in the background, and `muster log index` does it for a directory.
 
 use super::{HistoryError, HistoryReader, apply};
-use crate::storage::error::StorageError;
-use crate::storage::starting_points::{
-    Binding, FoldStart, PointError, PointFile, PointName, Position, Spacing, StartingPoints,
-};
-use crate::storage::view::LogEntry;
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::TreeHash;
 use events::log::recent::RecentTree;
 use events::time::Timestamp;
+use nodes_storage::error::StorageError;
+use nodes_storage::starting_points::{
+    Binding, FoldStart, PointError, PointFile, PointName, Position, Spacing, StartingPoints,
+};
+use nodes_storage::view::LogEntry;
 use projector::{ApplyError, Effect, Projector};
 use std::time::Instant;
 

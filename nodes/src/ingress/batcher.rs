@@ -11,12 +11,12 @@
 
 use super::dispatcher::{Dispatcher, ENOUGH_ROWS, LANES};
 use super::queue::{Contents, Queue, QueueLimits};
-use crate::clock::Clock;
 use crate::proposer::{ProposeError, Proposer};
 use crate::supervisor::Supervisor;
 use events::ids::{LogIndex, NodeId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use nodes_common::clock::Clock;
 use parking_lot::Mutex;
 use projector::outcome::Outcomes;
 use std::sync::Arc;
@@ -250,7 +250,7 @@ mod tests {
         let (propose, proposals) = mpsc::unbounded_channel();
         let (settle, decided) = mpsc::unbounded_channel();
         let batcher = Batcher::new(QueueLimits::within_batch(100));
-        let clock = Arc::new(crate::clock::SystemClock::new());
+        let clock = Arc::new(nodes_common::clock::SystemClock::new());
         let log =
             LogAccess { propose: Arc::new(ManualLog(propose)), clock, node: 7, boots: [96, 97, 98, 99] };
         let supervisor = Supervisor::default();

@@ -5,7 +5,7 @@
 //!   never gives a sender fresh tokens.
 //! - When a map is full, further keys share one bucket: they are throttled, but neither unlimited nor locked out.
 
-use crate::entropy::Entropy;
+use nodes_common::entropy::Entropy;
 use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -162,7 +162,7 @@ impl PairBuckets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entropy::OsEntropy;
+    use nodes_common::entropy::OsEntropy;
     use proptest::prelude::*;
 
     const RATE: Rate = Rate { burst: 3, every_millis: 1_000 };

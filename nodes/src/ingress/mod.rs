@@ -74,10 +74,8 @@ pub use dispatcher::LANES;
 use self::buckets::Rate;
 use self::failures::FAILURES;
 use crate::bus::{Bus, Outgoing};
-use crate::clock::Clock;
 use crate::config::Limits;
 use crate::egress::Outbox;
-use crate::entropy::Entropy;
 use crate::gate::Networks;
 use crate::shared_projector::SharedProjector;
 use crate::supervisor::Supervisor;
@@ -91,6 +89,8 @@ use events::spread::LOGINS_PER_SECOND;
 use in_progress::RequestsInProgress;
 use inbound_message::InboundMessage;
 use intake::{Intake, Signals};
+use nodes_common::clock::Clock;
+use nodes_common::entropy::Entropy;
 use parking::WaitCondition;
 use parking_lot::Mutex;
 use pool::Pool;
@@ -328,7 +328,7 @@ fn make_context(parts: IngressParts, outbox: Outbox, pool: Pool) -> Arc<IngressC
         entropy,
         outbox,
         batcher: Batcher::new(QueueLimits::within_batch(limits.queue_messages)),
-        engine: crate::crypto_engine::node_engine(),
+        engine: nodes_common::crypto_engine::node_engine(),
         pool,
         counters: Counters::default(),
     })

@@ -11,10 +11,10 @@
 //! restarts of this node, so that a lost member does not block features that all others support.
 
 use crate::peers::watch::PeerReports;
-use crate::storage::disk::Disk;
-use crate::storage::error::StorageError;
-use crate::storage::json_file;
 use events::ids::NodeId;
+use nodes_storage::disk::Disk;
+use nodes_storage::error::StorageError;
+use nodes_storage::json_file;
 use parking_lot::Mutex;
 use projector::Projector;
 use std::collections::BTreeMap;
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::peers::PeerStatus;
     use crate::peers::watch::PeerReport;
-    use crate::storage::disk::OsDisk;
+    use nodes_storage::disk::OsDisk;
 
     fn open(peers: &[NodeId], dir: &tempfile::TempDir) -> MemberLevels {
         let file = dir.path().join(LEVELS_FILE);

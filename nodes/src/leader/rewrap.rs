@@ -3,7 +3,6 @@
 //!
 //! Sessions need no rewrapping: each resume wraps its secret under the newest key.
 
-use crate::entropy::{Entropy, EntropyRng};
 use crate::proposer::{ProposeError, Proposer};
 use crate::shared_projector::SharedProjector;
 use events::ids::{DeviceId, LotId, Slot};
@@ -11,6 +10,7 @@ use events::keyring::{Keyring, Purpose};
 use events::vocabulary::SecretsRewrapped;
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::shared::Wrapped;
+use nodes_common::entropy::{Entropy, EntropyRng};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -5,9 +5,9 @@ use super::transfer;
 use crate::peers::watch::{ASK_EVERY, PeerReports};
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport, Roster};
 use crate::raft::MusterRaft;
-use crate::storage::disk_space::DiskSpace;
 use events::ids::NodeId;
 use futures::future::join_all;
+use nodes_storage::disk_space::DiskSpace;
 use std::sync::Arc;
 use tokio::sync::watch;
 

@@ -1,9 +1,9 @@
 //! Reports an archive that is not mounted, or that was replaced.
 
-use crate::storage::error::StorageError;
-use crate::storage::retention::ArchiveIdentity;
 use crate::telemetry::measures::Measures;
-use crate::troubles::ARCHIVE_MISSING;
+use nodes_api::health_issues::ARCHIVE_MISSING;
+use nodes_storage::error::StorageError;
+use nodes_storage::retention::ArchiveIdentity;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,13 +1,13 @@
 //! Reports the age of the last good backup, which `muster cluster backup` records in the data directory.
 
 use super::blocking::blocking;
-use crate::clock::Clock;
 use crate::config::NodeConfig;
-use crate::storage::backup::LastBackup;
-use crate::storage::disk::Disk;
 use crate::telemetry::measures::Measures;
-use crate::troubles::BACKUP_OLD;
 use events::span::in_words;
+use nodes_api::health_issues::BACKUP_OLD;
+use nodes_common::clock::Clock;
+use nodes_storage::backup::LastBackup;
+use nodes_storage::disk::Disk;
 use std::sync::Arc;
 use std::time::Duration;
 

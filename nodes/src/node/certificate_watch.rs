@@ -1,14 +1,14 @@
 //! Warns before a certificate expires, whether it is this node's own or one that NATS servers or operators present.
 
 use crate::certificate_ends::{Nearness, SeenCertificates, Validity};
-use crate::clock::Clock;
 use crate::config::NodeConfig;
 use crate::telemetry::measures::Measures;
 use crate::tls::certificates;
-use crate::troubles::{
+use events::time::Timestamp;
+use nodes_api::health_issues::{
     CERTIFICATE_ENDS, CERTIFICATE_ENDS_SOON, OPERATOR_CERTIFICATE_ENDS, OPERATOR_CERTIFICATE_ENDS_SOON,
 };
-use events::time::Timestamp;
+use nodes_common::clock::Clock;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;

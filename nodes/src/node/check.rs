@@ -4,17 +4,18 @@
 use super::opening::{log_options, segment_keys};
 use super::{NodeError, keyring};
 use crate::bus::Trust;
-use crate::config::{NodeConfig, RetentionConfig};
+use crate::config::NodeConfig;
 use crate::peers::Roster;
 use crate::peers::roster::Member;
 use crate::peers::tls::{PeerTls, check_member};
-use crate::storage::backup::RESTORING_FILE;
-use crate::storage::disk::{Disk, OsDisk};
-use crate::storage::error::StorageError;
-use crate::storage::inspect::inspect;
-use crate::storage::retention::ArchiveIdentity;
 use crate::webhooks::Receiver;
 use events::keyring::Keyring;
+use nodes_storage::backup::RESTORING_FILE;
+use nodes_storage::config::RetentionConfig;
+use nodes_storage::disk::{Disk, OsDisk};
+use nodes_storage::error::StorageError;
+use nodes_storage::inspect::inspect;
+use nodes_storage::retention::ArchiveIdentity;
 use std::sync::Arc;
 
 /// Loads each file as node startup does. The error names the first missing or invalid file. Returns warnings, which do
@@ -24,7 +25,7 @@ pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
     let keyring = load_files(config)?;
     let roster = Roster::open(config, Arc::new(OsDisk));
     let mut warnings = belong_together(config, &keyring, (&OsDisk, &roster), usize::MAX)?;
-    match ArchiveIdentity::of(config, Arc::new(OsDisk)).map(|archive| archive.check()) {
+    match ArchiveIdentity::of(&config.storage(), Arc::new(OsDisk)).map(|archive| archive.check()) {
         Some(Err(unknown @ StorageError::UnknownArchive { .. })) => warnings.push(unknown.to_string()),
         _ => warnings.extend(config.retention.as_ref().and_then(archive_is_shut)),
     }

@@ -2,9 +2,9 @@
 
 use crate::certificate_ends::roughly;
 use crate::config::NodeConfig;
-use crate::storage::disk::Disk;
 use crate::telemetry::measures::Measures;
-use crate::troubles::{ARCHIVE_FILLING, DISK_FILLING, DISK_FULL_SOON};
+use nodes_api::health_issues::{ARCHIVE_FILLING, DISK_FILLING, DISK_FULL_SOON};
+use nodes_storage::disk::Disk;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

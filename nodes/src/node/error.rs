@@ -2,13 +2,13 @@
 
 use crate::api::ApiError;
 use crate::bus::BusError;
-use crate::storage::error::StorageError;
 use crate::telemetry::TelemetryError;
 use crate::tls::TlsError;
 use crate::webhooks::ReceiverError;
 use events::ids::ClusterId;
 use events::keyring::KeyringError;
 use events::log::segment::HeaderKeyError;
+use nodes_storage::error::StorageError;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

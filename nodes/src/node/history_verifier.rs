@@ -9,12 +9,12 @@
 use super::blocking::blocking;
 use super::ranges::archive_lacks;
 use crate::shared_projector::SharedProjector;
-use crate::storage::gaps::{GapTracker, UnprovenHistory};
-use crate::storage::node_history::NodeHistory;
-use crate::storage::tree_index::{LogTree, TreeIndex};
-use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
+use nodes_storage::gaps::{GapTracker, UnprovenHistory};
+use nodes_storage::node_history::NodeHistory;
+use nodes_storage::tree_index::{LogTree, TreeIndex};
+use nodes_storage::view::LogEntry;
 use projector::view::CheckpointView;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -4,11 +4,11 @@
 use crate::bus::{Bus, BusHealth, BusProbe, ServerProbe};
 use crate::certificate_ends::Validity;
 use crate::telemetry::measures::Measures;
-use crate::troubles::{
+use events::time::Timestamp;
+use nodes_api::health_issues::{
     Finding, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_SERVER_FAILS, NATS_UNREACHABLE,
     NATS_UNTRUSTED,
 };
-use events::time::Timestamp;
 use rustls::CertificateError;
 use std::io;
 use std::sync::Arc;

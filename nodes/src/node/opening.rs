@@ -3,21 +3,21 @@
 use super::NodeError;
 use super::blocking::blocking;
 use crate::config::NodeConfig;
-use crate::entropy::Entropy;
 use crate::raft::machine::Machine;
 use crate::raft::refused_snapshot::RefusedSnapshots;
 use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
-use crate::storage::birth::{BIRTH_FILE, EmptyLogPolicy};
-use crate::storage::disk::Disk;
-use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
-use crate::storage::log::{DurableLog, LogOptions};
-use crate::storage::node_history::NodeHistory;
-use crate::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
-use crate::storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use crate::telemetry::measures::Measures;
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
+use nodes_common::entropy::Entropy;
+use nodes_storage::birth::{BIRTH_FILE, EmptyLogPolicy};
+use nodes_storage::disk::Disk;
+use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
+use nodes_storage::log::{DurableLog, LogOptions};
+use nodes_storage::node_history::NodeHistory;
+use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
+use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use std::sync::Arc;
 
 pub(super) async fn open_disk(

@@ -2,11 +2,11 @@
 
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport};
 use crate::raft::log_store::decode_membership;
-use crate::storage::node_history::NodeHistory;
-use crate::storage::view::LogEntry;
 use events::batch::{access, split_stamp};
 use events::ids::{LogIndex, NodeId};
 use events::log::record::EntryBody;
+use nodes_storage::node_history::NodeHistory;
+use nodes_storage::view::LogEntry;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 

@@ -10,8 +10,8 @@ use crate::config::NodeConfig;
 use crate::feed::KeptChanges;
 use crate::raft::MusterRaft;
 use crate::shared_projector::SharedProjector;
-use crate::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use events::keyring::Keyring;
+use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Isolates a node that was restored with `--rehearsal` from production.
 
 use crate::config::NodeConfig;
-use crate::storage::disk::OsDisk;
-use crate::storage::history_record::is_rehearsal;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::history_record::is_rehearsal;
 
 /// The configuration without everything that production may share: webhook receivers, NATS logins and the archive.
 #[must_use]

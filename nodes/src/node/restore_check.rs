@@ -11,10 +11,10 @@ use crate::peers::{Roster, TonicTransport};
 use crate::raft::log_store::{decode_membership, encode_membership};
 use crate::raft::snapshot::Snapshot;
 use crate::raft_types::{Membership, PeerNode};
-use crate::storage::backup::{Backup, NewMembership};
-use crate::storage::disk::OsDisk;
-use crate::storage::history_record::RecordedMember;
 use events::ids::NodeId;
+use nodes_storage::backup::{Backup, NewMembership};
+use nodes_storage::disk::OsDisk;
+use nodes_storage::history_record::RecordedMember;
 use std::sync::Arc;
 use std::time::Duration;
 

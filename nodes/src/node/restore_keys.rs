@@ -3,10 +3,10 @@
 use super::NodeError;
 use crate::history::apply;
 use crate::raft::snapshot::{self, Snapshot};
-use crate::storage::backup::RestorePlan;
 use events::ids::DeviceId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
+use nodes_storage::backup::RestorePlan;
 use projector::Projector;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,15 +2,17 @@
 //! capacity. Runs only if an operator has configured an archive.
 
 use super::blocking::blocking;
-use crate::clock::Clock;
-use crate::config::{NodeConfig, RetentionConfig};
-use crate::storage::disk::Disk;
-use crate::storage::error::{Corruption, StorageError};
-use crate::storage::gaps::GapTracker;
-use crate::storage::retention::{AcceptedLoss, ArchiveIdentity, Holdings, RemovableSegment, Retention};
-use crate::telemetry::measures::{ArchiveReport, Measures};
+use crate::config::NodeConfig;
+use crate::telemetry::measures::Measures;
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
+use nodes_api::ArchiveView;
+use nodes_common::clock::Clock;
+use nodes_storage::config::RetentionConfig;
+use nodes_storage::disk::Disk;
+use nodes_storage::error::{Corruption, StorageError};
+use nodes_storage::gaps::GapTracker;
+use nodes_storage::retention::{AcceptedLoss, ArchiveIdentity, Holdings, RemovableSegment, Retention};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,8 +49,9 @@ impl RetentionTask {
         gaps: &Arc<GapTracker>,
     ) -> Option<Self> {
         let kept = config.retention.clone()?;
-        let (data, identity) = (&config.data_directory, ArchiveIdentity::of(config, disk.clone())?);
-        let [own, fetched] = identity.logs(config, keys);
+        let (data, identity) =
+            (&config.data_directory, ArchiveIdentity::of(&config.storage(), disk.clone())?);
+        let [own, fetched] = identity.logs(&config.storage(), keys);
         let fetched = Arc::new(fetched);
         let logs = vec![fetched.clone(), Arc::new(own.with_fetched(fetched))];
         let unproven = gaps.unproven();
@@ -67,7 +70,7 @@ impl RetentionTask {
     pub(super) async fn run(self) {
         let mut due = tokio::time::interval(Duration::from_secs(self.config.check_seconds));
         due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut report = ArchiveReport::default();
+        let mut report = ArchiveView::default();
         for looks in 0_u64.. {
             due.tick().await;
             let mut waiting_segments = 0;
@@ -130,8 +133,8 @@ impl RetentionTask {
 }
 
 /// Reads the headers of the archives. Blocks.
-fn check(logs: &[Arc<Retention>], identity: &ArchiveIdentity) -> ArchiveReport {
-    let mut report = ArchiveReport::default();
+fn check(logs: &[Arc<Retention>], identity: &ArchiveIdentity) -> ArchiveView {
+    let mut report = ArchiveView::default();
     let AcceptedLoss { own, fetched } = identity.check().ok().flatten().unwrap_or_default();
     for (log, accepted) in logs.iter().zip([fetched, own]) {
         let earlier = log.earlier_histories().unwrap_or_default();

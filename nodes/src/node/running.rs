@@ -11,22 +11,22 @@ use super::service_switch::ServiceSwitch;
 use super::{NodeError, archive_watch, backup_watch, certificate_watch, disk_forecast, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
 use crate::bus::{Bus, MemBus, NatsBus, NatsOptions};
-use crate::clock::{Clock, SystemClock};
 use crate::config::NodeConfig;
-use crate::entropy::{Entropy, OsEntropy};
 use crate::gate::{self, Gate, GateDeps, Networks};
 use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
 use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, Roster, TonicTransport};
-use crate::reloadable::Reloadable;
-use crate::storage::disk::{Disk, OsDisk};
-use crate::storage::history_record::is_rehearsal;
-use crate::storage::retention::{ArchiveGuard, ArchiveIdentity};
 use crate::supervisor::Supervisor;
 use crate::telemetry::measures::{MeasuredDisk, Measures};
 use events::keyring::Keyring;
 use events::spread::LOGINS_PER_SECOND;
 use futures::future::BoxFuture;
+use nodes_common::clock::{Clock, SystemClock};
+use nodes_common::entropy::{Entropy, OsEntropy};
+use nodes_common::reloadable::Reloadable;
+use nodes_storage::disk::{Disk, OsDisk};
+use nodes_storage::history_record::is_rehearsal;
+use nodes_storage::retention::{ArchiveGuard, ArchiveIdentity};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -259,7 +259,7 @@ fn core_deps(
     let measures = Arc::new(Measures::default());
     let mut disk: Arc<dyn Disk> =
         Arc::new(MeasuredDisk { disk: deps.disk.clone(), measures: measures.clone() });
-    if let Some(archive) = ArchiveIdentity::of(config, disk.clone()) {
+    if let Some(archive) = ArchiveIdentity::of(&config.storage(), disk.clone()) {
         disk = Arc::new(ArchiveGuard::new(archive, deps.entropy.clone()));
     }
     CoreDeps {
@@ -326,7 +326,7 @@ fn spawn_health_checks(config: &Arc<NodeConfig>, deps: NodeDeps, measures: Arc<M
     let certificates = certificate_watch::run(config.clone(), deps.clock.clone(), measures.clone());
     let disks = disk_forecast::run(config.clone(), deps.disk.clone(), measures.clone());
     let backups = backup_watch::run(config.clone(), deps.disk.clone(), deps.clock, measures.clone());
-    let archive = archive_watch::run(ArchiveIdentity::of(config, deps.disk), measures.clone());
+    let archive = archive_watch::run(ArchiveIdentity::of(&config.storage(), deps.disk), measures.clone());
     deps.supervisor.spawn_finite("health check", async move {
         tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks, backups, archive);
     })

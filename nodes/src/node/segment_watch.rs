@@ -1,9 +1,9 @@
 //! Notices within seconds that older segment files were deleted. The log's writer checks the newest one itself.
 
 use super::blocking::blocking;
-use crate::storage::scrub::Scrub;
 use crate::telemetry::measures::Measures;
-use crate::troubles::LOG_FILES_MISSING;
+use nodes_api::health_issues::LOG_FILES_MISSING;
+use nodes_storage::scrub::Scrub;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;

@@ -1,15 +1,15 @@
 //! Keeps the index of the log's Merkle tree (storage/tree_index) up to date, in the background.
 
 use super::blocking::{at_leisure, blocking};
-use crate::entropy::Entropy;
 use crate::shared_projector::SharedProjector;
-use crate::storage::disk_space::DiskSpace;
-use crate::storage::error::StorageError;
-use crate::storage::log::DurableLog;
-use crate::storage::node_history::NodeHistory;
-use crate::storage::tree_index::{IndexWriter, TreeIndex};
 use events::ids::{Generation, LogIndex};
 use events::log::merkle::Frontier;
+use nodes_common::entropy::Entropy;
+use nodes_storage::disk_space::DiskSpace;
+use nodes_storage::error::StorageError;
+use nodes_storage::log::DurableLog;
+use nodes_storage::node_history::NodeHistory;
+use nodes_storage::tree_index::{IndexWriter, TreeIndex};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;

@@ -6,12 +6,12 @@ use crate::fence::Announcement;
 use crate::raft_format::{self, AppendReply};
 use crate::raft_types::{SnapshotMeta, TypeConfig, Vote};
 use crate::shared_projector::LevelDigest;
-use crate::storage::view::LogEntry;
 use bytes::Bytes;
 use events::ids::{LogIndex, NodeId};
 use events::limits::{BATCH_BYTES_MAX, FRAME_BYTES_MAX};
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
+use nodes_storage::view::LogEntry;
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
     VoteResponse,
@@ -26,7 +26,7 @@ pub const APPEND_BYTES_TARGET: usize = 4 * 1024 * 1024;
 /// A range of committed entries ends once it exceeds this many bytes.
 pub const RANGE_BYTES_TARGET: usize = 2 * 1024 * 1024;
 /// A snapshot travels in pieces of this size.
-pub const SNAPSHOT_CHUNK_BYTES: usize = crate::storage::snapshot_spill::PIECE_BYTES;
+pub const SNAPSHOT_CHUNK_BYTES: usize = nodes_storage::snapshot_spill::PIECE_BYTES;
 
 const _: () = {
     assert!(APPEND_BYTES_TARGET + BATCH_BYTES_MAX + 64 * 1024 <= MESSAGE_BYTES_MAX);

@@ -13,9 +13,9 @@
 use super::PeerAddress;
 use crate::config::{MemberConfig, NodeConfig};
 use crate::raft_types::Membership;
-use crate::storage::disk::Disk;
-use crate::storage::json_file;
 use events::ids::NodeId;
+use nodes_storage::disk::Disk;
+use nodes_storage::json_file;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

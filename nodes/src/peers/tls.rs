@@ -2,9 +2,9 @@
 
 use super::identity::prove;
 use crate::config::PeersConfig;
-use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
 use events::ids::{ClusterId, NodeId};
+use nodes_common::reloadable::Reloadable;
 use rustls::pki_types::UnixTime;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;

@@ -1,9 +1,9 @@
 //! Asks every peer for its status once a second, and publishes the reports.
 
 use super::{PeerAddress, PeerReply, PeerRequest, PeerStatus, PeerTransport, Roster};
-use crate::clock::Clock;
 use crate::supervisor::Supervisor;
 use events::ids::NodeId;
+use nodes_common::clock::Clock;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;

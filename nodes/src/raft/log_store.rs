@@ -5,14 +5,14 @@
 
 use crate::raft_format;
 use crate::raft_types::{Entry, EntryPayload, LogId, Membership, Payload, TypeConfig, Vote, log_id};
-use crate::storage::error::{PoisonError, StorageError};
-use crate::storage::gaps::GapTracker;
-use crate::storage::log::DurableLog;
-use crate::storage::view::LogEntry;
 use bytes::Bytes;
 use events::log::record::{EntryBody, LogPosition, VoteRecord};
 use futures::Stream;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use nodes_storage::error::{PoisonError, StorageError};
+use nodes_storage::gaps::GapTracker;
+use nodes_storage::log::DurableLog;
+use nodes_storage::view::LogEntry;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};

@@ -7,9 +7,9 @@
 //! - Any other disk error: the disk's contents are unknown. The log is stopped first and then the process, as after any
 //!   disk failure. Otherwise Raft would stop with an error that does not name the cause.
 
-use crate::storage::error::StorageError;
-use crate::storage::log::DurableLog;
 use crate::telemetry::measures::Measures;
+use nodes_storage::error::StorageError;
+use nodes_storage::log::DurableLog;
 use parking_lot::Mutex;
 use std::io::{Error, ErrorKind};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The bytes of a snapshot: in memory, or in the file from which they are sent.
 
-use crate::storage::snapshot_on_disk::SnapshotOnDisk;
 use bytes::Bytes;
+use nodes_storage::snapshot_on_disk::SnapshotOnDisk;
 use sha2::{Digest, Sha256};
 use std::io;
 use std::sync::Arc;

@@ -4,8 +4,9 @@ use super::disk_calls::DiskCalls;
 use super::heartbeat_rate::HeartbeatRate;
 use crate::authorizers::AuthorizerRegistry;
 use crate::certificate_ends::SeenCertificates;
-use crate::storage::disk::{Disk, DiskFile, DiskLock};
-use crate::troubles::TroubleBoard;
+use crate::health_board::TroubleBoard;
+use nodes_api::ArchiveView;
+use nodes_storage::disk::{Disk, DiskFile, DiskLock};
 use parking_lot::Mutex;
 use projector::Change;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -56,7 +57,7 @@ pub struct Measures {
     /// How often the archive could not be written.
     pub archive_failures: Counter,
     /// The result of the last archive check; `None` without retention.
-    pub archive: Mutex<Option<ArchiveReport>>,
+    pub archive: Mutex<Option<ArchiveView>>,
     /// None if no backup of this node was recorded.
     pub backup_age_seconds: Mutex<Option<u64>>,
     /// The generation of the last new ticket that another cluster issued, and when a terminal presented it here.
@@ -65,19 +66,6 @@ pub struct Measures {
     pub snapshots_skipped: Counter,
     /// How often history from peers contradicted a signed checkpoint.
     pub histories_disbelieved: Counter,
-}
-
-/// The state of a node's archive, as reported to operators.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ArchiveReport {
-    /// Why something cannot be archived, or which copy is damaged.
-    pub failure: Option<String>,
-    /// Where the archive contains segments from two histories.
-    pub mixed: Option<String>,
-    /// The directories that contain the histories from before each restore.
-    pub earlier_histories: Vec<String>,
-    /// Sealed segments whose entries raft still needs.
-    pub waiting_segments: u64,
 }
 
 /// Labels: the kind of command, and either `ordered` or how it completed.
@@ -255,7 +243,7 @@ impl DiskFile for MeasuredFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::disk::OsDisk;
+    use nodes_storage::disk::OsDisk;
 
     #[test]
     fn a_measured_disk_passes_on_what_its_disk_reports() {

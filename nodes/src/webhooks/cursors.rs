@@ -4,9 +4,9 @@
 //! If the latest values are lost, events are only repeated under the same ids. So errors of the disk are logged and
 //! delivery continues, and a damaged file does not stop the node.
 
-use crate::storage::disk::Disk;
-use crate::storage::json_file;
 use events::ids::LogIndex;
+use nodes_storage::disk::Disk;
+use nodes_storage::json_file;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;

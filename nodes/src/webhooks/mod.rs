@@ -31,9 +31,7 @@ pub use cursors::Cursors;
 pub use receiver::{AttemptResult, Receiver, ReceiverError};
 pub use receivers_digest::receivers_digest;
 
-use crate::clock::Clock;
 use crate::config::WebhookConfig;
-use crate::entropy::Entropy;
 use crate::fence::Fence;
 use crate::history::PastChanges;
 use crate::peers::{PeerTransport, Roster};
@@ -44,6 +42,8 @@ use cursor_exchange::CursorExchange;
 use delivery_worker::DeliveryWorker;
 use events::ids::ClusterId;
 use events::log::takeover::Lineage;
+use nodes_common::clock::Clock;
+use nodes_common::entropy::Entropy;
 use outbox::Destination;
 use std::sync::Arc;
 use tokio::task::JoinSet;

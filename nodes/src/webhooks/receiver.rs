@@ -1,10 +1,9 @@
 //! The HTTP client for one webhook receiver: sends a POST, and classifies the response.
 
 use super::retry_after::retry_after;
-use crate::config::SigningSecret;
-use crate::config::WebhookConfig;
-use crate::reloadable::Reloadable;
+use crate::config::{SigningSecret, WebhookConfig};
 use fileio::text_file::read_pem;
+use nodes_common::reloadable::Reloadable;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use std::error::Error;
@@ -62,7 +61,7 @@ impl Receiver {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut http = reqwest::Client::builder()
             .tls_backend_rustls()
-            .user_agent(crate::dial::USER_AGENT)
+            .user_agent(nodes_common::USER_AGENT)
             .timeout(Duration::from_millis(hook.timeout_ms))
             // All addresses of a host share this timeout, so that a dead one does not use all of it.
             .connect_timeout(Duration::from_millis(hook.timeout_ms))

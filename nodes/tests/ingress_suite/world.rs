@@ -18,13 +18,13 @@ use events::vocabulary::{
 };
 use nodes::bus::subject::UpKind;
 use nodes::bus::{Bus, MemBus, Message, QUEUE_GROUP};
-use nodes::clock::{Clock, SystemClock};
-use nodes::entropy::{EntropyRng, OsEntropy};
 use nodes::ingress::buckets::Rate;
 use nodes::ingress::testing::LocalLog;
 use nodes::ingress::{Ingress, IngressCounters, IngressDeps, IngressLimits, IngressParts};
 use nodes::shared_projector::SharedProjector;
 use nodes::supervisor::Supervisor;
+use nodes_common::clock::{Clock, SystemClock};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::{Outcome, Projector};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

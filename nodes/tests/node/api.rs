@@ -6,11 +6,11 @@ use events::ids::CodeBatchId;
 use events::license::code::ActivationCode;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::Legitimacy;
-use nodes::api::shapes::{
+use nodes_api::{
     CodePage, DevicePage, Done, ImportReport, IssueCodes, LotPage, OrderAnswer, PlainCode, Refusal,
     RefusalCode, Role, Status, Story,
 };
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::BreakerView;
 use reqwest::StatusCode;
 use serde_json::json;

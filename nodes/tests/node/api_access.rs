@@ -3,8 +3,8 @@
 use crate::support::CLUSTER;
 use crate::support::authority::Authority;
 use crate::support::served::{TOKEN, client, served, token_of};
-use nodes::api::shapes::{Refusal, RefusalCode};
-use nodes::config::AccessRole;
+use nodes_api::roles::AccessRole;
+use nodes_api::{Refusal, RefusalCode};
 use reqwest::StatusCode;
 use serde_json::json;
 

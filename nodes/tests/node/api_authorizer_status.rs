@@ -2,8 +2,8 @@
 
 use crate::support::served::{served, token_of};
 use events::vocabulary::LevelRaised;
-use nodes::api::shapes::Status;
-use nodes::config::AccessRole;
+use nodes_api::Status;
+use nodes_api::roles::AccessRole;
 use serde_json::{Map, Value, json};
 
 #[tokio::test(flavor = "multi_thread")]

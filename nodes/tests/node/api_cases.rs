@@ -5,11 +5,11 @@ use crate::support::in_time;
 use crate::support::served::{Served, TOKEN, served, token_of};
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use nodes::api::shapes::{
+use nodes_api::roles::AccessRole;
+use nodes_api::{
     CaseDetail, CasePage, DecidedCases, DeviceDetail, Done, FlagDetail, HeldPage, HeldStepsAnswer, Policies,
     PolicyReport, RefusalCode, Status, Story,
 };
-use nodes::config::AccessRole;
 use projector::view::FlagSubject;
 use reqwest::StatusCode;
 use serde_json::{Value, json};

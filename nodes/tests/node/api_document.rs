@@ -3,7 +3,7 @@
 use crate::support::device::Device;
 use crate::support::factory::Factory;
 use crate::support::served::{Served, TOKEN, served};
-use nodes::api::shapes::{DevicePage, ImportReport, LicensePage};
+use nodes_api::{DevicePage, ImportReport, LicensePage};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -82,8 +82,8 @@ async fn every_response_matches_the_openapi_document() {
     post("/v1/licenses/{id}/transfer", &format!("/v1/licenses/{license}/transfer"), transfer).await;
     let renew = json!({ "expires": 0, "reason": "paid" });
     post("/v1/licenses/{id}/renew", &format!("/v1/licenses/{license}/renew"), renew).await;
-    let code = events::license::code::ActivationCode::generate(&mut nodes::entropy::EntropyRng(
-        &nodes::entropy::OsEntropy,
+    let code = events::license::code::ActivationCode::generate(&mut nodes_common::entropy::EntropyRng(
+        &nodes_common::entropy::OsEntropy,
     ));
     let reissue = json!({ "code": code.to_string(), "reason": "lost its state" });
     post("/v1/licenses/{id}/reissue", &format!("/v1/licenses/{license}/reissue"), reissue).await;

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use events::log::checkpoint::Checkpoint;
 use events::log::leaf::Item;
 use events::log::proof_file::{ProofFile, ProvenClaim};
-use nodes::api::shapes::{CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode};
+use nodes_api::{CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode};
 use serde_json::{Value, json};
 
 async fn check(served: &Served, query: &str, older: Option<&Checkpoint>) -> ProvenClaim {

@@ -6,10 +6,10 @@ use events::ids::{CodeBatchId, StationId};
 use events::license::code::ActivationCode;
 use events::license::token::plan_fits;
 use events::vocabulary::license::Plan;
-use nodes::api::shapes::{
+use nodes_api::{
     Base64, CertifyStation, CreateLot, Done, ImportReport, LotPage, Refusal, RefusalCode, StationAnswer,
 };
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use reqwest::StatusCode;
 use serde_json::json;
 

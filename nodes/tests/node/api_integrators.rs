@@ -6,13 +6,13 @@ use crate::support::served::{Served, TOKEN, served, served_among, token_of};
 use events::ids::NodeId;
 use events::license::code::ActivationCode;
 use futures::future::{BoxFuture, ready};
-use nodes::api::shapes::{
+use nodes::peers::{PeerReply, PeerRequest, PeerService};
+use nodes_api::roles::AccessRole;
+use nodes_api::{
     CodeFate, CodeFound, CodesDone, Done, FlagPage, LeaderTransfer, LicensePage, LotPage, OperationPage,
     RefusalCode,
 };
-use nodes::config::AccessRole;
-use nodes::entropy::{EntropyRng, OsEntropy};
-use nodes::peers::{PeerReply, PeerRequest, PeerService};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use reqwest::StatusCode;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};

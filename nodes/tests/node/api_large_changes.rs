@@ -7,7 +7,7 @@ use crate::support::served::{Served, TOKEN, served, served_with, token_of, token
 use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
 use futures::future::join_all;
-use nodes::config::{AccessRole, Job};
+use nodes_api::roles::{AccessRole, Job};
 use serde_json::{Value, json};
 
 const VOID_CODES: &str = "/v1/codes/void-many";

@@ -6,11 +6,11 @@ use crate::support::served::{Served, TOKEN, served};
 use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
-use nodes::api::shapes::{
+use nodes_api::{
     CodeFate, CodeFound, DeviceDetail, DevicePage, Done, ImportReport, LicenseDone, LicensePage, Refusal,
     RefusalCode, Story,
 };
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView};
 use reqwest::StatusCode;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use crate::support::factory::Factory;
 use crate::support::in_time;
 use crate::support::served::{Served, TOKEN, served, served_with};
-use nodes::api::shapes::{DevicePage, Done, ImportReport, LiveEvent, PastEventPage, Refusal, RefusalCode};
+use nodes_api::{DevicePage, Done, ImportReport, LiveEvent, PastEventPage, Refusal, RefusalCode};
 use reqwest::{Response, StatusCode};
 use serde_json::json;
 

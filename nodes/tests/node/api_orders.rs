@@ -6,7 +6,7 @@ use crate::support::served::{TOKEN, served};
 use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
 use nodes::api::orders::{DEVICES_MAX, OrderedDevice, OrderedMany};
-use nodes::api::shapes::{DeviceDetail, RefusalCode};
+use nodes_api::{DeviceDetail, RefusalCode};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 

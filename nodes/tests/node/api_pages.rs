@@ -3,7 +3,7 @@
 use crate::snapshot::propose_lots;
 use crate::support::factory::Factory;
 use crate::support::served::{Served, served};
-use nodes::api::shapes::{BanPage, Cursor, DevicePage, Done, ImportReport, LotPage, OperationPage, Refusal};
+use nodes_api::{BanPage, Cursor, DevicePage, Done, ImportReport, LotPage, OperationPage, Refusal};
 use reqwest::StatusCode;
 use serde_json::json;
 

@@ -4,9 +4,9 @@ use crate::support::device::{Device, burned};
 use crate::support::in_time;
 use crate::support::served::{Served, TOKEN, client, served, token_of, token_of_job};
 use events::ids::DeviceId;
-use nodes::api::shapes::{AuditPage, Done, Identity, LicensePage, PERSON_HEADER, RefusalCode};
 use nodes::api::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
-use nodes::config::{AccessRole, Job};
+use nodes_api::roles::{AccessRole, Job};
+use nodes_api::{AuditPage, Done, Identity, LicensePage, PERSON_HEADER, RefusalCode};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Calls every OpenAPI operation with each role, and without credentials.
 
 use crate::support::served::{TOKEN, served, token_of, token_of_job};
-use nodes::config::{AccessRole, Job, Right};
+use nodes_api::roles::{AccessRole, Job, Right};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@ use crate::support::served::{Served, served, served_with};
 use events::ids::{DeviceId, LogIndex};
 use events::vocabulary::LevelRaised;
 use events::vocabulary::shared::FlagKind;
-use nodes::api::shapes::{Done, FlagPage, RefusalCode, ScenarioReport, ScenarioStanding, ScenariosInForce};
+use nodes_api::{Done, FlagPage, RefusalCode, ScenarioReport, ScenarioStanding, ScenariosInForce};
 use projector::scenario::Status;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -62,7 +62,7 @@ async fn a_released_cli_reads_the_scenarios_and_keeps_new_fields_when_it_adds_on
     let projector = served.members.core(1).projector().clone();
     let _: Done = served.done("/v1/scenarios", &signed(&scenario("old", "stable"))).await;
     served.members.core(1).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await.unwrap();
-    let status: nodes::api::shapes::Status = served.get("/v1/status").await;
+    let status: nodes_api::Status = served.get("/v1/status").await;
     assert!(status.harmful_rules[0].starts_with("scenario old counts voided"), "{:?}", status.harmful_rules);
 
     let guesses = scenario("guesses", "stable") + "except = { known = true }\n";

@@ -6,7 +6,7 @@ use crate::support::listener::{Listener, Mood};
 use crate::support::members::Members;
 use crate::support::served::{Served, TOKEN, served, served_by};
 use events::ids::DeviceId;
-use nodes::api::shapes::{DevicePage, Done};
+use nodes_api::{DevicePage, Done};
 use serde_json::{Value, json};
 
 async fn at_level_11(served: Served) -> Served {

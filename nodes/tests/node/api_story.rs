@@ -8,7 +8,7 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{Event, OperationOrdered};
-use nodes::api::shapes::{Refusal, RefusalCode, Story};
+use nodes_api::{Refusal, RefusalCode, Story};
 
 /// More than a state keeps of one device.
 const ORDERS: usize = 100;

@@ -6,7 +6,7 @@ use crate::support::in_time;
 use crate::support::listener::{Listener, Mood};
 use crate::support::members::Members;
 use crate::support::served::{Served, TOKEN, served, served_by, token_of, token_of_job};
-use nodes::config::{AccessRole, Job};
+use nodes_api::roles::{AccessRole, Job};
 use serde_json::{Value, json};
 
 const DAY: u64 = 86_400_000;

@@ -7,7 +7,7 @@ use events::ids::{DeviceId, LotId, RolloutId};
 use events::limits::UPDATE_CHOSEN_MAX;
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
-use nodes::api::shapes::{Base64, Cursor, DeviceGroups, Done, RefusalCode, UpdateDone, UpdateList};
+use nodes_api::{Base64, Cursor, DeviceGroups, Done, RefusalCode, UpdateDone, UpdateList};
 use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
 use reqwest::StatusCode;
 use serde_json::{Value, json};

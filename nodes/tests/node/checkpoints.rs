@@ -6,13 +6,13 @@ use events::ids::NodeId;
 use events::log::checkpoint::Checkpoint;
 use events::vocabulary::CheckpointSigned;
 use nodes::applied_tree::{Verdict, split_frontier};
-use nodes::entropy::OsEntropy;
 use nodes::leader::automation::Automation;
 use nodes::leader::checkpoint_signer::SignCheckpointError;
 use nodes::node::core::Core;
-use nodes::storage::SNAPSHOT_FOLDER;
-use nodes::storage::disk::OsDisk;
-use nodes::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::SNAPSHOT_FOLDER;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use projector::view::CheckpointView;
 use std::sync::Arc;
 

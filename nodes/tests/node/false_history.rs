@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use nodes::node::core::Core;
 use nodes::peers::message::{CommittedBody, CommittedEntry};
 use nodes::peers::{PeerReply, PeerRequest, PeerService};
-use nodes::storage::view::LogEntry;
+use nodes_storage::view::LogEntry;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -5,8 +5,8 @@ use crate::support::members::{Members, lot_created};
 use crate::support::served::served_among;
 use events::ids::NodeId;
 use events::vocabulary::{Event, MemberAdded, MemberPlace, MemberRemoved};
-use nodes::api::shapes::{Done, MemberStanding, RefusalCode, Status};
 use nodes::node::core::Core;
+use nodes_api::{Done, MemberStanding, RefusalCode, Status};
 use projector::{Decline, Outcome};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -195,7 +195,7 @@ async fn a_restored_cluster_gets_a_new_generation() {
     let served = served_among(1, |_| {}).await;
     let fold = served.members.core(1).projector();
     let before = fold.read(|fold| (fold.generation(), fold.heartbeat_millis()));
-    let now = nodes::storage::backup::generation_at(served.members.core(1).clock_guard().now());
+    let now = nodes_storage::backup::generation_at(served.members.core(1).clock_guard().now());
     let _: Done = served.done("/v1/restored", &json!({})).await;
     let after = fold.read(|fold| (fold.generation(), fold.heartbeat_millis()));
     assert!(after.0 > before.0 && after.1 == before.1, "{before:?} {after:?}");

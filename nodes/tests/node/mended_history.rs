@@ -6,7 +6,7 @@ use crate::repair::{damage, history, purge_and_begin_anew};
 use crate::snapshot::propose_lots;
 use crate::support::in_time;
 use crate::support::members::Members;
-use nodes::storage::damage_note::DAMAGE_NOTE_FILE;
+use nodes_storage::damage_note::DAMAGE_NOTE_FILE;
 use std::sync::Arc;
 use std::time::Duration;
 

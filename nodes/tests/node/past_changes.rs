@@ -5,7 +5,7 @@ use crate::support::members::{Members, lot_created};
 use crate::support::served::{served, served_by};
 use crate::support::{PATIENCE, in_time};
 use crate::whole::House;
-use nodes::api::shapes::{LiveEvent, PastEventPage, RefusalCode};
+use nodes_api::{LiveEvent, PastEventPage, RefusalCode};
 use reqwest::StatusCode;
 use serde_json::json;
 

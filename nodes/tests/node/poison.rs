@@ -7,9 +7,9 @@ use events::ids::NodeId;
 use nodes::node::NodeError;
 use nodes::node::core::Core;
 use nodes::raft::leadership::LeadershipWatch;
-use nodes::storage::disk::Disk;
-use nodes::storage::error::StorageError;
 use nodes::supervisor::Supervisor;
+use nodes_storage::disk::Disk;
+use nodes_storage::error::StorageError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -12,8 +12,8 @@ use nodes::config::RaftTimers;
 use nodes::peers::message::{SNAPSHOT_CHUNK_BYTES, SnapshotChunk, SnapshotReceipt};
 use nodes::peers::{PeerAddress, PeerReply, PeerRequest};
 use nodes::raft_types::{SnapshotMeta, TypeConfig, Vote};
-use nodes::storage::disk::OsDisk;
-use nodes::storage::log_reader::{History, LogReader};
+use nodes_storage::disk::OsDisk;
+use nodes_storage::log_reader::{History, LogReader};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -124,7 +124,7 @@ async fn history_skipped_by_a_snapshot_is_fetched_from_peers_and_served_to_other
     let asked = members.transport(leader).call(&address, PeerRequest::LogRange { from: 40 }, PATIENCE).await;
     let Ok(PeerReply::LogRange(entries)) = asked else { panic!("no range: {asked:?}") };
     assert_eq!(
-        entries.first().map(|entry| nodes::storage::view::LogEntry::from(entry.clone()).at.index),
+        entries.first().map(|entry| nodes_storage::view::LogEntry::from(entry.clone()).at.index),
         Some(40)
     );
 }

@@ -3,13 +3,12 @@
 use crate::support::in_time;
 use crate::whole::House;
 use futures::future::BoxFuture;
-use nodes::bus::QUEUE_GROUP;
-use nodes::bus::{Bus, BusError, BusHealth, MemBus, Outgoing, Subscription};
-use nodes::clock::SystemClock;
-use nodes::entropy::OsEntropy;
+use nodes::bus::{Bus, BusError, BusHealth, MemBus, Outgoing, QUEUE_GROUP, Subscription};
 use nodes::node::{Node, NodeDeps, NodeError};
-use nodes::storage::disk::OsDisk;
 use nodes::supervisor::{Supervisor, TaskFailure};
+use nodes_common::clock::SystemClock;
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::disk::OsDisk;
 use std::sync::Arc;
 use tokio::sync::watch;
 

@@ -6,7 +6,7 @@ use crate::support::{PATIENCE, in_time};
 use events::ids::NodeId;
 use futures::future::BoxFuture;
 use nodes::peers::{PeerReply, PeerRequest, PeerService};
-use nodes::storage::snapshot_spill::PIECE_BYTES;
+use nodes_storage::snapshot_spill::PIECE_BYTES;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -9,10 +9,10 @@ use events::ids::{DeviceId, LogIndex, NodeId};
 use events::vocabulary::OperationOrdered;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
-use nodes::api::shapes::Status;
 use nodes::config::WebhookConfig;
 use nodes::webhooks::SigningSecret;
 use nodes::webhooks::event::EventKind;
+use nodes_api::Status;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -9,10 +9,10 @@ use crate::support::{
 use events::ids::ClusterId;
 use events::log::keys::KeyEncryptionKey;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
-use nodes::entropy::OsEntropy;
-use nodes::storage::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
-use nodes::storage::error::{CorruptionKind, StorageError};
-use nodes::storage::log::{DurableLog, LogOptions};
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
+use nodes_storage::error::{CorruptionKind, StorageError};
+use nodes_storage::log::{DurableLog, LogOptions};
 use std::path::{Path, PathBuf};
 
 const DATA: &str = "/data";

@@ -11,9 +11,9 @@ use crate::support::life::{
 };
 use crate::support::mem_disk::{Left, MemDisk};
 use crate::support::peer::{committed_and_gaps, repair};
-use nodes::storage::error::StorageError;
-use nodes::storage::repair::note_damage;
-use nodes::storage::view::LogEntry;
+use nodes_storage::error::StorageError;
+use nodes_storage::repair::note_damage;
+use nodes_storage::view::LogEntry;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use std::collections::BTreeMap;

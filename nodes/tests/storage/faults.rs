@@ -2,8 +2,8 @@
 
 use crate::support::mem_disk::{Faults, Left, MemDisk, SyncPromise};
 use crate::support::{all, append, append_range, at, entry, open, vote, wait, waiter};
-use nodes::storage::error::StorageError;
-use nodes::storage::log::DurableLog;
+use nodes_storage::error::StorageError;
+use nodes_storage::log::DurableLog;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::mpsc::channel;

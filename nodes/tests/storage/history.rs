@@ -8,9 +8,9 @@ use crate::support::{
 use events::ids::ClusterId;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
 use events::log::record::LogPosition;
-use nodes::storage::error::StorageError;
-use nodes::storage::log::LogOptions;
-use nodes::storage::log_reader::{History, LogReader};
+use nodes_storage::error::StorageError;
+use nodes_storage::log::LogOptions;
+use nodes_storage::log_reader::{History, LogReader};
 use std::path::{Path, PathBuf};
 
 fn positions(term: u64, range: std::ops::RangeInclusive<u64>) -> Vec<Result<LogPosition, (u64, u64)>> {

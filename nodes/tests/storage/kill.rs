@@ -3,8 +3,8 @@
 #![allow(clippy::print_stdout, reason = "the child process reports on its standard output")]
 
 use crate::support::{all, at, entry, open_with, options, vote, wait};
-use nodes::storage::disk::{Disk, OsDisk};
-use nodes::storage::log::{DurableLog, LogOptions};
+use nodes_storage::disk::{Disk, OsDisk};
+use nodes_storage::log::{DurableLog, LogOptions};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -42,7 +42,7 @@ fn the_process_that_is_killed() {
     }
 }
 
-fn say(what: &'static str, number: u64) -> nodes::storage::writer::Completion {
+fn say(what: &'static str, number: u64) -> nodes_storage::writer::Completion {
     Box::new(move |result| {
         result.unwrap();
         println!("acknowledged {what} {number}");

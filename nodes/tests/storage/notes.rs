@@ -9,13 +9,13 @@ use crate::support::{
 use bytes::Bytes;
 use events::log::record::EntryBody;
 use events::log::segment::HEADER_BYTES;
-use nodes::storage::damage_note::{DAMAGE_NOTE_FILE, DamageNote};
-use nodes::storage::error::{CorruptionKind, StorageError};
-use nodes::storage::log::DurableLog;
-use nodes::storage::log_reader::LogReader;
-use nodes::storage::repair::{REPAIR_PLAN_FILE, RepairPlan, note_damage};
-use nodes::storage::retention::Retention;
-use nodes::storage::view::LogEntry;
+use nodes_storage::damage_note::{DAMAGE_NOTE_FILE, DamageNote};
+use nodes_storage::error::{CorruptionKind, StorageError};
+use nodes_storage::log::DurableLog;
+use nodes_storage::log_reader::LogReader;
+use nodes_storage::repair::{REPAIR_PLAN_FILE, RepairPlan, note_damage};
+use nodes_storage::retention::Retention;
+use nodes_storage::view::LogEntry;
 use std::path::{Path, PathBuf};
 
 fn file(name: &str) -> PathBuf {
@@ -182,7 +182,7 @@ fn a_repair_marker_with_any_bit_flipped_is_refused_and_kept() {
             continue;
         };
         assert_eq!((&damage.path, damage.offset), (&file(REPAIR_PLAN_FILE), 0));
-        assert!(nodes::storage::repair::noted(&*disk.as_disk(), &small()).is_err());
+        assert!(nodes_storage::repair::noted(&*disk.as_disk(), &small()).is_err());
         assert!(disk.files().contains(&file(REPAIR_PLAN_FILE)));
     }
 }
@@ -192,7 +192,7 @@ fn a_damaged_note_of_suspected_corruption_does_not_prevent_opening_the_log() {
     let whole = log_with_a_vote_at_its_end();
     let expected = held(&opened(&whole.copy()).unwrap());
     let damage =
-        nodes::storage::error::Corruption { path: segment(1), offset: 5, what: CorruptionKind::Missing };
+        nodes_storage::error::Corruption { path: segment(1), offset: 5, what: CorruptionKind::Missing };
     DamageNote::note(&*whole.as_disk(), Path::new(LOG_DIR), &damage).unwrap();
     for flipped in 0..whole.bytes(&file(DAMAGE_NOTE_FILE)).len() {
         let disk = whole.copy();

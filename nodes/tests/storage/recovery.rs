@@ -8,8 +8,8 @@ use events::ids::ClusterId;
 use events::log::frame::FrameDamage;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
 use events::log::segment::SealedHeader;
-use nodes::storage::error::{CorruptionKind, StorageError};
-use nodes::storage::log::LogOptions;
+use nodes_storage::error::{CorruptionKind, StorageError};
+use nodes_storage::log::LogOptions;
 use std::collections::BTreeSet;
 use std::path::Path;
 

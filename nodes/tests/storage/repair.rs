@@ -9,11 +9,11 @@ use crate::support::{
 };
 use bytes::Bytes;
 use events::log::record::EntryBody;
-use nodes::entropy::OsEntropy;
-use nodes::storage::error::{CorruptionKind, StorageError};
-use nodes::storage::node_history::NodeHistory;
-use nodes::storage::repair::{REPAIR_PLAN_FILE, Rebuild, RepairPlan, note_damage, noted};
-use nodes::storage::view::LogEntry;
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::error::{CorruptionKind, StorageError};
+use nodes_storage::node_history::NodeHistory;
+use nodes_storage::repair::{REPAIR_PLAN_FILE, Rebuild, RepairPlan, note_damage, noted};
+use nodes_storage::view::LogEntry;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

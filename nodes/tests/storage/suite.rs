@@ -2,14 +2,14 @@
 
 use events::log::segment::HEADER_BYTES;
 use futures::{FutureExt, Stream, StreamExt};
-use nodes::entropy::OsEntropy;
 use nodes::raft::log_store::LogStore;
 use nodes::raft_types::{
     EncodedOutcomes, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use nodes::storage::disk::OsDisk;
-use nodes::storage::error::PoisonError;
-use nodes::storage::log::{DurableLog, LogOptions};
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::error::PoisonError;
+use nodes_storage::log::{DurableLog, LogOptions};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::SnapshotOf;
@@ -126,7 +126,7 @@ async fn a_read_that_would_begin_after_a_purged_entry_fails_instead_of_leaving_a
     let log = Arc::new(DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options).unwrap());
     for index in 0..6 {
         let body = events::log::record::EntryBody::Blank;
-        let entry = nodes::storage::view::LogEntry { at: crate::support::at(1, index), body };
+        let entry = nodes_storage::view::LogEntry { at: crate::support::at(1, index), body };
         crate::support::append(&log, &[entry]).unwrap();
     }
     crate::support::wait(|done| log.purge(crate::support::at(1, 2), done)).unwrap();

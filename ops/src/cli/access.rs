@@ -3,13 +3,13 @@
 use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::exit::usage;
 use control::listing::{Listing, pages};
 use control::output::{Column, counted, table};
 use control::times::{self, TimeRole};
 use events::ids::DeviceId;
 use events::time::Timestamp;
-use nodes::api::shapes::{AccessList, AuditPage, CallerAccess, Done, LoginList, SwitchLogin};
+use nodes_api::{AccessList, AuditPage, CallerAccess, Done, LoginList, SwitchLogin};
+use nodes_client::exit::usage;
 use projector::view::{AuditEntry, LoginView};
 
 #[derive(Subcommand)]

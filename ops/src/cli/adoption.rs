@@ -3,11 +3,12 @@
 
 use crate::honest_fleet::HonestFleet;
 use anyhow::Result;
-use control::api::Api;
-use control::output::{Table, agrees, say};
+use control::output::{Table, agrees};
 use control::views::scenarios::adopted_at;
 use events::ids::LogIndex;
-use nodes::api::shapes::{Done, Policies, ScenariosInForce};
+use nodes_api::{Done, Policies, ScenariosInForce};
+use nodes_client::Api;
+use nodes_client::stderr::say;
 use projector::scenario::ScenarioSet;
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepStart};

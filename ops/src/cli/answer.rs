@@ -3,7 +3,7 @@
 use super::Global;
 use anyhow::{Context as _, Result};
 use control::output::{Format, line};
-use control::unknown_kinds::MaybeKnown;
+use nodes_client::unknown_kinds::MaybeKnown;
 use serde::Serialize;
 
 /// The name of a field of a JSON object, and its value as JSON.

@@ -5,13 +5,13 @@ use super::{Global, Signature};
 use anyhow::Result;
 use authorizer::{Config, Server};
 use clap::{Args, Subcommand};
-use control::api::Api;
-use control::context::Context;
-use control::exit::usage;
-use nodes::api::shapes::RotateAuthorizerKeys;
-use nodes::clock::SystemClock;
 use nodes::config::TelemetryConfig;
 use nodes::telemetry::Telemetry;
+use nodes_api::RotateAuthorizerKeys;
+use nodes_client::Api;
+use nodes_client::context::Context;
+use nodes_client::exit::usage;
+use nodes_common::clock::SystemClock;
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -66,7 +66,7 @@ pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
         config.listen = listen.unwrap_or(config.listen);
         config.state_dir = state_dir.clone().unwrap_or(config.state_dir);
         if config.trusted_proxies.iter().any(|range| range.prefix_len() == 0) {
-            control::output::say(
+            nodes_client::stderr::say(
                 "muster: `trusted_proxies` includes every address, so clients can choose their own address",
             );
         }

@@ -4,10 +4,10 @@ use super::Global;
 use super::log_files::{Files, warn_of_damage};
 use anyhow::Result;
 use clap::Args;
-use control::exit::{USAGE, coded};
 use control::offline::back_test::LogBackTest;
 use control::offline::{Moment, SignalStore, Span, open_logs, read_keyring};
-use control::output::say;
+use nodes_client::exit::{USAGE, coded};
+use nodes_client::stderr::say;
 use projector::scenario::{BackTestReport, TrialRules};
 use std::path::PathBuf;
 

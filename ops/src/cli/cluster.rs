@@ -19,12 +19,12 @@ use control::cluster::{
     ClusterFiles, ClusterPlan, Extension, ExtensionFiles, NatsAccess, NodePlan, RegionAdditions, extend,
     init, node_configs,
 };
-use control::exit::usage;
 use control::output::{joined, shell_word};
 use control::times::this_year;
 use events::ids::RegionName;
-use nodes::api::shapes::{DeclareRestore, Done, TakeOver};
-use nodes::entropy::OsEntropy;
+use nodes_api::{DeclareRestore, Done, TakeOver};
+use nodes_client::exit::usage;
+use nodes_common::entropy::OsEntropy;
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
@@ -339,7 +339,7 @@ impl InitArguments {
             nodes.push(NodePlan { id, region, host, peers_port, api_port });
         }
         let login = match (&self.nats_user, &self.nats_password_file) {
-            (Some(user), Some(file)) => Some((user.clone(), control::files::read_one_secret(file)?)),
+            (Some(user), Some(file)) => Some((user.clone(), nodes_client::files::read_one_secret(file)?)),
             _ => None,
         };
         let authority = self.nats_ca.as_deref().map(authority_in).transpose()?;
@@ -415,5 +415,5 @@ fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
 /// Reads a file of CA certificates for the nodes.
 fn authority_in(file: &Path) -> Result<String> {
     nodes::tls::roots(file).map_err(|unfit| usage(format!("--nats-ca: {unfit}")))?;
-    Ok(control::files::read_pem(file)?.to_string())
+    Ok(nodes_client::files::read_pem(file)?.to_string())
 }

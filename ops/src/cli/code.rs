@@ -12,20 +12,22 @@ use super::lists::Consent;
 use super::{Global, Signature};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use control::api::Api;
-use control::api::confirmation::Confirmation;
-use control::api::uploads::register_codes;
-use control::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, code_of, in_words, refusal_of, usage};
-use control::output::{counted, say};
+use control::exit_code::code_of;
+use control::output::counted;
 use control::times::{self, Unit};
+use control::uploads::register_codes;
 use control::views::sales;
 use events::ids::{CodeBatchId, LicenseId};
 use events::vocabulary::license::Plan;
-use nodes::api::shapes::{
+use nodes_api::{
     CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, Status,
     VoidCode, VoidCodes,
 };
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_client::Api;
+use nodes_client::confirmation::Confirmation;
+use nodes_client::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, in_words, refusal_of, usage};
+use nodes_client::stderr::say;
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
 use reference_file::ReferenceFile;
 use serde::Serialize;

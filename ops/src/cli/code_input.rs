@@ -2,12 +2,12 @@
 
 use super::Signature;
 use anyhow::Result;
-use control::exit::usage;
-use control::output::say;
 use events::ids::LicenseId;
 use events::license::code::{ActivationCode, CodeError};
 use events::text::trim;
-use nodes::api::shapes::{PlainCode, UseCode};
+use nodes_api::{PlainCode, UseCode};
+use nodes_client::exit::usage;
+use nodes_client::stderr::say;
 use std::io::{BufRead, IsTerminal, Read};
 use zeroize::Zeroizing;
 

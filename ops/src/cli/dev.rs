@@ -3,7 +3,7 @@
 use super::{Global, now};
 use anyhow::Result;
 use clap::Args;
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
+use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
 use std::path::PathBuf;
 use std::time::Duration;
 use testbed::dev::{DevPlan, live, scene};
@@ -53,7 +53,7 @@ pub(crate) struct DevArguments {
 
 pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> {
     let plan = arguments.plan()?;
-    control::tls::install_provider();
+    nodes_client::tls::install_provider();
     if !arguments.once {
         return live::run(&plan, arguments.demo, &say).await;
     }
@@ -68,7 +68,7 @@ pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> 
 
 /// Progress goes to stderr, because standard output is for the report.
 fn say(what: &str) {
-    control::output::say(&format!("[{}] {what}", now()));
+    nodes_client::stderr::say(&format!("[{}] {what}", now()));
 }
 
 impl DevArguments {

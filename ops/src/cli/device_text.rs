@@ -7,7 +7,7 @@ use control::output::{Table, counted, joined};
 use control::views::holders::proof_of;
 use control::views::sales::{entitlements_text, license_status};
 use control::views::search::service_text;
-use nodes::api::shapes::{DeviceDetail, Story};
+use nodes_api::{DeviceDetail, Story};
 use projector::view::{DeviceSummary, Explanation, FlagView, RefusedView, Service, StoryLine};
 
 /// The confirmed epoch. After activation, the first epoch is pending until a heartbeat or a resume confirms it.

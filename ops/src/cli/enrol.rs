@@ -5,10 +5,10 @@ use super::answer::fields;
 use anyhow::Result;
 use clap::Args;
 use control::cluster::enrol;
-use control::context::ClientCertificate;
 use control::times::this_year;
 use nodes::certificate_ends::{Nearness, Validity};
-use nodes::config::AccessRole;
+use nodes_api::roles::AccessRole;
+use nodes_client::context::ClientCertificate;
 use std::path::PathBuf;
 
 /// Grant access to the cluster by issuing a client certificate with a role, and a context file
@@ -64,7 +64,7 @@ pub(super) fn warn_before_end(client: &ClientCertificate) {
     let own = chain.first().and_then(|certificate| Validity::of(certificate));
     if let Some(own) = own.filter(|own| own.nearness(now) != Nearness::Far) {
         let (file, end) = (client.certificate.display(), own.in_words(now));
-        control::output::say(&format!(
+        nodes_client::stderr::say(&format!(
             "muster: your certificate {file} {end}; `muster cluster enrol` issues a new one"
         ));
     }

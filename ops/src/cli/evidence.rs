@@ -14,8 +14,6 @@ pub(crate) use prove::{ProveArguments, prove};
 
 use super::Global;
 use anyhow::Result;
-use control::exit::{CHECK_FAILED, USAGE, coded};
-use control::files::{read_text, read_verified, write_public};
 use control::output::{Format, line};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use events::identity::key::PublicKey;
@@ -23,6 +21,8 @@ use events::json;
 use events::keyring::ClusterPublic;
 use events::log::checkpoint::{Checkpoint, CheckpointError};
 use events::text::{bare, tidy};
+use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
+use nodes_client::files::{read_text, read_verified, write_public};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 

@@ -5,11 +5,11 @@ use super::device::ask_story;
 use super::device_text::human_present;
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::{CHECK_FAILED, answered};
 use control::output::{Format, or_dash, table};
 use control::views::search::{found_by, license_text, only_device, search, service_text};
-use nodes::api::shapes::{SearchAnswer, SearchResult};
+use nodes_api::{SearchAnswer, SearchResult};
+use nodes_client::Api;
+use nodes_client::exit::{CHECK_FAILED, answered};
 
 /// Look up a device, license or source by any identifier that a customer provides
 ///

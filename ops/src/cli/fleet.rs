@@ -3,10 +3,10 @@
 use super::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use edge_agent::machine::Settings;
 use events::ids::{RegionName, SourceName};
 use indicatif::{ProgressBar, ProgressStyle};
+use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::codes::read_codes;
 use provisioning::lot::load_firmware;
@@ -73,9 +73,9 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
     let context = global.context()?;
     let nats = arguments.nats.clone().or_else(|| context.nats.first().cloned());
     let nats = nats.ok_or_else(|| coded(USAGE, "the context has no NATS server; pass --nats URL"))?;
-    let password = control::files::read_one_secret(&arguments.password_file)?;
+    let password = nodes_client::files::read_one_secret(&arguments.password_file)?;
     // Check the file first, because the NATS client reads it without a size limit.
-    arguments.nats_ca.as_deref().map(control::files::read_pem).transpose()?;
+    arguments.nats_ca.as_deref().map(nodes_client::files::read_pem).transpose()?;
     let options = FleetOptions {
         connection: FleetConnection {
             url: nats,

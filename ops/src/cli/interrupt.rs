@@ -1,9 +1,9 @@
 //! Handles Ctrl-C in long-running commands, so that they shut down gracefully and leave no incomplete files.
 
 use anyhow::Result;
-use control::exit::{INTERRUPTED, coded};
-use control::output::say;
 use control::unfinished;
+use nodes_client::exit::{INTERRUPTED, coded};
+use nodes_client::stderr::say;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

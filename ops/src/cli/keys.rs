@@ -3,15 +3,14 @@
 
 mod rotation;
 
-use super::Global;
 use super::answer::fields;
-use super::now;
+use super::{Global, now};
 use anyhow::Result;
 use clap::Subcommand;
 use control::offline::read_keyring;
 use control::output::shell_word;
 use data_encoding::HEXLOWER;
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{
     CLUSTER_PUBLIC_FILE, FACTORY_KEY_FILE, FACTORY_PUBLIC_FILE, UPDATE_KEY_FILE, UPDATE_PUBLIC_FILE,
     cluster_public_text, create_factory_key, create_update_key, load_factory_public,
@@ -97,7 +96,7 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
         KeysCommand::Status(arguments) => rotation::status(global, &arguments).await,
         KeysCommand::Public { keyring, out } => {
             let public = read_keyring(&keyring)?.public();
-            control::files::write_public(&out, cluster_public_text(&public).as_bytes())?;
+            nodes_client::files::write_public(&out, cluster_public_text(&public).as_bytes())?;
             global.print(&public, |public| {
                 format!("public keys of {} written to {} at {}", public.cluster, out.display(), now())
             })

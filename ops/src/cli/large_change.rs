@@ -4,11 +4,11 @@ use super::lists::Consent;
 use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::api::confirmation::warnings;
 use control::listing::{Listing, pages};
 use control::output::{Column, joined, name_of};
 use events::ids::LogIndex;
-use nodes::api::shapes::{LargeChangeDecision, LargeChangeDone, LargeChangePage};
+use nodes_api::{LargeChangeDecision, LargeChangeDone, LargeChangePage};
+use nodes_client::confirmation::warnings;
 use projector::view::{LargeChangeStanding, LargeChangeStep, LargeChangeView};
 
 const PATH: &str = "/v1/large-changes";

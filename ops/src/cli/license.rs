@@ -12,8 +12,6 @@ use super::time_text::when;
 use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::api::Api;
-use control::exit::{REFUSED, coded, refusal_of, usage};
 use control::listing::{Listing, pages};
 use control::output::Column;
 use control::times::{self, Unit};
@@ -22,11 +20,13 @@ use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
-use nodes::api::shapes::{
+use nodes_api::{
     CancelLicense, DeviceDetail, LicenseDone, LicensePage, PlainCode, RefusalCode, ReissueLicense,
     SwitchLicense, TokenLeft, TransferLicense,
 };
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView, PlanChange};
 use provisioning::codes::{IssuedCodes, SaleTerms, read_codes};
 use serde::Serialize;

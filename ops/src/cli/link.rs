@@ -3,7 +3,7 @@
 use super::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::usage;
+use nodes_client::exit::usage;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};

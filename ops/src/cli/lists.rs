@@ -5,11 +5,12 @@ use super::interrupt::Interrupt;
 use super::progress::Progress;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{FAILED, REFUSED, answered, code_of, coded, usage};
+use control::exit_code::code_of;
 use control::output::{agrees, counted, joined, lines_in_words, thousands};
 use events::ids::FlagId;
 use events::time::Timestamp;
-use nodes::api::shapes::RefusedStep;
+use nodes_api::RefusedStep;
+use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
 use provisioning::table::{self, Row};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -68,7 +69,7 @@ impl Changed {
 }
 
 pub(super) fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
-    let rows = table::read(&control::files::read_list(list)?, columns);
+    let rows = table::read(&nodes_client::files::read_list(list)?, columns);
     rows.map_err(|error| usage(format!("{}: {error}", list.display())))
 }
 

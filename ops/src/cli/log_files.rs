@@ -4,9 +4,9 @@ use super::Global;
 use super::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{USAGE, coded};
 use control::offline::{Fold, Moment, Span, open_fold, read_keyring};
-use control::output::say;
+use nodes_client::exit::{USAGE, coded};
+use nodes_client::stderr::say;
 use std::num::NonZero;
 use std::path::PathBuf;
 

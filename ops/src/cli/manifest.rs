@@ -3,13 +3,13 @@
 use super::{Global, factory_public};
 use anyhow::{Context as _, Error, Result};
 use clap::Subcommand;
-use control::api::uploads::import_manifest;
-use control::exit::{REFUSED, answered};
 use control::output::counted;
+use control::uploads::import_manifest;
 use events::identity::key::PublicKey;
 use events::identity::lot::DeclarationError;
 use events::identity::manifest::{Manifest, ManifestError};
-use nodes::api::shapes::ImportReport;
+use nodes_api::ImportReport;
+use nodes_client::exit::{REFUSED, answered};
 use provisioning::ceremony::load_factory_public;
 use std::path::{Path, PathBuf};
 

@@ -5,7 +5,8 @@ use super::answer::fields;
 use anyhow::{Context, Result};
 use clap::{Args, Command};
 use clap_complete::Shell;
-use control::files::{create_dir, write_public};
+use control::dirs::create_dir;
+use nodes_client::files::write_public;
 use std::path::{Path, PathBuf};
 
 /// Generate man pages and shell completions for `muster` and `muster-agent`

@@ -3,10 +3,10 @@
 use super::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::files::read_node_config;
+use control::config::read_node_config;
 use control::output::{Table, or_dash};
 use events::ids::NodeId;
-use nodes::api::shapes::{AddMember, Done, MemberStanding, MemberView, RemoveMember, Status};
+use nodes_api::{AddMember, Done, MemberStanding, MemberView, RemoveMember, Status};
 use std::path::PathBuf;
 
 #[derive(Subcommand)]

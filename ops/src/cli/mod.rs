@@ -59,15 +59,15 @@ mod webhook;
 use answer::fields;
 use anyhow::Result;
 use clap::{Args, CommandFactory, Parser, Subcommand};
-use control::api::Api;
-use control::context::Context;
-use control::exit;
-use control::exit::usage;
-use control::output::{Format, name_of, say};
+use control::output::{Format, name_of};
 use control::times;
 use control::times::now;
-use control::unknown_kinds::AnyRefusal;
 use events::time::Timestamp;
+use nodes_client::context::Context;
+use nodes_client::exit::usage;
+use nodes_client::stderr::say;
+use nodes_client::unknown_kinds::AnyRefusal;
+use nodes_client::{Api, exit};
 use provisioning::ceremony::FACTORY_PUBLIC_FILE;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -304,11 +304,11 @@ pub fn run() -> ExitCode {
             runtime.shutdown_timeout(ABANDONED_WITHIN);
             done
         });
-    for part in control::unknown_kinds::left_out().values() {
+    for part in nodes_client::unknown_kinds::left_out().values() {
         say(&format!("muster: {part}. Items of this kind are not shown; upgrade muster to see them"));
     }
     let Err(error) = done else { return ExitCode::SUCCESS };
-    let code = exit::code_of(&error);
+    let code = control::exit_code::code_of(&error);
     if !global.json {
         say(&format!("muster: {}", exit::in_words(&error)));
     } else if !exit::is_answered(&error) {

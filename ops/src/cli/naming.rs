@@ -4,16 +4,17 @@ use super::Global;
 use super::lists::{Consent, ROWS_UNASKED_MAX, by_reason, read_rows, send_in_parts};
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::{REFUSED, answered, code_of, in_words, refusal_of, usage};
+use control::exit_code::code_of;
 use control::output::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
-use nodes::api::shapes::{
+use nodes_api::{
     DeviceLabel, Done, LabelUnits, PartialNaming, PlainCode, ROWS_MAX, ReferToCodes, ReferToLicense,
     ReferenceRow, RefusalCode, RowsDone, SetReferences,
 };
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, answered, in_words, refusal_of, usage};
 use projector::Decline;
 use provisioning::codes::UniqueCodeReader;
 use provisioning::table::Row;
@@ -125,7 +126,7 @@ impl NamingTotals {
         self.refused.sort_by_key(|refused| refused.line);
         self.lines_rounded.sort_unstable();
         if !self.lines_rounded.is_empty() {
-            control::output::say(&format!(
+            nodes_client::stderr::say(&format!(
                 "muster: warning: {}: a spreadsheet has probably rounded these numbers; export the column \
                  as text, and submit the list again",
                 control::output::lines_in_words(&self.lines_rounded)

@@ -4,13 +4,13 @@ use super::Global;
 use super::answer::fields;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use control::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
-use control::files::read_node_config;
+use control::config::read_node_config;
 use control::output::{joined, name_of};
-use nodes::api::shapes::{NotReadyReason, Readiness, TroubleView};
 use nodes::config::NodeConfig;
 use nodes::node::NodeError;
-use nodes::storage::error::StorageError;
+use nodes_api::{NotReadyReason, Readiness, TroubleView};
+use nodes_client::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
+use nodes_storage::error::StorageError;
 use reqwest::tls::TlsInfo;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -87,7 +87,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
         }
         (Some(NodeCommand::Token(arguments)), _) => super::token::run(global, arguments),
         (None, Some(RunArguments { config: path, check })) => {
-            control::tls::install_provider();
+            nodes_client::tls::install_provider();
             let config = read_node_config(&path)?;
             if check {
                 let warnings = nodes::node::check(&config).map_err(usage)?;
@@ -147,14 +147,14 @@ fn reasons(ready: &Readiness) -> Vec<String> {
 /// Skips the usual certificate verification: the certificate may be a wildcard, list only IP addresses, or come from a
 /// CA that this machine does not trust, and restarting the node would fix none of that. The request contains no secret.
 async fn ask(config: &NodeConfig, path: &str) -> Result<(bool, Vec<u8>)> {
-    control::tls::install_provider();
+    nodes_client::tls::install_provider();
     let http = reqwest::Client::builder()
         .tls_backend_rustls()
         .tls_danger_accept_invalid_certs(true)
         .tls_info(true)
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
-        .user_agent(nodes::USER_AGENT)
+        .user_agent(nodes_common::USER_AGENT)
         .timeout(HEALTH_WITHIN)
         .build()?;
     let response = http.get(format!("https://{}/health/{path}", reachable(config.api.listen))).send().await?;
@@ -179,8 +179,9 @@ fn reachable(listen: SocketAddr) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::exit::{FAILED, code_of};
-    use nodes::storage::error::{Corruption, CorruptionKind};
+    use control::exit_code::code_of;
+    use nodes_client::exit::FAILED;
+    use nodes_storage::error::{Corruption, CorruptionKind};
     use std::io::{Error, ErrorKind};
 
     fn io(doing: &'static str, kind: ErrorKind) -> NodeError {
@@ -221,7 +222,7 @@ mod tests {
     #[test]
     fn the_reason_that_a_node_is_not_ready_uses_the_documented_name() {
         let why = NotReadyReason {
-            code: nodes::api::shapes::NotReadyCode::NoRoom,
+            code: nodes_api::NotReadyCode::NoRoom,
             message: "the disk is nearly full".to_owned(),
             what_to_do: "make room".to_owned(),
         };
@@ -234,7 +235,7 @@ mod tests {
             troubles: Vec::new(),
         };
         assert_eq!(reasons(&ready), ["  NO_ROOM: the disk is nearly full; make room"]);
-        ready.troubles = vec![nodes::troubles::NATS_UNREACHABLE.because("refused").into()];
+        ready.troubles = vec![nodes_api::health_issues::NATS_UNREACHABLE.because("refused").into()];
         assert!(reasons(&ready)[0].starts_with("  NO_BUS: NATS_UNREACHABLE: refused; check that"));
     }
 

@@ -13,7 +13,7 @@ use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use held::{AnswerHeldArguments, Decision, HeldArguments};
-use nodes::api::shapes::{CaseDetail, Done, OperationPage, SetBreaker, StepDecision};
+use nodes_api::{CaseDetail, Done, OperationPage, SetBreaker, StepDecision};
 use projector::view::OperationView;
 
 #[derive(Subcommand)]

@@ -4,9 +4,9 @@ use super::progress::Progress;
 use super::{Global, now};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::output::Table;
 use events::vocabulary::shared::FlagKind;
+use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
 use serde::Serialize;
 use std::path::PathBuf;
 use testbed::programs::Fetch;
@@ -125,7 +125,7 @@ pub(crate) async fn run(global: &Global, command: RedteamCommand) -> Result<()> 
 
 async fn play(global: &Global, arguments: &RunArguments) -> Result<()> {
     let (attacks, plan) = (arguments.attacks()?, arguments.cluster.plan()?);
-    control::tls::install_provider();
+    nodes_client::tls::install_provider();
     let report = redteam::run(&attacks, &plan, &say).await?;
     global.format().print(&report, ToString::to_string)?;
     held(report.ok, || format!("the suite failed:\n  {}", report.not_held.join("\n  ")))
@@ -133,7 +133,7 @@ async fn play(global: &Global, arguments: &RunArguments) -> Result<()> {
 
 async fn measure_delay(global: &Global, arguments: &DelayArguments) -> Result<()> {
     let plan = arguments.cluster.plan()?;
-    control::tls::install_provider();
+    nodes_client::tls::install_provider();
     let report = delay::measure(arguments.copies, &plan, &say).await?;
     global.format().print(&report, ToString::to_string)?;
     held(report.met, || format!("the p99 is {} ms, above {} ms", report.from_commit.p99_ms, report.goal_ms))
@@ -181,7 +181,7 @@ async fn attack_service(global: &Global, arguments: &ServiceArguments) -> Result
 }
 
 fn say(what: &str) {
-    control::output::say(&format!("[{}] {what}", now()));
+    nodes_client::stderr::say(&format!("[{}] {what}", now()));
 }
 
 fn held(ok: bool, why_not: impl FnOnce() -> String) -> Result<()> {

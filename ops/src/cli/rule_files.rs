@@ -2,8 +2,8 @@
 
 use crate::scenarios::{self, at};
 use anyhow::Result;
-use control::exit::usage;
-use control::files::read_toml;
+use nodes_client::exit::usage;
+use nodes_client::files::read_toml;
 use projector::policy::{self, FindingType, Policy, PolicyTargets};
 use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, shipped};
 use std::collections::BTreeMap;

@@ -9,14 +9,14 @@
 //! Writes are stricter because a few characters could be a mistyped label that happens to match another customer's ID.
 
 use anyhow::Result;
-use control::api::Api;
-use control::context::Context;
-use control::exit::in_words;
 use control::listing::pages;
-use control::output::say;
 use control::views::search::search;
 use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
-use nodes::api::shapes::{CodePage, FlagPage, FoundBy, LotPage, SearchAnswer, SearchResult, UpdateList};
+use nodes_api::{CodePage, FlagPage, FoundBy, LotPage, SearchAnswer, SearchResult, UpdateList};
+use nodes_client::Api;
+use nodes_client::context::Context;
+use nodes_client::exit::in_words;
+use nodes_client::stderr::say;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Display;

@@ -7,12 +7,12 @@ mod websocket;
 use super::Global;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use control::exit::usage;
-use control::files::read_pem;
 use control::nats::{Inbox, NODES, Registry, ServerTls};
 use control::output::Table;
 use events::ids::{DeviceId, LotId, RegionName, SourceName};
-use nodes::entropy::OsEntropy;
+use nodes_client::exit::usage;
+use nodes_client::files::read_pem;
+use nodes_common::entropy::OsEntropy;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
@@ -246,7 +246,7 @@ fn check_plain(file: &Path) -> Result<()> {
     let sections = |text: &[u8]| {
         text.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"-----BEGIN ")).count()
     };
-    if sections(&control::files::read_bytes(file)?) == sections(read_pem(file)?.as_bytes()) {
+    if sections(&nodes_client::files::read_bytes(file)?) == sections(read_pem(file)?.as_bytes()) {
         return Ok(());
     }
     bail!(

@@ -5,10 +5,11 @@ use super::answer::fields;
 use anyhow::Result;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use control::exit::usage;
-use control::random::random_text;
-use nodes::config::{AccessRole, Job, TokenDigest, check_caller_name};
-use nodes::entropy::OsEntropy;
+use nodes::config::{TokenDigest, check_caller_name};
+use nodes_api::roles::{AccessRole, Job};
+use nodes_client::exit::usage;
+use nodes_client::random::random_text;
+use nodes_common::entropy::OsEntropy;
 
 #[derive(Args)]
 pub(crate) struct TokenArguments {

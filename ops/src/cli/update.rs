@@ -1,15 +1,13 @@
 //! `muster update`: signs offers, and starts, shows and stops their rollouts.
 
 use super::answer::fields;
-use super::now;
 use super::time_text::when;
-use super::{Global, Signature};
+use super::{Global, Signature, now};
 use crate::rollouts::phases::percent;
 use crate::rollouts::windows::windows_text;
 use crate::rollouts::{failures, pending, progress, standing, windows};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::exit::usage;
 use control::output::{Column, counted, joined, shell_word, table};
 use control::times::{self, Unit, in_words};
 use events::ids::{LotId, RolloutId};
@@ -17,8 +15,9 @@ use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
 use events::vocabulary::rollout::UpdateWindow;
 use events::vocabulary::update::RolloutPhase;
-use nodes::api::shapes::{SwitchUpdate, UpdateDone, UpdateList};
-use nodes::entropy::{Entropy as _, OsEntropy};
+use nodes_api::{SwitchUpdate, UpdateDone, UpdateList};
+use nodes_client::exit::usage;
+use nodes_common::entropy::{Entropy as _, OsEntropy};
 use projector::view::{RolloutStanding, RolloutView};
 use provisioning::armor::{self, Kind};
 use provisioning::ceremony::load_update_key;
@@ -170,7 +169,7 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
     let (rollout, firmware, not_after) = (offer.rollout, offer.firmware, offer.not_after);
     let signed = offer.sign(&key).map_err(usage)?;
     let text = armor::encode_bytes(Kind::UpdateOffer, &note, &signed.encode());
-    control::files::write_public(&arguments.out, text.as_bytes())?;
+    nodes_client::files::write_public(&arguments.out, text.as_bytes())?;
     let sha384 = data_encoding::HEXLOWER.encode(&digest);
     let text = format!(
         "{rollout} offers firmware {firmware} ({size} bytes, SHA-384 {sha384:.16}…) for {}, until {not_after}\n\

@@ -4,14 +4,14 @@ use super::Global;
 use super::answer::fields;
 use anyhow::Result;
 use clap::Subcommand;
-use control::exit::{CHECK_FAILED, answered, usage};
-use control::files::read_node_config;
+use control::config::read_node_config;
 use control::output::Table;
-use nodes::clock::{Clock, SystemClock};
 use nodes::config::WebhookConfig;
-use nodes::entropy::{Entropy, OsEntropy};
 use nodes::webhooks::event::CloudEvent;
 use nodes::webhooks::{AttemptResult, Receiver, SigningSecret};
+use nodes_client::exit::{CHECK_FAILED, answered, usage};
+use nodes_common::clock::{Clock, SystemClock};
+use nodes_common::entropy::{Entropy, OsEntropy};
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -52,7 +52,7 @@ fn secret(global: &Global, out: Option<PathBuf>) -> Result<()> {
     if file.exists() {
         return Err(usage(format!("{} already exists, and a receiver may be using it", file.display())));
     }
-    control::files::write_secret(&file, text.as_bytes())?;
+    nodes_client::files::write_secret(&file, text.as_bytes())?;
     let next = "Give the same secret to the receiver. On the nodes, set this file as `secret_file` in a [[webhooks]] table.";
     global.answer(fields! { file }, &format!("wrote {}\n{next}", file.display()))
 }

@@ -8,14 +8,15 @@ use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
-use control::exit::{REFUSED, code_of};
+use control::exit_code::code_of;
 use control::views::cases::undecided_items;
 use control::views::scenarios::{adopted_at, in_force};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
-use nodes::api::shapes::{
+use nodes_api::{
     DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, OrderAnswer, RefusedStep, ReleaseHeld,
     UpdateDone,
 };
+use nodes_client::exit::REFUSED;
 use projector::view::RolloutView;
 use projector::{CaseStanding, CaseView};
 use serde_json::{Value, json};

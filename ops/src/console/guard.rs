@@ -19,8 +19,8 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use control::random::random_text;
-use nodes::entropy::Entropy;
+use nodes_client::random::random_text;
+use nodes_common::entropy::Entropy;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
@@ -191,7 +191,7 @@ async fn answer(console: &Console, guard: &Guard, request: Request, next: Next) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nodes::entropy::OsEntropy;
+    use nodes_common::entropy::OsEntropy;
 
     fn headers(pairs: &[(HeaderName, &str)]) -> HeaderMap {
         pairs.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect()

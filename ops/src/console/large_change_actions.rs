@@ -16,10 +16,10 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
-use control::api::confirmation::{Confirmation, Stop, is_number};
 use data_encoding::BASE64URL_NOPAD;
 use events::ids::LogIndex;
-use nodes::api::shapes::{LargeChangeDecision, LargeChangeDone};
+use nodes_api::{LargeChangeDecision, LargeChangeDone};
+use nodes_client::confirmation::{Confirmation, Stop, is_number};
 
 /// The first field of the confirmation form. It contains the original form.
 pub(super) const ASKED: &str = "asked-form";

@@ -9,7 +9,7 @@ use control::views::sales::{entitlements_text, license_status};
 use control::views::search::{only_device, search};
 use events::ids::{DeviceId, LicenseId};
 use events::time::Timestamp;
-use nodes::api::shapes::{DeviceDetail, Done, LicenseDone, ReferToLicense, SearchAnswer, StolenDone};
+use nodes_api::{DeviceDetail, Done, LicenseDone, ReferToLicense, SearchAnswer, StolenDone};
 use projector::view::LicenseView;
 use serde_json::{Value, json};
 

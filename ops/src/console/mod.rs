@@ -29,10 +29,10 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
-use control::api::Api;
 use control::views::overview::OverviewReader;
-use nodes::api::shapes::Identity;
-use nodes::config::Right;
+use nodes_api::Identity;
+use nodes_api::roles::Right;
+use nodes_client::Api;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
@@ -60,7 +60,7 @@ struct Notice {
     /// Side effects that the user may not have intended.
     warnings: Vec<String>,
     /// A new activation code, which cannot be retrieved again.
-    code: Option<nodes::api::shapes::PlainCode>,
+    code: Option<nodes_api::PlainCode>,
     /// The rejected form, so that its page can restore the user's input.
     refused: Option<form::Form>,
 }

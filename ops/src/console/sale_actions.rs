@@ -6,14 +6,14 @@ use super::license_actions::NEW_CODE;
 use super::pages::sale::{SHOWN, reference_of};
 use super::{Console, Notice};
 use anyhow::{Context as _, Result, bail, ensure};
-use control::api::confirmation::{Confirmation, Stop, as_one_list, note};
 use control::output::counted;
 use control::times;
 use control::views::sales::{Sale, is_included, left_out};
 use events::ids::LicenseId;
-use nodes::api::shapes::{
+use nodes_api::{
     ChangeLicenses, CodeReplacement, Done, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone, SaleDone,
 };
+use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
 use projector::large_change::FEW;
 use projector::view::Impact;
 use serde_json::json;

@@ -9,7 +9,7 @@ use axum::body::Bytes;
 use axum::extract::{Multipart, State};
 use axum::response::Redirect;
 use events::ids::RolloutId;
-use nodes::api::shapes::{CreateUpdate, PlanUpdate};
+use nodes_api::{CreateUpdate, PlanUpdate};
 use provisioning::armor::{self, Kind};
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -4,15 +4,15 @@ pub(crate) mod phases;
 pub(crate) mod windows;
 
 use anyhow::{Error, Result};
-use control::api::Api;
-use control::exit::{REFUSED, coded, in_words, usage};
 use control::times::{self, TimeRole, now};
 use events::identity::key::PublicKey;
 use events::ids::RolloutId;
 use events::time::Timestamp;
 use events::update::{SignedOffer, UpdateScope};
 use events::vocabulary::update::RolloutRules;
-use nodes::api::shapes::{Base64, CreateUpdate, UpdateDone};
+use nodes_api::{Base64, CreateUpdate, UpdateDone};
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded, in_words, usage};
 use phases::{Phases, parse_phases};
 use projector::Decline;
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStanding, RolloutView};
@@ -145,7 +145,7 @@ pub(crate) fn last_words(device: &RolloutDeviceView) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::exit::code_of;
+    use control::exit_code::code_of;
 
     #[test]
     fn an_offer_for_a_sku_that_no_lot_has_is_refused_with_the_name_of_the_sku() {

@@ -27,7 +27,7 @@ use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::rejection::RejectionReason;
 use nodes::bus::subject::UpKind;
-use nodes::entropy::{Entropy, EntropyRng, OsEntropy};
+use nodes_common::entropy::{Entropy, EntropyRng, OsEntropy};
 
 /// The data that the attacker has extracted. Cloning this value makes a complete copy of the terminal.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use control::offline::{Fold, open_logs, read_keyring};
 use events::batch::access;
 use events::ids::{Epoch, LogIndex, NodeId};
 use events::vocabulary::Event;
-use nodes::api::shapes::Status;
+use nodes_api::Status;
 use projector::{HeartbeatStatus, Outcome, Projector, StateDigest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

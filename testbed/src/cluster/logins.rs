@@ -1,11 +1,11 @@
 //! API credentials for an authorizer and a shop in a local cluster.
 
 use anyhow::Result;
-use control::context::Context;
-use control::files::{read_text, write_secret};
-use control::random::random_text;
 use nodes::config::TokenDigest;
-use nodes::entropy::OsEntropy;
+use nodes_client::context::Context;
+use nodes_client::files::{read_text, write_secret};
+use nodes_client::random::random_text;
+use nodes_common::entropy::OsEntropy;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

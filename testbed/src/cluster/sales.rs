@@ -3,11 +3,12 @@
 use crate::factory::BurnedLot;
 use crate::wait;
 use anyhow::{Context as _, Result, ensure};
-use control::api::Api;
-use control::api::uploads::{import_manifest, register_codes};
-use control::exit::{UNREACHABLE, code_of, coded, in_words};
+use control::exit_code::code_of;
+use control::uploads::{import_manifest, register_codes};
 use events::vocabulary::license::Plan;
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_client::Api;
+use nodes_client::exit::{UNREACHABLE, coded, in_words};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms};
 use std::path::Path;
 use std::time::{Duration, Instant};

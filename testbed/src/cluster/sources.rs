@@ -1,10 +1,10 @@
 //! The NATS users of the development cluster.
 
 use crate::cluster::nats::{Permissions, User};
-use control::random::random_text;
 use events::ids::{DeviceId, GATE, RegionName, SourceName};
-use nodes::entropy::OsEntropy;
 use nodes::gate::{SourcePasswords, SpeaksFor};
+use nodes_client::random::random_text;
+use nodes_common::entropy::OsEntropy;
 
 /// The inbox token of a NATS user shared by many devices. That user may subscribe only to `_INBOX_<any
 /// device>.<token>.…`.

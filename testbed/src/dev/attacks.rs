@@ -10,12 +10,12 @@ use crate::cluster::tap::Tap;
 use crate::cluster::{region, sources};
 use crate::wait::poll;
 use anyhow::{Context as _, Result};
-use control::api::Api;
 use control::listing::pages;
 use events::ids::{DeviceId, GATE, RecordDigest};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use futures::FutureExt as _;
-use nodes::api::shapes::{DeviceDetail, FlagPage};
+use nodes_api::{DeviceDetail, FlagPage};
+use nodes_client::Api;
 use projector::view::{FlagSubject, FlagView};
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ pub(super) fn text(
     cloned: Option<DeviceId>,
 ) -> Result<String> {
     let (muster, agent) = (called("muster", &programs.muster), called("muster-agent", &programs.agent));
-    let context = match stage.context_file == Path::new(control::context::DEFAULT_PATH) {
+    let context = match stage.context_file == Path::new(nodes_client::context::DEFAULT_PATH) {
         true => String::new(),
         false => format!(" --context {}", argument(&stage.context_file)),
     };

@@ -1,16 +1,15 @@
 //! The development cluster that runs until Ctrl-C, with a live view and commands to try.
 
-use super::DevPlan;
 use super::hints::{self, shown};
 use super::ready::PATIENCE;
-use super::sample_data;
 use super::site::ProtectedSite;
 use super::stage::{Stage, set_up_with_sockets};
+use super::{DevPlan, sample_data};
 use anyhow::{Context as _, Result};
 use control::top::InlineScreen;
 use control::views::overview::OverviewReader;
 use futures::future::OptionFuture;
-use nodes::api::shapes::{Role, Status};
+use nodes_api::{Role, Status};
 use std::io::IsTerminal as _;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -62,8 +62,8 @@ impl DevPlan {
                 dir.display()
             );
         }
-        control::files::create_dir(&dir)?;
-        control::files::close_dir(&dir)?;
+        control::dirs::create_dir(&dir)?;
+        control::dirs::close_dir(&dir)?;
         dir.canonicalize().with_context(|| format!("finding {}", dir.display()))
     }
 }

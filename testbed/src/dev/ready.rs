@@ -8,7 +8,7 @@ use crate::wait;
 use anyhow::{Context as _, Result, bail};
 use control::output::counted;
 use events::vocabulary::shared::Legitimacy;
-use nodes::api::shapes::Status;
+use nodes_api::Status;
 use std::time::{Duration, Instant};
 
 /// How long `muster dev` waits without progress.

@@ -3,9 +3,7 @@
 use super::attacks::{self, Attacks};
 use super::stage::Stage;
 use anyhow::Result;
-use nodes::api::shapes::{
-    DeviceLabel, Done, LabelUnits, PlainCode, ROWS_MAX, ReferenceRow, RowsDone, SetReferences,
-};
+use nodes_api::{DeviceLabel, Done, LabelUnits, PlainCode, ROWS_MAX, ReferenceRow, RowsDone, SetReferences};
 use std::time::Duration;
 
 /// All attacks start within a fifth of this time.

@@ -16,11 +16,11 @@ use crate::factory::{BurnedLot, BurnedTerminal, burn};
 use crate::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use crate::programs::Programs;
 use anyhow::{Context as _, Result, ensure};
-use control::api::Api;
-use control::context::Context;
 use events::ids::{DeviceId, GATE};
 use events::keyring::ClusterPublic;
 use nodes::gate::SpeaksFor;
+use nodes_client::Api;
+use nodes_client::context::Context;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -194,7 +194,7 @@ fn write_context(context: &Context, burned: &BurnedLot, dir: &Path, is_default: 
     if !is_default {
         return Ok(own);
     }
-    let default = PathBuf::from(control::context::DEFAULT_PATH);
+    let default = PathBuf::from(nodes_client::context::DEFAULT_PATH);
     context.save(&default)?;
     Ok(default)
 }

@@ -33,7 +33,7 @@ pub struct TerminalSpec {
 impl TerminalSpec {
     /// Reads a terminal's folder: `otp.bin` and `hardware/<kind>`.
     pub fn read(home: &Path, code: Option<ActivationCode>) -> anyhow::Result<Self> {
-        let record = control::files::read_bytes(&home.join("otp.bin"))?.to_vec();
+        let record = nodes_client::files::read_bytes(&home.join("otp.bin"))?.to_vec();
         anyhow::ensure!(record.len() <= SLOT_BYTES, "{}: otp.bin is larger than a slot", home.display());
         let file = |kind: &ComponentKind| (*kind, home.join("hardware").join(kind.as_str()));
         let files: Vec<_> = ComponentKind::ALL.iter().map(file).filter(|(_, path)| path.exists()).collect();

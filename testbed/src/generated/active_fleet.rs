@@ -14,9 +14,9 @@ use events::limits::SEGMENT_BYTES_TARGET;
 use events::time::Timestamp;
 use events::vocabulary::ClusterCreated;
 use events::vocabulary::shared::{Suite, Wrapped};
-use nodes::clock::{Clock as _, SystemClock};
 use nodes::config::NodeConfig;
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_common::clock::{Clock as _, SystemClock};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use simulation::Chance;
 
 /// Log time that the import and the activations take, rounded up. The log must not end in the future.

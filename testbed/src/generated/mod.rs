@@ -20,15 +20,15 @@ mod writer;
 pub use active_fleet::ActiveFleet;
 
 use anyhow::{Context as _, Result, ensure};
-use control::exit::{USAGE, coded};
 use events::ids::{ClusterId, LogIndex};
 use events::keyring::Keyring;
 use events::limits::BATCH_HEARTBEATS_MAX;
 use events::time::Timestamp;
 use fleet::Fleet;
-use nodes::entropy::{EntropyRng, OsEntropy};
-use nodes::storage::birth::BirthFile;
-use nodes::storage::disk::OsDisk;
+use nodes_client::exit::{USAGE, coded};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
+use nodes_storage::birth::BirthFile;
+use nodes_storage::disk::OsDisk;
 use pending_folder::PendingFolder;
 use serde::{Deserialize, Serialize};
 use simulation::Chance;
@@ -171,5 +171,5 @@ pub fn make(
 }
 
 fn bytes_of(data: &Path) -> std::io::Result<u64> {
-    std::fs::read_dir(data.join(nodes::storage::LOG_FOLDER))?.map(|file| Ok(file?.metadata()?.len())).sum()
+    std::fs::read_dir(data.join(nodes_storage::LOG_FOLDER))?.map(|file| Ok(file?.metadata()?.len())).sum()
 }

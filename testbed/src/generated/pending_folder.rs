@@ -1,9 +1,9 @@
 //! Creates a data directory atomically: it gets its final name only when complete, and an error leaves nothing behind.
 
 use anyhow::{Context as _, Result};
-use control::exit::{USAGE, coded};
 use control::unfinished::UnfinishedPath;
 use events::keyring::Keyring;
+use nodes_client::exit::{USAGE, coded};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -53,7 +53,10 @@ impl PendingFolder {
 
     /// Like every keyring, the file is readable only by its owner.
     pub(super) fn write_keyring(&self, keyring: &Keyring) -> Result<()> {
-        control::files::write_secret(&self.folder.path().join("keyring.json"), keyring.to_json().as_bytes())
+        nodes_client::files::write_secret(
+            &self.folder.path().join("keyring.json"),
+            keyring.to_json().as_bytes(),
+        )
     }
 
     /// Gives both their final names: the keyring first, so that there is never a log without its keyring.

@@ -1,7 +1,7 @@
 //! A clock that can be moved forward, to simulate hours. All nodes of the suite's cluster use it.
 
 use events::time::Timestamp;
-use nodes::clock::{Clock, SystemClock};
+use nodes_common::clock::{Clock, SystemClock};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 

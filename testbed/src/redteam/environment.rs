@@ -17,9 +17,9 @@ use events::keyring::ClusterPublic;
 use events::time::Timestamp;
 use events::vocabulary::ConnectionSeen;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use nodes::api::shapes::{OrderAnswer, OrderOperation};
-use nodes::clock::Clock as _;
 use nodes::gate::SpeaksFor;
+use nodes_api::{OrderAnswer, OrderOperation};
+use nodes_common::clock::Clock as _;
 use projector::Projector;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -333,7 +333,7 @@ impl Victim {
     pub fn copy_flash(&self) -> Result<()> {
         let [from, to] =
             ["flash", "flash.copy"].map(|name| self.lot.dir.join(name).join(self.device.to_string()));
-        control::files::copy_dir(&from, &to, |_| false)
+        control::dirs::copy_dir(&from, &to, |_| false)
     }
 
     /// Boots the copied flash, on a board with the same record and component values.

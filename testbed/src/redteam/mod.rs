@@ -92,8 +92,8 @@ async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Environment, O
     };
     let dir = plan.dir.clone().or_else(|| temporary.as_ref().map(|dir| dir.path().join("suite")));
     let dir = dir.context("the suite has no directory")?;
-    control::files::create_dir(&dir)?;
-    control::files::close_dir(&dir)?;
+    control::dirs::create_dir(&dir)?;
+    control::dirs::close_dir(&dir)?;
     say(&format!(
         "starting {} nodes and {} legitimate terminals in {}",
         plan.nodes,

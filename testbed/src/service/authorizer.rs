@@ -2,10 +2,10 @@
 
 use super::http_client;
 use crate::children::{Child, spawn};
-use crate::ports;
-use crate::wait;
+use crate::{ports, wait};
 use anyhow::{Context as _, Result, ensure};
-use control::files::{create_dir, write_public};
+use control::dirs::create_dir;
+use nodes_client::files::write_public;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;

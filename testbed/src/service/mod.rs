@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for plain HTTP on this machine. It needs no CA certificates, and ignores the environment's proxy.
 fn http_client() -> Result<reqwest::Client> {
-    control::tls::install_provider();
+    nodes_client::tls::install_provider();
     let builder = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([]).no_proxy();
     builder.timeout(REQUEST_TIMEOUT).build().context("creating an HTTP client")
 }

@@ -12,7 +12,7 @@ use super::report::{Measurement, System, by_process, median};
 use super::stage::Stage;
 use super::{Plan, activations, echo, heartbeats, jetstream};
 use anyhow::Result;
-use nodes::api::shapes::{Done, SetHeartbeatInterval};
+use nodes_api::{Done, SetHeartbeatInterval};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -7,7 +7,7 @@ use super::report::{Measurement, median};
 use super::stage::Stage;
 use super::{Plan, activations, heartbeats};
 use anyhow::{Result, ensure};
-use nodes::api::shapes::ScenariosInForce;
+use nodes_api::ScenariosInForce;
 use serde::Serialize;
 use std::fmt::Write as _;
 use std::time::Duration;

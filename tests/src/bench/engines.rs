@@ -5,7 +5,7 @@ use events::identity::key::SigningKey;
 use events::keyring::HpkeSecretKey;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use nodes::crypto_engine::{AwsLcEngine, P384Engine, PureEngine};
+use nodes_common::crypto_engine::{AwsLcEngine, P384Engine, PureEngine};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

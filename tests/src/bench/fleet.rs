@@ -15,7 +15,7 @@ use events::envelope::heartbeat::HeartbeatHead;
 use events::envelope::{HeartbeatStatus, RequestDigest};
 use events::ids::Sequence;
 use events::vocabulary::heartbeat::HeartbeatBody;
-use nodes::storage::LOG_FOLDER;
+use nodes_storage::LOG_FOLDER;
 use serde::Serialize;
 use std::fmt::Write as _;
 use std::path::Path;

@@ -52,7 +52,7 @@ pub async fn connect_terminal(
 
 /// Runs this program once more, as a client of the server at `url`.
 pub fn spawn_self(flag: &str, url: &str, dir: &Path) -> Result<Child> {
-    control::files::create_dir(dir)?;
+    control::dirs::create_dir(dir)?;
     let mut command = Command::new(std::env::current_exe().context("finding this program")?);
     command.args([flag, url]);
     spawn(&format!("muster-bench {flag}"), command, &dir.join("client.log"))

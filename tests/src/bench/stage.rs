@@ -109,7 +109,7 @@ impl Stage {
     /// The folder of the first node's log.
     pub fn log_folder(&self) -> Result<PathBuf> {
         let first = self.cluster.ids().next().context("a cluster without nodes")?;
-        Ok(self.cluster.data_directory(first)?.join(nodes::storage::LOG_FOLDER))
+        Ok(self.cluster.data_directory(first)?.join(nodes_storage::LOG_FOLDER))
     }
 }
 

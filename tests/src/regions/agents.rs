@@ -5,7 +5,7 @@ use super::scene::Verdict;
 use super::wan::Region;
 use super::world::{succeed, until};
 use anyhow::{Context as _, Result};
-use control::files::{read_text, write_public, write_secret};
+use nodes_client::files::{read_text, write_public, write_secret};
 use parking_lot::Mutex;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;

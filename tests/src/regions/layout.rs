@@ -3,7 +3,7 @@
 use super::wan::{Region, Wan};
 use super::world::{REGIONS, ROUND_TRIPS, succeed};
 use anyhow::{Context as _, Result};
-use control::files::{read_text, write_public};
+use nodes_client::files::{read_text, write_public};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use toml::{Table, Value};

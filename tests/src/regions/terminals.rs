@@ -35,7 +35,7 @@ impl Terminals {
             connection: FleetConnection {
                 url: format!("nats://{address}:4222"),
                 user: "fleet".to_owned(),
-                password: Zeroizing::new(control::files::read_text(&nats.join("fleet.password"))?),
+                password: Zeroizing::new(nodes_client::files::read_text(&nats.join("fleet.password"))?),
                 authority: Some(nats.join("ca.pem")),
                 region: region.parse().context("a fixed name")?,
                 source: "fleet".parse().context("a fixed name")?,

@@ -10,10 +10,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 16] = [
     "events",
     "fileio",
     "projector",
+    "nodes/common",
+    "nodes/storage",
+    "nodes/api",
+    "nodes/client",
     "nodes",
     "edge-agent",
     "provisioning",
@@ -32,14 +36,32 @@ fn may_import(member: &str) -> &'static [&'static str] {
         "events" => &[],
         "fileio" | "projector" => &["events"],
         "edge-agent" | "provisioning" => &["events", "fileio"],
-        "nodes" => &["events", "fileio", "projector"],
-        "simulation" => &["events", "projector", "nodes", "edge-agent"],
-        "control" => &["events", "fileio", "projector", "nodes", "provisioning"],
-        "authorizer" => &["events", "fileio", "projector", "nodes", "control"],
+        "nodes/common" => &["events", "fileio"],
+        "nodes/api" => &["events", "projector"],
+        "nodes/storage" => &["events", "fileio", "projector", "nodes/common"],
+        "nodes/client" => &["events", "fileio", "projector", "nodes/common", "nodes/api"],
+        "nodes" => &["events", "fileio", "projector", "nodes/common", "nodes/storage", "nodes/api"],
+        "simulation" => &["events", "projector", "nodes/common", "nodes/api", "nodes", "edge-agent"],
+        "control" => &[
+            "events",
+            "fileio",
+            "projector",
+            "nodes/common",
+            "nodes/storage",
+            "nodes/api",
+            "nodes/client",
+            "nodes",
+            "provisioning",
+        ],
+        "authorizer" => &["events", "fileio", "projector", "nodes/common", "nodes/api", "nodes/client"],
         "testbed" => &[
             "authorizer",
             "events",
             "projector",
+            "nodes/common",
+            "nodes/storage",
+            "nodes/api",
+            "nodes/client",
             "nodes",
             "edge-agent",
             "provisioning",
@@ -51,6 +73,10 @@ fn may_import(member: &str) -> &'static [&'static str] {
         "tests" => &[
             "events",
             "projector",
+            "nodes/common",
+            "nodes/storage",
+            "nodes/api",
+            "nodes/client",
             "nodes",
             "edge-agent",
             "provisioning",
@@ -61,6 +87,11 @@ fn may_import(member: &str) -> &'static [&'static str] {
         ],
         other => panic!("{other} is no crate of this workspace"),
     }
+}
+
+/// The directory of a dependency, if it is in this workspace.
+fn member_named(dependency: &str) -> Option<&'static str> {
+    CRATES.into_iter().find(|member| member.replace('/', "-") == dependency)
 }
 
 fn root() -> PathBuf {
@@ -151,7 +182,7 @@ fn crates_import_in_one_direction() {
     let mut wrong = Vec::new();
     for member in CRATES {
         for (section, name, _) in dependencies(&manifest(member)) {
-            if CRATES.contains(&name.as_str()) && !may_import(member).contains(&name.as_str()) {
+            if member_named(&name).is_some_and(|imported| !may_import(member).contains(&imported)) {
                 wrong.push(format!("{member} [{section}] imports {name}"));
             }
         }
@@ -176,7 +207,7 @@ fn every_version_is_pinned_in_the_workspace_and_nowhere_else() {
             specification.as_str().or_else(|| specification.get("version").and_then(toml::Value::as_str));
         match version {
             Some(version) if version.starts_with('=') => {}
-            None if CRATES.contains(&name.as_str()) => {}
+            None if member_named(name).is_some() => {}
             other => wrong.push(format!("{name} is not pinned exactly: {other:?}")),
         }
     }
@@ -320,6 +351,18 @@ fn linked_into(member: &str) -> String {
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_authorizer_links_neither_the_server_nor_the_command_line() {
+    let [authorizer, command_line] = ["authorizer", "ops"].map(linked_into);
+    for package in
+        ["nodes", "nodes-storage", "control", "provisioning", "openraft", "tonic", "parquet", "ratatui"]
+    {
+        let is_in = |tree: &str| tree.lines().any(|line| line.split(' ').next() == Some(package));
+        assert!(is_in(&command_line), "`muster` links {package}, or this check sees nothing");
+        assert!(!is_in(&authorizer), "the authorizer links {package}");
+    }
 }
 
 #[test]

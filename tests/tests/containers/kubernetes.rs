@@ -133,7 +133,7 @@ fn the_guide_creates_a_working_cluster_and_a_node_that_lost_its_volume_never_boo
     wait_until_it_waits(&lost);
     assert!(!operator.succeeds("give_birth 2"), "the guide left no birth file to give");
     assert!(operator.succeeds("test \"$(ls volumes/muster-2)\" = lost+found"));
-    assert_eq!(docker::stop(&lost.running.name), control::exit::INTERRUPTED, "it ends at SIGTERM");
+    assert_eq!(docker::stop(&lost.running.name), nodes_client::exit::INTERRUPTED, "it ends at SIGTERM");
 
     let mut replacing = operator.begin(replacement);
     let is_applied = || std::fs::read_to_string(dir.path().join("applied.yaml")).unwrap().ends_with("-4 }\n");

@@ -2,24 +2,22 @@
 //! everywhere, so that configuration files work both inside and outside the containers, and the test can read the logs.
 
 use super::docker::{self, Container, Network};
-use control::api::Api;
 use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
-use control::context::Context;
 use control::nats::{Permissions, config_text};
 use events::ids::{DeviceId, LogIndex, NodeId, RegionName};
 use events::vocabulary::shared::OperationKind;
-use nodes::api::shapes::{OrderAnswer, OrderOperation, Role, Status};
-use nodes::entropy::OsEntropy;
+use nodes_api::{OrderAnswer, OrderOperation, Role, Status};
+use nodes_client::Api;
+use nodes_client::context::Context;
+use nodes_common::entropy::OsEntropy;
 use provisioning::ceremony::load_cluster_public;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use testbed::agents::{AgentHome, AgentPlan, ReportedEvent, acknowledged, read_events};
-use testbed::cluster::evidence;
-use testbed::cluster::sales;
-use testbed::cluster::sources;
 use testbed::cluster::tap::HeartbeatName;
+use testbed::cluster::{evidence, sales, sources};
 use testbed::factory::{BurnedLot, burn_lot};
 use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use tokio::sync::Mutex;

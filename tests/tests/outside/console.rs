@@ -1,11 +1,11 @@
 //! Tests the console in a browser: an operator finds clones, inspects them and decides their cases without the CLI.
 
 use crate::browser::Browser;
-use control::api::Api;
 use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
-use nodes::api::shapes::{DeviceDetail, DeviceLabel, Done, HeldPage, LabelUnits};
-use nodes::entropy::OsEntropy;
+use nodes_api::{DeviceDetail, DeviceLabel, Done, HeldPage, LabelUnits};
+use nodes_client::Api;
+use nodes_common::entropy::OsEntropy;
 use ops::console::{Console, Guard};
 use serde_json::json;
 use std::path::PathBuf;

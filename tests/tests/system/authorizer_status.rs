@@ -2,8 +2,8 @@
 
 use crate::support::muster;
 use crate::troubles::observer::Observer;
-use control::context::Context;
-use nodes::api::shapes::AuthorizerView;
+use nodes_api::AuthorizerView;
+use nodes_client::context::Context;
 use serde_json::{Value, json};
 use std::time::Duration;
 use testbed::cluster::members::DevCluster;

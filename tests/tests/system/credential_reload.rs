@@ -2,8 +2,8 @@
 
 use crate::support::muster_json;
 use crate::troubles::observer::Observer;
-use control::api::Api;
-use control::context::Context;
+use nodes_client::Api;
+use nodes_client::context::Context;
 use serde_json::Value;
 use std::fs;
 use std::time::Duration;

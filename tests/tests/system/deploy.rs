@@ -65,7 +65,7 @@ fn the_service_manager_restarts_a_node_unless_its_disk_failed() {
     let unit = text("ops/deploy/systemd/muster-node.service");
     assert!(unit.contains("\nRestart=always\n"));
     let kept_down = unit.lines().filter(|line| line.starts_with("RestartPreventExitStatus="));
-    let only = format!("RestartPreventExitStatus={}", control::exit::DISK_FAILED);
+    let only = format!("RestartPreventExitStatus={}", nodes_client::exit::DISK_FAILED);
     assert_eq!(kept_down.collect::<Vec<_>>(), [only.as_str()]);
 }
 

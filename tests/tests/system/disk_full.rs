@@ -3,7 +3,7 @@
 //!
 //! Mounting the small file system requires root. Without it, the test prints a message and is skipped.
 
-use nodes::storage::disk::{Disk, OsDisk};
+use nodes_storage::disk::{Disk, OsDisk};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -98,7 +98,7 @@ fn the_network_policies_let_prometheus_in_and_let_nodes_call_anybody() {
 fn a_node_accepts_its_bootstrap_file_in_any_encoding_only_before_it_has_a_log() {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
-    control::files::close_dir(dir.path()).unwrap();
+    control::dirs::close_dir(dir.path()).unwrap();
     crate::support::muster_json(dir.path(), &["cluster", "init", "--dir", ".", "--nats-host", "nats"]);
     let [own, other] =
         [1, 2].map(|n| std::fs::read_to_string(at(&format!("nodes/{n}/data/birth.json"))).unwrap());
@@ -111,12 +111,12 @@ fn a_node_accepts_its_bootstrap_file_in_any_encoding_only_before_it_has_a_log() 
         (code.unwrap(), std::fs::read_to_string(at("nodes/1/data/birth.json")).ok())
     };
     for wrong in [&other, "", &own[..own.len() / 2]] {
-        assert_eq!(give(wrong), (control::exit::USAGE, None), "{wrong}");
+        assert_eq!(give(wrong), (nodes_client::exit::USAGE, None), "{wrong}");
     }
     assert_eq!(give(&format!("\u{feff}{}", own.replace('\n', "\r\n"))), (0, Some(own.clone())));
     assert_eq!(give(&own), (0, Some(own.clone())), "a retry is harmless");
     std::fs::create_dir(at("nodes/1/data/log")).unwrap();
     std::fs::rename(at("nodes/1/data/birth.json"), at("nodes/1/data/log/segment-0000000000000001.log"))
         .unwrap();
-    assert_eq!(give(&own), (control::exit::REFUSED, None));
+    assert_eq!(give(&own), (nodes_client::exit::REFUSED, None));
 }

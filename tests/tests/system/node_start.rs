@@ -3,8 +3,7 @@
 use crate::support::{muster, muster_json};
 use std::process::Command;
 use std::time::Duration;
-use testbed::children;
-use testbed::ports;
+use testbed::{children, ports};
 use tests::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -59,9 +58,10 @@ async fn liveness_accepts_a_wildcard_certificate_of_any_ca_but_not_another_node_
     let dir = tempfile::tempdir().unwrap();
     let config = laid_out(dir.path());
     let wildcard = rcgen::generate_simple_self_signed(["*.muster.example".to_owned()]).unwrap();
-    control::files::write_public(&config.with_file_name("api.pem"), wildcard.cert.pem().as_bytes()).unwrap();
+    nodes_client::files::write_public(&config.with_file_name("api.pem"), wildcard.cert.pem().as_bytes())
+        .unwrap();
     let key = wildcard.signing_key.serialize_pem();
-    control::files::write_secret(&config.with_file_name("api.key"), key.as_bytes()).unwrap();
+    nodes_client::files::write_secret(&config.with_file_name("api.key"), key.as_bytes()).unwrap();
     let mut text: toml::Table = std::fs::read_to_string(&config).unwrap().parse().unwrap();
     (text["api"]["certificate"], text["api"]["key"]) = ("api.pem".into(), "api.key".into());
     std::fs::write(config.with_file_name("wildcard.toml"), text.to_string()).unwrap();

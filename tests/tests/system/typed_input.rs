@@ -59,9 +59,10 @@ async fn typed_input_is_parsed_as_intended_or_refused() {
     let (in_shop, shop) = sources.find(|(_, source)| !source.contains("gate")).unwrap();
     bans(&person, in_shop, shop);
 
-    let api =
-        control::api::Api::of(&control::context::Context::load(Some(&staged.stage.context_file)).unwrap())
-            .unwrap();
+    let api = nodes_client::Api::of(
+        &nodes_client::context::Context::load(Some(&staged.stage.context_file)).unwrap(),
+    )
+    .unwrap();
     let path = format!("/v1/devices?legitimacy=Legitimate&source={}", shop.to_uppercase());
     let page: Value = api.get(&path).await.unwrap();
     assert!(page["devices"][0].is_object() && page["warning"].is_null(), "{page}");

@@ -36,7 +36,7 @@ impl Pager {
         let stranger = Authority::generate(cluster, 2026).unwrap();
         std::fs::write(dir.path().join("ca.pem"), &authority.own().certificate).unwrap();
         std::fs::write(dir.path().join("stranger.pem"), &stranger.own().certificate).unwrap();
-        control::tls::install_provider();
+        nodes_client::tls::install_provider();
         let tls = RustlsConfig::from_pem(server.certificate.into_bytes(), server.key.as_bytes().to_vec());
         let tls = tls.await.unwrap();
         let (sender, deliveries) = mpsc::unbounded_channel();

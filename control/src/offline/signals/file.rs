@@ -13,7 +13,7 @@ use aes_gcm::aead::{Aead, Nonce, Payload};
 use events::ids::{ClusterId, LogIndex};
 use events::log::keys::{SALT_BYTES, SegmentKeys};
 use events::time::Timestamp;
-use nodes::entropy::{Entropy as _, OsEntropy};
+use nodes_common::entropy::{Entropy as _, OsEntropy};
 use projector::SNAPSHOT_VERSION;
 use projector::scenario::Note;
 use projector::signal::SignalKind;

@@ -1,6 +1,6 @@
 use super::*;
 use anyhow::anyhow;
-use nodes::troubles::{
+use nodes_api::health_issues::{
     ARCHIVE_MIXED, BREAKER_OPEN, CLOCK_OFF, DISK_HANGS, KEYS_LACKING, NATS_UNREACHABLE, NO_LEADER, NO_QUORUM,
     NO_ROOM, TERMINALS_SILENT, Trouble,
 };

@@ -6,18 +6,17 @@
 //! the NATS auth callout also ends when the device's heartbeats arrive another way, which no entry lists as a change.
 
 use super::require_level;
-use crate::api::ApiState;
 use crate::api::access::Caller;
 use crate::api::extract::QueryParams;
 use crate::api::refusal::Refused;
-use crate::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
-use crate::api::{freshness, limits, takeover};
+use crate::api::{ApiState, freshness, limits, takeover};
 use crate::feed::ChangedDevices;
-use crate::troubles::AUTHORIZER_AHEAD;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use events::ids::{Generation, LogIndex, Slot};
 use events::time::Timestamp;
+use nodes_api::health_issues::AUTHORIZER_AHEAD;
+use nodes_api::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
 use projector::view::ServiceReason;
 use projector::{DeviceView, Projector};
 use serde::{Deserialize, Serialize};

@@ -3,9 +3,9 @@
 use crate::api::ApiState;
 use crate::api::extract::Write;
 use crate::api::refusal::Refused;
-use crate::api::shapes::AuthorizerStatus;
 use crate::peers::PeerRequest;
 use axum::http::StatusCode;
+use nodes_api::AuthorizerStatus;
 use std::time::Duration;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 
 use crate::api::clock_times;
 use crate::api::own_writes::MIN_INDEX;
-use crate::api::shapes::DRY_RUN;
 use crate::api::write_request::WITHOUT_KEY;
+use nodes_api::DRY_RUN;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use super::measured::unusually_silent;
 use crate::api::census::FleetCounts;
-use crate::troubles::{
+use nodes_api::health_issues::{
     DEVICES_BANNED, DEVICES_SILENT, Finding, HEARTBEATS_FELL, TERMINALS_BANNED, TERMINALS_REFUSED,
     TERMINALS_SILENT,
 };

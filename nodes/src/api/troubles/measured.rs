@@ -3,10 +3,10 @@
 use super::reported::FLEET_MIN;
 use crate::api::ApiState;
 use crate::api::census::FleetCounts;
-use crate::storage::LOG_FOLDER;
-use crate::troubles::{self, Finding};
 use crate::webhooks::WebhookReading;
 use events::time::Timestamp;
+use nodes_api::health_issues::{self, Finding};
+use nodes_storage::LOG_FOLDER;
 use projector::{Projector, RegionTerminals};
 use std::time::Duration;
 
@@ -22,23 +22,23 @@ pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> 
     let free_bytes = deps.disk_space.borrow().free_bytes;
     if free_bytes < DISK_LOW_BYTES {
         found.push(
-            troubles::DISK_LOW
+            health_issues::DISK_LOW
                 .because(format!("{} MB of disk space is left for its data", free_bytes / 1_000_000)),
         );
     }
     let log = deps.config.data_directory.join(LOG_FOLDER);
     let stuck = deps.measures.disk_calls.stuck(FOLDER_HANGS_AFTER, |path| !path.starts_with(&log));
-    found.extend(stuck.map(|what| troubles::FOLDER_HANGS.because(what)));
+    found.extend(stuck.map(|what| health_issues::FOLDER_HANGS.because(what)));
     if deps.measures.damaged_segments.get() > 0 {
-        found.push(troubles::LOG_DAMAGED.found());
+        found.push(health_issues::LOG_DAMAGED.found());
     }
-    found.extend(unusually_silent(counted).map(|what| troubles::DEVICES_SILENT.because(what)));
+    found.extend(unusually_silent(counted).map(|what| health_issues::DEVICES_SILENT.because(what)));
     if state.read(Projector::stalled_rollouts) > 0 {
-        found.push(troubles::ROLLOUT_STALLED.found());
+        found.push(health_issues::ROLLOUT_STALLED.found());
     }
     let now = state.read(Projector::stamp);
     let late = (deps.webhooks)().into_iter().filter_map(|webhook| late_deliveries(&webhook, now));
-    found.extend(late.map(|what| troubles::WEBHOOK_WAITS.because(what)));
+    found.extend(late.map(|what| health_issues::WEBHOOK_WAITS.because(what)));
     found
 }
 

@@ -1,4 +1,4 @@
-//! Detects this node's health issues (listed in `crate::troubles`), and logs when each begins and ends.
+//! Detects this node's health issues (listed in `nodes_api::health_issues`), and logs when each begins and ends.
 //!
 //! | File | Checks |
 //! |---|---|
@@ -21,9 +21,9 @@ mod trends;
 pub use reported::troubles_in;
 
 use super::census::FleetCounts;
-use super::shapes::Status;
 use super::{ApiState, status};
-use crate::troubles::{
+use nodes_api::Status;
+use nodes_api::health_issues::{
     ARCHIVE_FAILS, ARCHIVE_MISSING, DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS, HEARTBEATS_FELL, LAGGING,
     LOG_STANDS_STILL, NATS_FULL, NATS_SERVER_FAILS, NO_LEADER, NO_QUORUM, NO_ROOM, NotReadyCode,
     RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT, Trouble, position,

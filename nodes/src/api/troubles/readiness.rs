@@ -5,10 +5,10 @@ use crate::api::ApiState;
 use crate::bus::BusHealth;
 use crate::raft::leadership::Leadership;
 use crate::raft_types::TypeConfig;
-use crate::storage::LOG_FOLDER;
-use crate::storage::disk_space::DiskSpace;
-use crate::troubles::{self, Finding, NotReadyCode};
 use events::ids::NodeId;
+use nodes_api::health_issues::{self, Finding, NotReadyCode};
+use nodes_storage::LOG_FOLDER;
+use nodes_storage::disk_space::DiskSpace;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::atomic::Ordering;
@@ -23,23 +23,23 @@ pub fn troubles(state: &ApiState) -> Vec<Finding> {
     let metrics = deps.raft.metrics().borrow_watched().clone();
     let mut found = deps.measures.troubles.raised();
     if state.draining.load(Ordering::Relaxed) {
-        found.push(troubles::DRAINING.found());
+        found.push(health_issues::DRAINING.found());
     }
     found.extend(hanging_disk(state));
     found.extend(against_commits(state, &metrics));
     let has = |found: &[Finding], code| found.iter().any(|finding| finding.trouble.unready == Some(code));
     let bus = deps.bus.borrow().clone();
     match bus {
-        BusHealth::Refused(why) => found.push(troubles::NATS_REFUSES.because(why)),
+        BusHealth::Refused(why) => found.push(health_issues::NATS_REFUSES.because(why)),
         // The server probe usually reports a more specific cause.
         BusHealth::Disconnected if !has(&found, NotReadyCode::NoBus) => {
-            found.push(troubles::NATS_UNREACHABLE.found());
+            found.push(health_issues::NATS_UNREACHABLE.found());
         }
         BusHealth::Disconnected | BusHealth::Connected => {}
     }
     // A node that cannot commit leaves the queue group on its own, so report this only if there is no other cause.
     if found.iter().all(|finding| finding.trouble.unready.is_none()) && !*deps.joined.borrow() {
-        found.push(troubles::NOT_JOINED.found());
+        found.push(health_issues::NOT_JOINED.found());
     }
     found
 }
@@ -47,12 +47,12 @@ pub fn troubles(state: &ApiState) -> Vec<Finding> {
 pub fn hanging_disk(state: &ApiState) -> Option<Finding> {
     let log = state.deps.config.data_directory.join(LOG_FOLDER);
     let what = state.deps.measures.disk_calls.stuck(HANGS_AFTER, |path| path.starts_with(&log))?;
-    Some(troubles::DISK_HANGS.because(what))
+    Some(health_issues::DISK_HANGS.because(what))
 }
 
 fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<Finding> {
     if let Err(error) = &metrics.running_state {
-        return vec![troubles::STOPPED.because(error.to_string())];
+        return vec![health_issues::STOPPED.because(error.to_string())];
     }
     if let Some(of_disk) = super::times::of_disk(state) {
         return vec![of_disk];
@@ -64,24 +64,25 @@ fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<F
     let mut is_behind = lag > bound;
     let mut found = Vec::new();
     match Leadership::of(metrics) {
-        _ if !space.is_enough() => found.push(troubles::NO_ROOM.because(format!(
+        _ if !space.is_enough() => found.push(health_issues::NO_ROOM.because(format!(
             "the disk is nearly full: {free_bytes} bytes are left, below the reserve of {reserve_bytes}, so \
              the node accepts no writes"
         ))),
-        Leadership::Nobody => found.push(troubles::NO_LEADER.because("this node knows of no leader")),
+        Leadership::Nobody => found.push(health_issues::NO_LEADER.because("this node knows of no leader")),
         _ if *deps.serving.borrow() => {}
         Leadership::Here { .. } | Leadership::HereSoon => {
-            found.push(troubles::NO_QUORUM.because(why_the_leader_waits(state, metrics)));
+            found.push(health_issues::NO_QUORUM.because(why_the_leader_waits(state, metrics)));
         }
         Leadership::Elsewhere(leader) if answers(state, leader.node) => is_behind = true,
         Leadership::Elsewhere(leader) => {
             found.push(
-                troubles::NO_QUORUM.because(format!("the leader (node {}) is not responding", leader.node)),
+                health_issues::NO_QUORUM
+                    .because(format!("the leader (node {}) is not responding", leader.node)),
             );
         }
     }
     if is_behind {
-        found.push(troubles::LAGGING.because(format!("it is {lag} entries behind the leader")));
+        found.push(health_issues::LAGGING.because(format!("it is {lag} entries behind the leader")));
     }
     found
 }

@@ -1,8 +1,8 @@
 //! Derives health issues from a node's status.
 
-use crate::api::shapes::{ClockView, KeyUse, NatsView, Status};
-use crate::troubles::{self, Finding};
 use events::time::Timestamp;
+use nodes_api::health_issues::{self, Finding};
+use nodes_api::{ClockView, KeyUse, Status};
 use projector::PartView;
 use projector::view::BreakerView;
 use std::time::Duration;
@@ -16,8 +16,8 @@ pub(super) const FLEET_MIN: u64 = 10;
 pub fn troubles_in(status: &Status) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(archive) = &status.archive {
-        found.extend(archive.mixed.iter().map(|why| troubles::ARCHIVE_MIXED.because(why)));
-        let fails = |why| troubles::ARCHIVE_FAILS.because(format!("the log cannot be archived: {why}"));
+        found.extend(archive.mixed.iter().map(|why| health_issues::ARCHIVE_MIXED.because(why)));
+        let fails = |why| health_issues::ARCHIVE_FAILS.because(format!("the log cannot be archived: {why}"));
         found.extend(archive.failure.iter().map(fails));
     }
     if let ClockView::Off { by_millis } = status.clock {
@@ -25,17 +25,17 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
         let way = if by_millis < 0 { "ahead of" } else { "behind" };
         let time = humantime::format_duration(Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000));
         found.push(
-            troubles::CLOCK_OFF.because(format!("its clock is {time} {way} those of the other members")),
+            health_issues::CLOCK_OFF.because(format!("its clock is {time} {way} those of the other members")),
         );
     }
     for member in status.members.iter().filter(|member| !member.reachable) {
-        let lost = |why| troubles::PEER_LOST.because(format!("it cannot reach {}: {why}", member.name));
+        let lost = |why| health_issues::PEER_LOST.because(format!("it cannot reach {}: {why}", member.name));
         found.extend(member.why.iter().map(lost));
     }
     let misfit = status.distance.iter().flat_map(|distance| &distance.misfit);
-    found.extend(misfit.map(|why| troubles::TIMERS_DO_NOT_FIT.because(why)));
+    found.extend(misfit.map(|why| health_issues::TIMERS_DO_NOT_FIT.because(why)));
     for KeyUse { purpose, key, secrets, .. } in &status.lacking_keys {
-        found.push(troubles::KEYS_LACKING.because(format!(
+        found.push(health_issues::KEYS_LACKING.because(format!(
             "its keyring is missing {purpose} key {key}, which encrypts {secrets} secrets, so it rejects \
              those terminals"
         )));
@@ -43,24 +43,13 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
     let (heard, silent) = heard_and_silent(status);
     if are_all_silent(heard, silent) {
         let what = format!("{silent} of {} terminals are silent", heard + silent);
-        found.push(troubles::TERMINALS_SILENT.because(what));
+        found.push(health_issues::TERMINALS_SILENT.because(what));
     }
-    let differs = |why| troubles::STATE_DIFFERS.because(format!("automation stopped: {why}"));
+    let differs = |why| health_issues::STATE_DIFFERS.because(format!("automation stopped: {why}"));
     found.extend(status.automation.why.iter().map(differs));
-    found.extend(at_the_breaker(status).map(|what| troubles::BREAKER_OPEN.because(what)));
-    found.extend(status.harmful_rules.iter().map(|rule| troubles::HARMFUL_RULE.because(rule)));
+    found.extend(at_the_breaker(status).map(|what| health_issues::BREAKER_OPEN.because(what)));
+    found.extend(status.harmful_rules.iter().map(|rule| health_issues::HARMFUL_RULE.because(rule)));
     found
-}
-
-impl NatsView {
-    /// Derives the issue from an older node's status, which has no further details.
-    #[must_use]
-    pub fn trouble(&self) -> Option<Finding> {
-        match &self.refused {
-            Some(why) => Some(troubles::NATS_REFUSES.because(why)),
-            None => (!self.connected).then(|| troubles::NATS_UNREACHABLE.found()),
-        }
-    }
 }
 
 pub(super) fn heard_and_silent(status: &Status) -> (u64, u64) {

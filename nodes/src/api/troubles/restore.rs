@@ -1,7 +1,7 @@
 //! Attributes silent terminals to a restore, which loses their sessions, rather than to NATS or the network.
 
-use crate::api::shapes::Status;
-use crate::troubles::{
+use nodes_api::Status;
+use nodes_api::health_issues::{
     BACKUP_OLD, DEVICES_SILENT, FENCED, FLEET_RETURNING, Finding, HEARTBEATS_FELL, LAGGING, LOG_STANDS_STILL,
     NO_QUORUM, PREDECESSOR_RUNNING, REHEARSAL, RESTORE_WAITS, TERMINALS_REFUSED, TERMINALS_SILENT,
 };

@@ -3,9 +3,9 @@
 use crate::api::ApiState;
 use crate::clock_guard::{ClockJump, catch_up_millis};
 use crate::raft::older_disk::DiskState;
-use crate::troubles::{self, Finding};
 use events::ids::NodeId;
 use events::span::in_words;
+use nodes_api::health_issues::{self, Finding};
 use projector::Projector;
 use std::collections::BTreeSet;
 
@@ -18,12 +18,12 @@ pub(super) fn of_disk(state: &ApiState) -> Option<Finding> {
     match &*state.deps.disk_guard.state().borrow() {
         DiskState::Unchecked | DiskState::Current => None,
         DiskState::Waits { silent } if !silent.is_empty() => {
-            Some(troubles::OLDER_DISK.because(format!("{older}, and is waiting for {}", named(silent))))
+            Some(health_issues::OLDER_DISK.because(format!("{older}, and is waiting for {}", named(silent))))
         }
         DiskState::Waits { .. } | DiskState::CatchesUp { .. } => {
-            Some(troubles::OLDER_DISK.because(format!("{older}, and is catching up")))
+            Some(health_issues::OLDER_DISK.because(format!("{older}, and is catching up")))
         }
-        DiskState::LeftOut { committed } => Some(troubles::HISTORY_DIFFERS.because(format!(
+        DiskState::LeftOut { committed } => Some(health_issues::HISTORY_DIFFERS.because(format!(
             "it has committed entries up to {committed}, but the other members continued without some of them"
         ))),
     }
@@ -37,21 +37,21 @@ pub(super) fn others(state: &ApiState) -> Vec<Finding> {
             "it continued from an older disk without {}, which may have later entries",
             named(&without)
         );
-        found.push(troubles::WENT_ON_WITHOUT_VOTER.because(what));
+        found.push(health_issues::WENT_ON_WITHOUT_VOTER.because(what));
     }
     if let Some(ClockJump { by_millis, believed_in_millis }) = clock.doubted_jump(log_time) {
         let (by, left) = (rounded(by_millis), rounded(believed_in_millis));
         let what = format!(
             "the clocks jumped forward by {by}; log time will follow in {left}, and cannot be moved back"
         );
-        found.push(troubles::CLOCKS_JUMPED.because(what));
+        found.push(health_issues::CLOCKS_JUMPED.because(what));
     }
     let ahead = clock.log_ahead_millis(log_time);
     if ahead > LOG_AHEAD_MILLIS_MAX {
         let (by, left) = (rounded(ahead), rounded(catch_up_millis(ahead)));
         let what =
             format!("log time is {by} ahead of the clocks; it runs slower until they catch up in {left}");
-        found.push(troubles::LOG_TIME_AHEAD.because(what));
+        found.push(health_issues::LOG_TIME_AHEAD.because(what));
     }
     found
 }

@@ -2,10 +2,10 @@
 //! suspending the process raises no false alarms.
 
 use super::reported::{FLEET_MIN, are_all_silent, heard_and_silent};
-use crate::api::shapes::{MemberStanding, MemberView, Status};
 use crate::telemetry::measures::Measures;
-use crate::troubles::{self, Trouble};
 use events::ids::LogIndex;
+use nodes_api::health_issues::{self, Trouble};
+use nodes_api::{MemberStanding, MemberView, Status};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A leader commits at least one entry a second.
@@ -71,10 +71,10 @@ impl Trends {
             now.applied.is_some() && self.minute.back().is_some_and(|last| last.applied == now.applied);
         self.still_looks = if stands { self.still_looks + 1 } else { 0 };
         let found = [
-            (&troubles::LOG_STANDS_STILL, self.stands_still(&now)),
-            (&troubles::TERMINALS_REFUSED, self.refused(&now)),
-            (&troubles::HEARTBEATS_FELL, self.fell(&now)),
-            (&troubles::VERDICTS_SLOW, self.slow(&now)),
+            (&health_issues::LOG_STANDS_STILL, self.stands_still(&now)),
+            (&health_issues::TERMINALS_REFUSED, self.refused(&now)),
+            (&health_issues::HEARTBEATS_FELL, self.fell(&now)),
+            (&health_issues::VERDICTS_SLOW, self.slow(&now)),
         ];
         keep(&mut self.hour, now.heard, HOUR);
         keep(&mut self.minute, now, MINUTE);

@@ -9,20 +9,19 @@ use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::home::LeadershipHold;
 use crate::leader::levels::{LEVELS_FILE, MemberLevels};
 use crate::leader::succession::LeaderHeard;
-use crate::node::NodeError;
 use crate::node::addresses::ConfiguredTransport;
 use crate::node::backfill::BackfillTask;
 use crate::node::history_verifier::HistoryVerifier;
 use crate::node::opening::{archive, log_options, open_disk, segment_keys};
 use crate::node::peer_handler::PeerHandler;
 use crate::node::peer_ranking::PeerRanking;
-use crate::node::refold;
 use crate::node::retention::RetentionTask;
 use crate::node::scrubbing::ScrubTask;
 use crate::node::segment_repairer::SegmentRepairer;
 use crate::node::segment_watch::SegmentWatch;
 use crate::node::starting_points::PointKeeper;
 use crate::node::tree_indexer::TreeIndexer;
+use crate::node::{NodeError, refold};
 use crate::peers::PeerTransport;
 use crate::peers::watch::PeerWatch;
 use crate::proposer::{Proposer, ProposerDeps};
@@ -37,17 +36,16 @@ use crate::raft::purging::Transfers;
 use crate::raft::settings::settings;
 use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
-use crate::storage::CURSORS_FILE;
-use crate::storage::LOG_FOLDER;
-use crate::storage::backfill::BackfillPlace;
-use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
-use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
-use crate::storage::node_history::NodeHistory;
-use crate::storage::scrub::Scrub;
-use crate::storage::starting_points::StartingPoints;
 use crate::webhooks::{Cursors, WebhookDeps, Webhooks};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use nodes_storage::backfill::BackfillPlace;
+use nodes_storage::disk_space::{DiskSpace, DiskSpaceWatch};
+use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
+use nodes_storage::node_history::NodeHistory;
+use nodes_storage::scrub::Scrub;
+use nodes_storage::starting_points::StartingPoints;
+use nodes_storage::{CURSORS_FILE, LOG_FOLDER};
 use parking_lot::Mutex;
 use projector::Projector;
 use std::sync::Arc;
@@ -267,7 +265,7 @@ fn scrubbing(
 
 fn verifier(deps: &CoreDeps, recovered: &RecoveredNode) -> HistoryVerifier {
     HistoryVerifier {
-        index: recovered.history.tree_index(&deps.config, &deps.keyring),
+        index: recovered.history.tree_index(&deps.config.storage(), &deps.keyring),
         gaps: recovered.gaps.clone(),
         history: recovered.history.clone(),
         projector: recovered.projector.clone(),
@@ -280,7 +278,7 @@ fn tree_indexer(
     disk_space: &watch::Sender<DiskSpace>,
 ) -> TreeIndexer {
     TreeIndexer {
-        index: recovered.history.tree_index(&deps.config, &deps.keyring),
+        index: recovered.history.tree_index(&deps.config.storage(), &deps.keyring),
         history: recovered.history.clone(),
         log: recovered.store.log().clone(),
         projector: recovered.projector.clone(),

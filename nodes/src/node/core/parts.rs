@@ -7,9 +7,9 @@ use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::home::LeadershipHold;
 use crate::raft::older_disk::DiskGuard;
-use crate::storage::gaps::GapTracker;
-use crate::storage::node_history::NodeHistory;
 use crate::webhooks::WebhookReadings;
+use nodes_storage::gaps::GapTracker;
+use nodes_storage::node_history::NodeHistory;
 use std::sync::Arc;
 
 impl Core {

@@ -5,8 +5,8 @@ use crate::fence::{Announcement, Rival};
 use crate::leader::generation::{ANNOUNCE_WITHIN, FENCING_LEVEL, Generations};
 use crate::peers::message::PeerStatus;
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport};
-use crate::storage::history_record::RecordedMember;
 use futures::future::join_all;
+use nodes_storage::history_record::RecordedMember;
 
 /// Sends an announcement to a node of any cluster. A node before 0.3.0 returns only its status.
 pub(in crate::node) async fn greet(

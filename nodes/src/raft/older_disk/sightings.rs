@@ -2,9 +2,9 @@
 //! node.
 
 use crate::peers::message::{OnDisk, Sighting};
-use crate::storage::disk::Disk;
-use crate::storage::json_file;
 use events::ids::NodeId;
+use nodes_storage::disk::Disk;
+use nodes_storage::json_file;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -53,7 +53,7 @@ impl Sightings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::disk::OsDisk;
+    use nodes_storage::disk::OsDisk;
 
     #[test]
     fn a_stale_disk_does_not_change_a_sighting_and_a_reloaded_sighting_is_not_recent() {

@@ -10,7 +10,7 @@ use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::{
     CodesIssued, DeviceActivated, DeviceProvisioned, Event, HeartbeatObserved, StationCertified,
 };
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use sha2::{Digest as _, Sha384};
 
 const STATION: StationId = StationId::from_bytes([2; 4]);

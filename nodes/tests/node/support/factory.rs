@@ -9,8 +9,8 @@ use events::identity::manifest::{EntryBody, ExportParams, Manifest, seal_entry};
 use events::keyring::ClusterPublic;
 use events::time::Timestamp;
 use events::vocabulary::shared::ComponentKind;
-use nodes::api::shapes::{Base64, CertifyStation, CreateLot, ImportManifest};
-use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes_api::{Base64, CertifyStation, CreateLot, ImportManifest};
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use std::ops::RangeInclusive;
 
 pub struct Factory(InMemoryFactory);

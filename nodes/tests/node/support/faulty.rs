@@ -1,6 +1,6 @@
 //! The operating system's disk, whose fsync is counted, and fails when a test says so.
 
-use nodes::storage::disk::{Disk, DiskFile, DiskLock, OsDisk};
+use nodes_storage::disk::{Disk, DiskFile, DiskLock, OsDisk};
 use parking_lot::{Condvar, Mutex};
 use std::io::{self, ErrorKind};
 use std::path::Path;

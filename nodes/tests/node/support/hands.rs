@@ -1,7 +1,7 @@
 //! A clock whose hands a test can move.
 
 use events::time::Timestamp;
-use nodes::clock::{Clock, SystemClock};
+use nodes_common::clock::{Clock, SystemClock};
 use std::sync::atomic::{AtomicI64, Ordering};
 
 #[derive(Default)]

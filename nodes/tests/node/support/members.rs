@@ -9,19 +9,20 @@ use events::vocabulary::shared::Wrapped;
 use events::vocabulary::{Event, LotCreated};
 use futures::future::BoxFuture;
 use nodes::config::{
-    AccessRole, ApiConfig, ApiLimits, ApiToken, Limits, LogFormat, MemberConfig, NatsConfig, NatsLogin,
-    NodeConfig, PeersConfig, RaftTimers, TelemetryConfig, TokenDigest, WebhookConfig,
+    ApiConfig, ApiLimits, ApiToken, Limits, LogFormat, MemberConfig, NatsConfig, NatsLogin, NodeConfig,
+    PeersConfig, RaftTimers, TelemetryConfig, TokenDigest, WebhookConfig,
 };
-use nodes::entropy::OsEntropy;
 use nodes::node::NodeError;
 use nodes::node::core::{Core, CoreDeps};
 use nodes::peers::{PeerReply, PeerRequest, PeerService, PeerTransport, Roster};
 use nodes::raft::leadership::Leadership;
-use nodes::storage::birth::BirthFile;
-use nodes::storage::disk::{Disk, OsDisk};
-use nodes::storage::error::StorageError;
 use nodes::supervisor::Supervisor;
 use nodes::telemetry::measures::Measures;
+use nodes_api::roles::AccessRole;
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::birth::BirthFile;
+use nodes_storage::disk::{Disk, OsDisk};
+use nodes_storage::error::StorageError;
 use projector::StateDigest;
 use std::collections::BTreeMap;
 use std::convert::identity;

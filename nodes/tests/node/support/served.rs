@@ -5,14 +5,15 @@ use super::authority::Authority;
 use super::members::{Members, config, timers};
 use events::ids::NodeId;
 use events::vocabulary::rejection::RejectionReason;
-use nodes::api::shapes::Refusal;
 use nodes::api::{ApiDeps, ApiServer};
 use nodes::bus::BusHealth;
-use nodes::config::{AccessRole, ApiClient, ApiConfig, ApiToken, CallerRole, Job, NodeConfig, TokenDigest};
-use nodes::entropy::OsEntropy;
+use nodes::config::{ApiClient, ApiConfig, ApiToken, NodeConfig, TokenDigest};
 use nodes::ingress::IngressCounters;
 use nodes::peers::PeerCounters;
 use nodes::supervisor::Supervisor;
+use nodes_api::Refusal;
+use nodes_api::roles::{AccessRole, CallerRole, Job};
+use nodes_common::entropy::OsEntropy;
 use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -153,7 +154,7 @@ pub fn client(authority: &Authority, name: Option<&str>) -> reqwest::Client {
         let identity = reqwest::Identity::from_pem(format!("{certificate}{key}").as_bytes()).unwrap();
         client = client.identity(identity);
     }
-    client.user_agent(nodes::USER_AGENT).build().unwrap()
+    client.user_agent(nodes_common::USER_AGENT).build().unwrap()
 }
 
 impl Served {

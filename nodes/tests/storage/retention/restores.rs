@@ -174,7 +174,7 @@ fn another_clusters_segments_are_untouched_even_without_their_manifest() {
     disk.lose(&Path::new(ARCHIVE_DIR).join(MANIFEST_FILE));
     restore(&disk, &Backup::new());
     let cluster = events::ids::ClusterId::from_bytes([8; 16]);
-    drop(open_with(&disk.as_disk(), nodes::storage::log::LogOptions { cluster, ..small() }).unwrap());
+    drop(open_with(&disk.as_disk(), nodes_storage::log::LogOptions { cluster, ..small() }).unwrap());
     let (dirs, before) = ((LOG_DIR.into(), ARCHIVE_DIR.into()), disk.bytes(&archived(1)));
     let refused = Retention::new(disk.as_disk(), dirs, (cluster, NODE), keys()).archive();
     assert!(matches!(refused, Err(StorageError::OtherCluster { .. })), "{refused:?}");

@@ -1,7 +1,7 @@
 //! A reader begins at an index or a time, and needs no segment outside of its span.
 
 use super::*;
-use nodes::storage::retention::MissingSegments;
+use nodes_storage::retention::MissingSegments;
 
 fn entries_from(disk: &MemDisk, dir: &str, index: u64) -> Vec<LogEntry> {
     let reader = LogReader::open(disk.as_disk(), dir.into(), keys()).unwrap().starting_near(index);

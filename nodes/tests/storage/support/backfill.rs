@@ -2,13 +2,13 @@
 
 use super::mem_disk::MemDisk;
 use super::{LOG_DIR, keys, options};
-use nodes::entropy::OsEntropy;
-use nodes::storage::backfill::BackfillPlace;
-use nodes::storage::error::StorageError;
-use nodes::storage::gaps::GapTracker;
-use nodes::storage::log::LogOptions;
-use nodes::storage::log_reader::{History, LogReader};
-use nodes::storage::view::LogEntry;
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::backfill::BackfillPlace;
+use nodes_storage::error::StorageError;
+use nodes_storage::gaps::GapTracker;
+use nodes_storage::log::LogOptions;
+use nodes_storage::log_reader::{History, LogReader};
+use nodes_storage::view::LogEntry;
 use std::path::Path;
 use std::sync::Arc;
 

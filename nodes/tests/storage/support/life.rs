@@ -5,9 +5,9 @@ use super::{LOG_DIR, all, append, at, entry, open_with, options, vote, wait};
 use events::log::frame::Frame;
 use events::log::record::VoteRecord;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
-use nodes::storage::error::StorageError;
-use nodes::storage::log::{DurableLog, LogOptions};
-use nodes::storage::view::LogEntry;
+use nodes_storage::error::StorageError;
+use nodes_storage::log::{DurableLog, LogOptions};
+use nodes_storage::view::LogEntry;
 use std::path::Path;
 
 /// What a log holds, as far as its user knows: entries above the floor, floor, vote.

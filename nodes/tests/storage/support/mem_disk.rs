@@ -1,6 +1,6 @@
 //! A disk in memory that forgets what was not synced, and fails on demand.
 
-use nodes::storage::disk::{Disk, DiskFile, DiskLock};
+use nodes_storage::disk::{Disk, DiskFile, DiskLock};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Error, ErrorKind};

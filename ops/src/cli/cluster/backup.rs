@@ -5,25 +5,26 @@ use crate::cli::answer::fields;
 use crate::cli::progress::Progress;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded, usage};
-use control::output::{counted, say, thousands};
+use control::output::{counted, thousands};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
-use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
-use nodes::entropy::OsEntropy;
 use nodes::node::recorded_members;
 use nodes::node::rehearsal::effective_config;
 use nodes::peers::Roster;
-use nodes::storage::backup::{
+use nodes_client::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded, usage};
+use nodes_client::stderr::say;
+use nodes_common::clock::{Clock, SystemClock};
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::backup::{
     self, Backup, BackupError, BackupStore, HistoryIdentity, KeepPolicy, LastBackup, ReportProgress,
     TakeOptions,
 };
-use nodes::storage::disk::OsDisk;
-use nodes::storage::error::StorageError;
-use nodes::storage::history_record::is_rehearsal;
-use nodes::storage::retention::ArchiveIdentity;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::error::StorageError;
+use nodes_storage::history_record::is_rehearsal;
+use nodes_storage::retention::ArchiveIdentity;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -113,10 +114,16 @@ pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result
     // Earlier versions do not recognize the backup of a rehearsal, and do not search this directory.
     let to = if is_rehearsal { arguments.to.join("rehearsal") } else { arguments.to.clone() };
     let members = &recorded_members(&Roster::open(&config, Arc::new(OsDisk)));
-    let store = BackupStore::open(&config, &to).map_err(with_code)?;
+    let store = BackupStore::open(&config.storage(), &to).map_err(with_code)?;
     let now = SystemClock::new().now();
-    let options =
-        TakeOptions { config: &config, keyring: &keyring, keys: &keys, members, full: arguments.full, now };
+    let options = TakeOptions {
+        config: &config.storage(),
+        keyring: &keyring,
+        keys: &keys,
+        members,
+        full: arguments.full,
+        now,
+    };
     let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
     let program = arguments.upload.as_deref().filter(|_| !is_rehearsal);
     let upload = program.map_or(Ok(()), |program| upload(program, &new.backup.dir));
@@ -188,10 +195,10 @@ fn upload(program: &Path, backup: &Path) -> Result<()> {
 
 pub(super) fn run_adopt_archive(global: &Global, arguments: &AdoptArchiveArguments) -> Result<()> {
     let (config, _, keys) = load(&arguments.config)?;
-    let identity = ArchiveIdentity::of(&config, Arc::new(OsDisk));
+    let identity = ArchiveIdentity::of(&config.storage(), Arc::new(OsDisk));
     let identity =
         identity.ok_or_else(|| usage(format!("{} has no `[retention]`", arguments.config.display())))?;
-    let lost = identity.replace(&config, &keys, &OsEntropy)?;
+    let lost = identity.replace(&config.storage(), &keys, &OsEntropy)?;
     let (node, archive, lacks_history) = (config.node, &identity.archive, lost.own > 0 || lost.fetched > 0);
     let loss = match lacks_history {
         true => {

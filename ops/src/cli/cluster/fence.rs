@@ -4,14 +4,14 @@ use crate::cli::Global;
 use crate::cli::log_files::Files;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::exit::usage;
 use control::offline::unshared::{UnsharedWrite, last_shared_entry, writes_after};
 use control::offline::{Moment, Span, read_keyring};
 use control::output::{Column, counted, joined, table};
 use events::ids::{Generation, LogIndex};
-use nodes::api::shapes::{Done, TakeOver};
-use nodes::storage::disk::OsDisk;
-use nodes::storage::history_record::HistoryRecord;
+use nodes_api::{Done, TakeOver};
+use nodes_client::exit::usage;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::history_record::HistoryRecord;
 use serde::Serialize;
 use std::path::PathBuf;
 

@@ -5,10 +5,10 @@ use crate::cli::lists::Consent;
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::api::confirmation::Confirmation;
-use control::output::say;
-use nodes::api::shapes::{Done, SetHeartbeatInterval, Status};
 use nodes::config::HEARTBEAT_MS;
+use nodes_api::{Done, SetHeartbeatInterval, Status};
+use nodes_client::confirmation::Confirmation;
+use nodes_client::stderr::say;
 
 /// A longer interval is slow to undo, so the operator must confirm it.
 const CONFIRM_ABOVE_MILLIS: u32 = 10 * 60_000;

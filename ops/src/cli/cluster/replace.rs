@@ -8,7 +8,7 @@ use clap::Args;
 use control::cluster::{CertificateRequest, Replacement, replace};
 use control::output::shell_word;
 use control::times::this_year;
-use nodes::entropy::OsEntropy;
+use nodes_common::entropy::OsEntropy;
 use std::path::PathBuf;
 
 /// Create the files for new nodes that replace all members of a lost cluster

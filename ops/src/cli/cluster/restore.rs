@@ -6,9 +6,7 @@ use super::restore_preview::{Preview, key_warnings, missing_device_keys};
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{REFUSED, coded, usage};
 use control::offline::Moment;
-use control::output::say;
 use control::times::{TimeRole, now};
 use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
@@ -18,11 +16,13 @@ use nodes::node::{
     recorded_members, rehearsal, roster_of, running_leader,
 };
 use nodes::peers::Roster;
-use nodes::storage::backup::{
+use nodes_client::exit::{REFUSED, coded, usage};
+use nodes_client::stderr::say;
+use nodes_storage::backup::{
     self, Backup, BackupCatalog, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest, RestoreTarget,
     generation_at,
 };
-use nodes::storage::history_record::RecordedMember;
+use nodes_storage::history_record::RecordedMember;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -150,7 +150,7 @@ impl Restore<'_> {
         self.backup.check_segment_keys().map_err(with_code)?;
         let request = RestoreRequest { target, also, keeps_generation: generation.is_some() };
         let plan = with_progress(self.global, |progress| {
-            RestorePlan::new(self.backup, &self.config, request, progress)
+            RestorePlan::new(self.backup, &self.config.storage(), request, progress)
         })?;
         let missing = missing_keys(&plan, &self.keyring)?;
         match missing_device_keys(&missing).filter(|_| !allow_missing_device_keys) {
@@ -164,7 +164,7 @@ impl Restore<'_> {
 
     async fn run(self) -> Result<()> {
         let Restore { global, arguments, config, backup, .. } = &self;
-        control::tls::install_provider();
+        nodes_client::tls::install_provider();
         let written = if arguments.rehearsal { rehearsal::isolated(config.clone()) } else { config.clone() };
         check_before_restore(&written).map_err(|error| {
             usage(format!("nothing was restored, because the node could not start: {error}"))
@@ -189,7 +189,7 @@ impl Restore<'_> {
             false => refuse_running_cluster(config, &roster, &predecessors).await,
         };
         let obstacle = match obstacle {
-            Ok(()) if waiting.is_none() => Backup::check_destination(config).map_err(with_code),
+            Ok(()) if waiting.is_none() => Backup::check_destination(&config.storage()).map_err(with_code),
             checked => checked,
         };
         let obstacle = match obstacle {
@@ -198,7 +198,7 @@ impl Restore<'_> {
         };
         if let Some(waiting) = waiting.filter(|_| !arguments.dry_run) {
             let note = RestoreNote { without: arguments.without.clone(), ..waiting };
-            backup::update_note(config, &note).map_err(with_code)?;
+            backup::update_note(&config.storage(), &note).map_err(with_code)?;
             let text = format!(
                 "node {} was already restored; only the list of members that it waits for has changed. Start it",
                 config.node
@@ -222,8 +222,8 @@ impl Restore<'_> {
         say(&preview.to_string());
         let membership = configured_membership(config)?;
         let outcome = with_progress(global, |progress| match self.is_rebuild() {
-            true => backup::rebuild(&plan, &written, (membership, note), progress),
-            false => backup::restore(backup, &written, &note, progress),
+            true => backup::rebuild(&plan, &written.storage(), (membership, note), progress),
+            false => backup::restore(backup, &written.storage(), &note, progress),
         })?;
         let detail = match outcome {
             _ if arguments.rehearsal => " for a rehearsal".to_owned(),

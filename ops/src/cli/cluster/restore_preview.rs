@@ -7,7 +7,7 @@ use events::keyring::Keyring;
 use events::span::in_words;
 use events::time::Timestamp;
 use nodes::node::MissingKeys;
-use nodes::storage::backup::{LeftOut, RestorePlan, RestoreTarget};
+use nodes_storage::backup::{LeftOut, RestorePlan, RestoreTarget};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -3,14 +3,14 @@
 use super::heartbeat_interval::interval_text;
 use crate::cli::Global;
 use anyhow::{Context, Result};
-use control::exit::answered;
 use control::output::{Table, counted, or_dash};
 use control::views::authorizers::{self, human_authorizers};
 use control::views::regions::{RegionStatus, human_regions};
 use control::views::troubles::{ClusterTrouble, Survey, exit_code};
 use events::time::Timestamp;
-use nodes::api::shapes::{AuthorizerView, ClockView, DigestAt, Status};
-use nodes::troubles::{PREDECESSOR_RUNNING, RESTORE_WAITS};
+use nodes_api::health_issues::{PREDECESSOR_RUNNING, RESTORE_WAITS};
+use nodes_api::{AuthorizerView, ClockView, DigestAt, Status};
+use nodes_client::exit::answered;
 use projector::view::RestoreProgress;
 use serde::Serialize;
 use std::collections::BTreeSet;

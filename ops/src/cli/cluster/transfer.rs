@@ -3,12 +3,12 @@
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::{UNREACHABLE, coded, usage};
 use control::times;
 use events::ids::{NodeId, RegionName};
-use nodes::api::shapes::{LeaderTransfer, MemberStanding, Status, TransferLeader};
 use nodes::clock_guard::CLOCK_APART_MILLIS_MAX;
+use nodes_api::{LeaderTransfer, MemberStanding, Status, TransferLeader};
+use nodes_client::Api;
+use nodes_client::exit::{UNREACHABLE, coded, usage};
 use std::time::{Duration, Instant};
 
 /// Longer than a transfer and the election that follows a failed one.

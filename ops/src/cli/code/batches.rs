@@ -5,7 +5,7 @@ use anyhow::Result;
 use control::listing::{Listing, pages};
 use control::output::{Column, table};
 use control::views::sales::{kind_text, term_text};
-use nodes::api::shapes::{CodePage, ResellerPage};
+use nodes_api::{CodePage, ResellerPage};
 use projector::view::{CodeBatchView, ResellerView};
 
 const BATCHES: &[Column<CodeBatchView>] = &[

@@ -6,15 +6,15 @@ use crate::cli::lists::Consent;
 use crate::cli::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::api::Api;
-use control::exit::{REFUSED, coded};
 use control::listing::{Listing, pages};
 use control::output::{Column, counted};
 use control::views::sales::{Sale, code_status};
 use events::ids::{CodeBatchId, LicenseId};
-use nodes::api::shapes::{
+use nodes_api::{
     BatchPage, CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleDone, SalePage, SoldCode, VoidSale,
 };
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded};
 use provisioning::codes::SaleTerms;
 use std::path::PathBuf;
 use zeroize::Zeroizing;

@@ -5,9 +5,9 @@
 //! remain erasable.
 
 use anyhow::Result;
-use control::exit::usage;
-use control::files::{read_text, write_secret};
 use events::ids::CodeBatchId;
+use nodes_client::exit::usage;
+use nodes_client::files::{read_text, write_secret};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 

@@ -5,10 +5,10 @@ use super::theft::result;
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::usage;
 use events::identity::hardware_key::HardwareKey;
-use nodes::api::shapes::{BindDevice, ChangeBindings, Done};
+use nodes_api::{BindDevice, ChangeBindings, Done};
+use nodes_client::Api;
+use nodes_client::exit::usage;
 
 /// Bind a device to its hardware key, so that copies cannot start a session
 ///
@@ -46,7 +46,7 @@ async fn change(
             text.split(|sign: char| !sign.is_ascii_hexdigit())
                 .any(|cell| cell.len() >= 2 * HardwareKey::BYTES)
         };
-        if bound && has_keys(&control::files::read_list(&list)?) {
+        if bound && has_keys(&nodes_client::files::read_list(&list)?) {
             return Err(usage(format!(
                 "{} contains public keys, which --list does not check; remove them, or bind each device with --key",
                 list.display()

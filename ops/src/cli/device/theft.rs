@@ -4,7 +4,7 @@ use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use events::ids::DeviceId;
-use nodes::api::shapes::{Done, MarkStolen, StolenDone, SwitchLicense};
+use nodes_api::{Done, MarkStolen, StolenDone, SwitchLicense};
 
 /// Mark a device as stolen, and optionally transfer its license
 ///

@@ -4,13 +4,13 @@ use super::{open_checkpoint, open_note, public_key, read_document};
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{CHECK_FAILED, FAILED, USAGE, coded};
 use events::ids::{ClusterId, Generation, LogIndex, NodeId, Slot};
 use events::log::checkpoint::{Checkpoint, CheckpointError};
 use events::log::leaf::{BatchLeaf, Item};
 use events::log::proof_file::{ProofError, ProofFile, ProvenClaim};
 use events::time::Timestamp;
 use events::vocabulary::Event;
+use nodes_client::exit::{CHECK_FAILED, FAILED, USAGE, coded};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 

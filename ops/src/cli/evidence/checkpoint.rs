@@ -5,9 +5,9 @@ use super::put;
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{REFUSED, coded};
 use control::offline::read_keyring;
-use nodes::api::shapes::{CheckpointAnswer, CheckpointList, SignCheckpoint};
+use nodes_api::{CheckpointAnswer, CheckpointList, SignCheckpoint};
+use nodes_client::exit::{REFUSED, coded};
 use std::path::PathBuf;
 
 /// Sign a checkpoint: the number of committed entries and their Merkle root

@@ -6,13 +6,13 @@ use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{CHECK_FAILED, USAGE, coded};
 use control::offline::{Moment, Span, items_about, open_fold, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
 use events::log::prover::ProofRequest;
-use nodes::api::shapes::ProofAnswer;
+use nodes_api::ProofAnswer;
+use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
 use std::path::{Path, PathBuf};
 
 /// Create an inclusion proof for a log entry or item, or a consistency proof since a checkpoint

@@ -5,12 +5,12 @@ use crate::cli::lists::{FlagResults, REQUESTS_AT_ONCE, send_in_parts};
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::{catch_refusal, usage};
 use control::output::{agrees, counted};
 use events::ids::FlagId;
 use futures::stream::{StreamExt as _, iter};
-use nodes::api::shapes::{ClearFlag, Done, FlagPage, RefusedStep};
+use nodes_api::{ClearFlag, Done, FlagPage, RefusedStep};
+use nodes_client::Api;
+use nodes_client::exit::{catch_refusal, usage};
 use std::pin::pin;
 
 /// Flags to clear between progress updates and checks for an interrupt.

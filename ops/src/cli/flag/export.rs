@@ -6,13 +6,13 @@ use crate::cli::moments::moment;
 use crate::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
 use control::offline::Moment;
 use control::output::line;
-use control::unknown_kinds::read_known;
 use events::ids::{ClusterId, LogIndex};
 use events::vocabulary::shared::FlagKind;
-use nodes::api::shapes::{Cursor, FlagPage};
+use nodes_api::{Cursor, FlagPage};
+use nodes_client::Api;
+use nodes_client::unknown_kinds::read_known;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -4,7 +4,6 @@ use crate::cli::Global;
 use crate::cli::moments::moment;
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
 use control::offline::Moment;
 use control::output::{Table, counted, thousands};
 use control::times::now;
@@ -12,7 +11,8 @@ use control::views::month_report::{COLUMNS, FIGURES, name_of, shown, tables};
 use control::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
 use control::views::shared_properties::SharedProperty;
 use events::vocabulary::shared::OperationKind;
-use nodes::api::shapes::Month;
+use nodes_api::Month;
+use nodes_client::Api;
 use projector::view::MonthReport;
 
 /// Summarize detections, automated responses and operator commands

@@ -5,16 +5,17 @@ use crate::cli::lists::{Consent, by_reason, fail_if_refused};
 use crate::cli::{Global, Signature, now};
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use control::api::Api;
-use control::exit::{REFUSED, coded, usage};
 use control::listing::pages;
-use control::output::{counted, say};
+use control::output::counted;
 use control::times;
 use control::views::sales::{Sale, is_included, left_out};
 use events::ids::{CodeBatchId, LicenseId};
 use events::text::bare;
 use events::time::Timestamp;
-use nodes::api::shapes::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone};
+use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone};
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded, usage};
+use nodes_client::stderr::say;
 use provisioning::table;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -160,7 +161,7 @@ async fn send(
 }
 
 fn read_list(list: &Path, date_order: Option<DateOrder>) -> Result<Vec<NumberedRow>> {
-    let text = control::files::read_list(list)?;
+    let text = nodes_client::files::read_list(list)?;
     let has_plan = table::has_column(&text, "plan");
     let rows = table::read(&text, &["license", "action", "ends", "plan"][..3 + usize::from(has_plan)]);
     let rows = rows.map_err(|error| usage(format!("{}: {error}", list.display())))?;

@@ -6,12 +6,13 @@ use crate::cli::time_text::when;
 use crate::cli::{Global, Signature, now, span, until};
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::{REFUSED, code_of, coded, usage};
+use control::exit_code::code_of;
 use control::times::{self, Unit};
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
-use nodes::api::shapes::{LicenseDone, RenewLicense};
+use nodes_api::{LicenseDone, RenewLicense};
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded, usage};
 use projector::view::{LicenseMove, LicenseView};
 
 #[derive(Args)]

@@ -6,12 +6,12 @@ use crate::cli::time_text::when;
 use crate::cli::{Global, Signature, now};
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::{REFUSED, coded, usage};
 use control::times;
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::{LicenseId, LogIndex};
-use nodes::api::shapes::{ChangePlan, PauseLicense, UndoLicenseChange};
+use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange};
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded, usage};
 use projector::view::LicenseState;
 
 /// Change a license's plan and entitlements, immediately or on a date

@@ -4,7 +4,6 @@ use super::LogArguments;
 use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::{Context as _, Result};
-use control::exit::{CHECK_FAILED, answered};
 use control::offline::{open_logs, read_keyring};
 use control::output::Table;
 use events::batch::{access, split_stamp};
@@ -12,7 +11,8 @@ use events::ids::{ClusterId, LogIndex};
 use events::log::record::EntryBody;
 use events::time::Timestamp;
 use events::vocabulary::Event;
-use nodes::storage::log_reader::{History, HistoryEntry, LogReport};
+use nodes_client::exit::{CHECK_FAILED, answered};
+use nodes_storage::log_reader::{History, HistoryEntry, LogReport};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

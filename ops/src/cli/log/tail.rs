@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use control::offline::{BytesRead, entries_end, open_log, read_keyring, refusal};
 use events::ids::LogIndex;
-use nodes::storage::log_reader::{History, LogReader};
+use nodes_storage::log_reader::{History, LogReader};
 use std::collections::VecDeque;
 use std::time::Duration;
 

@@ -4,12 +4,12 @@ use crate::cli::lists::{Consent, FlagResults};
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::exit::usage;
 use control::listing::{Listing, pages};
 use control::output::{Column, counted};
 use events::ids::FlagId;
 use events::vocabulary::shared::FlagKind;
-use nodes::api::shapes::{DropHeld, HeldPage, HeldStepsAnswer, ReleaseHeld};
+use nodes_api::{DropHeld, HeldPage, HeldStepsAnswer, ReleaseHeld};
+use nodes_client::exit::usage;
 use projector::HeldStep;
 
 const PATH: &str = "/v1/operations/held";

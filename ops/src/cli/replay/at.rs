@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use control::offline::{Fold, Moment, Span, story};
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
-use nodes::api::shapes::DeviceDetail;
+use nodes_api::DeviceDetail;
 use projector::view::{Counts, FlagSubject};
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -9,11 +9,11 @@ use crate::cli::moments::{moment, until};
 use crate::cli::time_text::when;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
-use control::files::load_toml;
 use control::offline::differences::{Differences, FactChange, StateSummary, between, of_logs};
 use control::offline::what_if::of_settings;
 use control::offline::{Fold, Logs, Moment, Span};
+use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
+use nodes_client::files::load_toml;
 use projector::settings::Settings;
 use std::path::{Path, PathBuf};
 

@@ -11,16 +11,18 @@ use crate::cli::{Global, Signature};
 use crate::honest_fleet::HonestFleet;
 use anyhow::Result;
 use clap::Args;
-use control::api::Api;
-use control::exit::{REFUSED, code_of, in_words, refusal_of, refused};
+use control::exit_code::code_of;
 use control::offline::{Moment, Span};
-use control::output::{Format, counted, joined, line, say};
+use control::output::{Format, counted, joined, line};
 use control::views::scenarios::steps_in_words;
 use events::time::Timestamp;
-use nodes::api::shapes::{
+use nodes_api::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
     TryScenarios, UNTESTED,
 };
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, in_words, refusal_of, refused};
+use nodes_client::stderr::say;
 use projector::scenario::{
     Alteration, BackTestReport, Scenario, ScenarioSet, Status, TrialRules, TrialStart,
 };

@@ -5,12 +5,12 @@ use crate::cli::time_text::end;
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::exit::usage;
 use control::listing::{Listing, pages};
 use control::output::Column;
 use control::times;
 use events::ids::SourceId;
-use nodes::api::shapes::{BanPage, BanSource, Done, UnbanSource};
+use nodes_api::{BanPage, BanSource, Done, UnbanSource};
+use nodes_client::exit::usage;
 use projector::view::BanView;
 
 /// Ban a source on all nodes and close its connections

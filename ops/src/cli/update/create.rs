@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::Args;
 use control::times;
 use events::vocabulary::update::RolloutRules;
-use nodes::api::shapes::CreateUpdate;
+use nodes_api::CreateUpdate;
 use provisioning::ceremony::load_update_public;
 use std::path::PathBuf;
 

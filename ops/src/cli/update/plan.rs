@@ -10,7 +10,7 @@ use events::ids::DeviceId;
 use events::text::is_dash;
 use events::time::Timestamp;
 use events::vocabulary::rollout::UpdateWindow;
-use nodes::api::shapes::PlanUpdate;
+use nodes_api::PlanUpdate;
 use std::path::PathBuf;
 
 #[derive(Args)]

@@ -7,12 +7,12 @@ use crate::device_list::DeviceList;
 use crate::rollouts::{failures, last_words, pending};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use control::exit::usage;
 use control::listing::pages;
 use control::output::{Format, Table, name_of, or_dash, table, thousands};
 use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
-use nodes::api::shapes::{ChangeGroup, DeviceGroups, Done, UpdateDevices};
+use nodes_api::{ChangeGroup, DeviceGroups, Done, UpdateDevices};
+use nodes_client::exit::usage;
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStanding, RolloutView};
 use std::path::PathBuf;
 

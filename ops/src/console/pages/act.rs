@@ -3,7 +3,7 @@
 
 use super::forms::Forms;
 use maud::{Markup, html};
-use nodes::config::Right;
+use nodes_api::roles::Right;
 
 pub(super) struct Act {
     /// Its anchor on the page, and the ID of its form.

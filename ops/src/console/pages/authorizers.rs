@@ -6,7 +6,7 @@ use control::views::authorizers::{
     USAGE_ONLY_NOTE, allowed, is_shadow, last_contact, name, refused, shadow_summary,
 };
 use maud::{Markup, html};
-use nodes::api::shapes::AuthorizerView;
+use nodes_api::AuthorizerView;
 
 const COLUMNS: [&str; 7] = [
     "Authorizer",

@@ -2,12 +2,12 @@
 //! selects all cases in a list, including those that are not shown.
 
 use super::finding::attack;
-use control::api::Api;
 use control::output::thousands;
 use control::views::cases::{PAGE, PendingDecisions};
 use control::views::shared_properties::{SharedProperty, in_common};
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
+use nodes_client::Api;
 use projector::view::FlagSubject;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,7 +12,7 @@ use control::views::search::{only_device, search};
 use events::ids::DeviceId;
 use events::text::trim;
 use maud::{Markup, html};
-use nodes::api::shapes::{AuditPage, Cursor, LoginList};
+use nodes_api::{AuditPage, Cursor, LoginList};
 use projector::view::AuditEntry;
 use serde::Deserialize;
 

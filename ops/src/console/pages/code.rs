@@ -14,8 +14,8 @@ use control::views::sales::{entitlements_text, kind_text, term_text};
 use control::views::search::search;
 use events::ids::LicenseId;
 use maud::{Markup, html};
-use nodes::api::shapes::{FoundBy, FoundDevice, FoundLicense, SearchResult};
-use nodes::config::Right;
+use nodes_api::roles::Right;
+use nodes_api::{FoundBy, FoundDevice, FoundLicense, SearchResult};
 
 /// The URL contains the code's ID, from which the code cannot be derived.
 pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {

@@ -23,8 +23,8 @@ use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes::api::shapes::{DeviceDetail, Story};
-use nodes::config::Right;
+use nodes_api::roles::Right;
+use nodes_api::{DeviceDetail, Story};
 use projector::view::{
     DeviceSummary, Explanation, FlagView, HardwareKeyView, OperationView, RefusedView, ServiceReason,
     StoryLine, UnfinishedUpdate,

@@ -5,7 +5,7 @@ use super::forms::{Forms, hidden};
 use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
-use nodes::config::Right;
+use nodes_api::roles::Right;
 use projector::view::{DeviceSummary, HardwareKeyView, ServiceReason};
 
 /// The command kind in the form, its display name, and its effect on the customer.

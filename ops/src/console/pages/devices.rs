@@ -10,7 +10,7 @@ use control::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use maud::{Markup, html};
-use nodes::api::shapes::{Cursor, DevicePage};
+use nodes_api::{Cursor, DevicePage};
 use projector::names::key;
 use projector::view::{DeviceSummary, ServiceReason};
 use std::time::{Duration, Instant};

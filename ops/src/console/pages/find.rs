@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use control::views::search::{found_by, license_text, only_device, search};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
-use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
 
 /// The search uses a form, so that no code and no customer's name is in a URL.
 pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Response {

@@ -14,8 +14,8 @@ use events::ids::FlagId;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use maud::{Markup, html};
-use nodes::api::shapes::FlagDetail;
-use nodes::config::Right;
+use nodes_api::FlagDetail;
+use nodes_api::roles::Right;
 use projector::LadderView;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
 

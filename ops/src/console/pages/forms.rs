@@ -3,7 +3,7 @@
 use crate::console::Console;
 use crate::console::form::Form;
 use maud::{Markup, html};
-use nodes::config::Right;
+use nodes_api::roles::Right;
 
 pub(super) struct Forms<'a> {
     may: Box<dyn Fn(Right) -> bool + Send + Sync + 'a>,

@@ -6,13 +6,13 @@ use super::forms::Forms;
 use super::labels::Labels;
 use super::parts::{since, words};
 use anyhow::Result;
-use control::api::Api;
-use control::exit::catch_refusal;
 use control::output::thousands;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::HeldPage;
-use nodes::config::Right;
+use nodes_api::HeldPage;
+use nodes_api::roles::Right;
+use nodes_client::Api;
+use nodes_client::exit::catch_refusal;
 use projector::HeldStep;
 
 /// The maximum number of steps on the page. The next ones appear after a decision.

@@ -1,11 +1,11 @@
 //! Looks up the labels of devices for lists that contain only device IDs.
 
 use super::parts::device_link;
-use control::api::Api;
 use events::ids::DeviceId;
 use futures::StreamExt as _;
 use maud::{Markup, html};
-use nodes::api::shapes::DeviceDetail;
+use nodes_api::DeviceDetail;
+use nodes_client::Api;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -8,14 +8,14 @@ use crate::console::large_change_actions::ASKED;
 use crate::console::{Console, Shared};
 use axum::extract::{Path, State};
 use axum::response::Html;
-use control::api::Api;
-use control::api::confirmation::warnings;
 use control::output::{name_of, thousands};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::LargeChangePage;
-use nodes::config::Right;
+use nodes_api::LargeChangePage;
+use nodes_api::roles::Right;
+use nodes_client::Api;
+use nodes_client::confirmation::warnings;
 use projector::view::{Impact, LargeChangeStanding, LargeChangeStep, LargeChangeView};
 
 /// The user for whom the buttons of a change are rendered.

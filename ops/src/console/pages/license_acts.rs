@@ -3,14 +3,14 @@
 use super::act::Act;
 use super::forms::{Forms, hidden};
 use super::parts::{time, with_times};
-use control::api::Api;
 use control::views::sales::{entitlements_text, term_text};
 use events::ids::{DeviceId, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use maud::{Markup, html};
-use nodes::api::shapes::CodePage;
-use nodes::config::Right;
+use nodes_api::CodePage;
+use nodes_api::roles::Right;
+use nodes_client::Api;
 use projector::view::{CodeKind, LicenseState, LicenseView, UnusedCode};
 
 /// The plan selector offers the plans of this many recent batches.

@@ -10,8 +10,8 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Redirect;
 use maud::html;
-use nodes::api::shapes::{Done, LoginList, SwitchLogin};
-use nodes::config::Right;
+use nodes_api::roles::Right;
+use nodes_api::{Done, LoginList, SwitchLogin};
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let LoginList { logins } = console.api.get("/v1/logins").await?;

@@ -43,9 +43,10 @@ use super::guard::IS_REFRESH;
 use super::{Console, Notice};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
-use control::exit::{UNREACHABLE, code_of};
+use control::exit_code::code_of;
 use icons::{icon, mark};
 use maud::{DOCTYPE, Markup, html};
+use nodes_client::exit::UNREACHABLE;
 
 /// A page, or an error.
 pub(super) type Page = Result<Html<String>, PageError>;
@@ -120,7 +121,7 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
                     " did not respond in time. Another node served this page."
                 }
             }
-            @for kind in control::unknown_kinds::left_out().keys() {
+            @for kind in nodes_client::unknown_kinds::left_out().keys() {
                 p.said.warn { "The cluster is newer than this console, which hides all items of the unknown kind " strong { (kind) } "." }
             }
         }

@@ -3,7 +3,7 @@
 use super::forms::Fields;
 use control::output::thousands;
 use maud::{Markup, html};
-use nodes::api::shapes::DeviceGroup;
+use nodes_api::DeviceGroup;
 
 pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Markup {
     html! {

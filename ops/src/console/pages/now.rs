@@ -15,9 +15,9 @@ use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::Role;
-use nodes::config::Right;
-use nodes::troubles::Severity;
+use nodes_api::Role;
+use nodes_api::health_issues::Severity;
+use nodes_api::roles::Right;
 use projector::view::{BreakerView, LargeChangeView, PLAYS, ServiceReason};
 
 /// How many bulk changes are shown. The Commands page has the rest.

@@ -9,7 +9,7 @@ use crate::console::Shared;
 use axum::extract::{Query, State};
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::{Cursor, OperationPage};
+use nodes_api::{Cursor, OperationPage};
 use projector::view::OperationView;
 use serde::Deserialize;
 

@@ -4,7 +4,7 @@ use super::parts::{sentence, time, words};
 use control::output::{joined, thousands};
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes::api::shapes::Policies;
+use nodes_api::Policies;
 use projector::policy::Policy;
 
 pub(super) fn policies(policies: &Policies) -> Markup {

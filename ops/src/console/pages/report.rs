@@ -9,7 +9,7 @@ use control::output::thousands;
 use control::views::month_report::{COLUMNS, FIGURES, Figure, median_to_decision, name_of, shown, tables};
 use control::views::series::{DAY_MILLIS, Part, Series};
 use maud::{Markup, html};
-use nodes::api::shapes::Month;
+use nodes_api::Month;
 use projector::view::{FindingCounts, MonthReport, ReportRow};
 use serde::Deserialize;
 

@@ -14,7 +14,7 @@ use control::output::{name_of, thousands};
 use events::ids::RolloutId;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::{Cursor, UpdateDevices};
+use nodes_api::{Cursor, UpdateDevices};
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use serde::Deserialize;
 

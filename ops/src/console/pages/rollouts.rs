@@ -14,8 +14,8 @@ use control::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::update::RolloutPhase;
 use maud::{Markup, html};
-use nodes::api::shapes::{DeviceGroups, OperationPage, UpdateList};
-use nodes::config::Right;
+use nodes_api::roles::Right;
+use nodes_api::{DeviceGroups, OperationPage, UpdateList};
 use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
 
 /// How many open commands are shown.

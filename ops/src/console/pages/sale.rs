@@ -13,15 +13,15 @@ use crate::console::{Console, Shared};
 use anyhow::{Context as _, Result};
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
-use control::api::Api;
 use control::output::{Column, counted, thousands};
 use control::views::sales::{Sale, code_status, entitlements_text, kind_text, term_text};
 use control::views::search::{search, service_text};
 use events::ids::{CodeBatchId, LicenseId};
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::{BatchPage, CodeFate, Cursor, SalePage, SoldCode};
-use nodes::config::Right;
+use nodes_api::roles::Right;
+use nodes_api::{BatchPage, CodeFate, Cursor, SalePage, SoldCode};
+use nodes_client::Api;
 use projector::view::LicenseState;
 use serde::Deserialize;
 

@@ -11,7 +11,7 @@ use control::listing::pages;
 use control::output::{Column, thousands};
 use control::views::sales::{kind_text, term_text};
 use maud::{Markup, html};
-use nodes::api::shapes::{CodePage, Cursor, ResellerPage};
+use nodes_api::{CodePage, Cursor, ResellerPage};
 use projector::names::same;
 use projector::view::{CodeBatchView, ResellerView};
 use serde::Deserialize;

@@ -7,8 +7,8 @@ use crate::console::Console;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::{BanPage, FlagPage};
-use nodes::config::Right;
+use nodes_api::roles::Right;
+use nodes_api::{BanPage, FlagPage};
 use projector::view::FlagView;
 
 /// Open flags of the source that are shown.

@@ -2,7 +2,7 @@
 
 use super::config::OidcConfig;
 use anyhow::{Result, anyhow, bail, ensure};
-use nodes::api::shapes::Person;
+use nodes_api::Person;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 

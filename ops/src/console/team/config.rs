@@ -1,10 +1,10 @@
 //! `console.toml`: the address and login methods of a team console. Paths are relative to the file.
 
 use anyhow::{Result, ensure};
-use control::exit::usage;
-use control::files::load_toml;
 use events::span;
-use nodes::config::Job;
+use nodes_api::roles::Job;
+use nodes_client::exit::usage;
+use nodes_client::files::load_toml;
 use openidconnect::IssuerUrl;
 use reqwest::Url;
 use serde::Deserialize;

@@ -8,10 +8,10 @@ use super::claims::Claims;
 use super::config::OidcConfig;
 use super::id_token::IdToken;
 use anyhow::{Context as _, Result, ensure};
-use control::exit::usage;
-use control::files::{read_one_secret, read_pem};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
-use nodes::api::shapes::Person;
+use nodes_api::Person;
+use nodes_client::exit::usage;
+use nodes_client::files::{read_one_secret, read_pem};
 use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreProviderMetadata};
 use openidconnect::{
     AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, ClientSecret, CsrfToken,
@@ -55,11 +55,11 @@ pub(super) struct Provider {
 
 impl Provider {
     pub(super) fn new(config: OidcConfig, redirect: String) -> Result<Self> {
-        control::tls::install_provider();
+        nodes_client::tls::install_provider();
         let mut http = reqwest::Client::builder()
             .tls_backend_rustls()
             .https_only(true)
-            .user_agent(nodes::USER_AGENT)
+            .user_agent(nodes_common::USER_AGENT)
             .timeout(ANSWER_WITHIN)
             .redirect(reqwest::redirect::Policy::none());
         if let Some(file) = &config.ca_file {

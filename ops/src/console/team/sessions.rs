@@ -2,12 +2,12 @@
 
 use crate::console::Console;
 use axum::Router;
-use control::api::Api;
-use control::exit::refusal_of;
-use control::random::random_text;
 use events::ids::LogIndex;
-use nodes::api::shapes::{Identity, RefusalCode};
-use nodes::entropy::OsEntropy;
+use nodes_api::{Identity, RefusalCode};
+use nodes_client::Api;
+use nodes_client::exit::refusal_of;
+use nodes_client::random::random_text;
+use nodes_common::entropy::OsEntropy;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;

@@ -50,7 +50,7 @@ pub(super) struct Protection {
     shared: Terminal,
     revoked: Terminal,
     shared_agent: (crate::agents::AgentHome, String),
-    api: control::api::Api,
+    api: nodes_client::Api,
 }
 
 impl Protection {

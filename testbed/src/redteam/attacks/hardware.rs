@@ -8,7 +8,7 @@ use events::envelope::TamperReport;
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::FlagKind;
 use nodes::bus::subject::UpKind;
-use nodes::entropy::{Entropy as _, OsEntropy};
+use nodes_common::entropy::{Entropy as _, OsEntropy};
 use projector::Projector;
 use projector::view::FlagSubject;
 

@@ -4,7 +4,7 @@ use super::network;
 use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result};
 use events::ids::DeviceId;
-use nodes::api::shapes::{LicenseDone, TransferLicense};
+use nodes_api::{LicenseDone, TransferLicense};
 use std::time::Duration;
 
 /// The node being read may lag behind the one that granted the license.

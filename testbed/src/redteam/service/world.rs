@@ -10,8 +10,8 @@ use events::limits::USAGE_ENTRIES_MAX;
 use events::time::Timestamp;
 use events::vocabulary::authorizer::{AddressSeen, UsageEntry};
 use events::vocabulary::{Event, ServiceAddressesSeen, UsageReported};
-use nodes::api::shapes::{DeviceLimit, LimitViolation, UsageReport};
-use nodes::api::{FeedCursor, authorizer_keys, feed_page, usage_entries};
+use nodes::api::{FeedCursor, feed_page, usage_entries};
+use nodes_api::{DeviceLimit, LimitViolation, UsageReport, authorizer_keys};
 use projector::Flag;
 use projector::view::{FlagSubject, ServiceReason};
 use simulation::{Chance, DrivenFleet, Identity, Rules};
@@ -98,7 +98,7 @@ impl World {
         let (fleet, config) = (DrivenFleet::new(&layout.regions), Config::default());
         let mut world = World {
             app: config.apps.first().context("the default settings name no app")?.clone(),
-            authorizer: Authorizer::new(config, nodes::crypto_engine::node_engine()),
+            authorizer: Authorizer::new(config, nodes_common::crypto_engine::node_engine()),
             chance: Chance::new(1),
             second: 0,
             reports: Vec::new(),

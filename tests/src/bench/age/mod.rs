@@ -15,7 +15,7 @@ use crate::generated::GeneratedCluster;
 use anyhow::{Context as _, Result};
 use cost::{Cost, read_bytes};
 use events::time::Timestamp;
-use nodes::storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
+use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 pub use report::AgeReport;
 use report::{History, JobResult};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
 //! nginx with the shipped configuration, in front of a service that costs almost nothing.
 
 use anyhow::{Context as _, Result, ensure};
-use control::files::{create_dir, write_public};
+use control::dirs::create_dir;
+use nodes_client::files::write_public;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;

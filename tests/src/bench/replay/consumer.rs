@@ -14,7 +14,7 @@ use control::offline::{open_log, read_keyring};
 use events::batch::{HeartbeatRow, access, split_stamp};
 use events::log::record::EntryBody;
 use futures::StreamExt as _;
-use nodes::storage::log_reader::History;
+use nodes_storage::log_reader::History;
 use serde_json::json;
 use std::collections::HashMap;
 use std::path::Path;

@@ -6,7 +6,7 @@ use events::batch::{access, split_stamp};
 use events::keyring::Keyring;
 use events::log::frame::FRAME_OVERHEAD_BYTES;
 use events::log::record::EntryBody;
-use nodes::storage::log_reader::History;
+use nodes_storage::log_reader::History;
 use ops::spent::Spent;
 use serde::Serialize;
 use testbed::generated::GeneratedLog;

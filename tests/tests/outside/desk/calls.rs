@@ -1,9 +1,9 @@
 //! Support calls that are resolved in the console, and their expected outcome in the cluster. They run in Chromium
 //! here, and with a plain HTTP client in the system tests.
 
-use control::api::Api;
 use events::ids::{DeviceId, LicenseId};
-use nodes::api::shapes::{CodeFate, CodeFound, CodesDone, DeviceDetail};
+use nodes_api::{CodeFate, CodeFound, CodesDone, DeviceDetail};
+use nodes_client::Api;
 use projector::view::{LicenseState, LicenseView};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -206,7 +206,7 @@ impl Calls {
         body["by"] = json!("ada");
         // The nodes may still elect a leader after their restart. Each of these writes may be repeated.
         until_true(path, async || match self.api.post::<_, Value>(path, &body).await {
-            Err(error) if control::exit::code_of(&error) == control::exit::UNREACHABLE => false,
+            Err(error) if control::exit_code::code_of(&error) == nodes_client::exit::UNREACHABLE => false,
             answer => answer.map(|_| true).unwrap(),
         })
         .await;

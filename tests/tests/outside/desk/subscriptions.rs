@@ -5,7 +5,7 @@ use super::calls::{Calls, Desk, code_in, finds, label, says};
 use control::times::{DAY_MILLIS, now};
 use events::ids::GATE;
 use events::time::Timestamp;
-use nodes::api::shapes::{CodeFate, CodesDone};
+use nodes_api::{CodeFate, CodesDone};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;

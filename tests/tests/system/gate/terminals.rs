@@ -5,7 +5,7 @@ use control::offline::{Fold, open_log};
 use events::batch::access;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ConnectionSeen, Event};
-use nodes::api::shapes::{OrderAnswer, OrderOperation};
+use nodes_api::{OrderAnswer, OrderOperation};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use testbed::cluster::sales::issue_codes;

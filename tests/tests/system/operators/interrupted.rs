@@ -1,7 +1,7 @@
 //! Commands that write a file and then tell the cluster are interrupted between the two.
 
 use super::{Operator, PATIENCE, text};
-use control::context::Context;
+use nodes_client::context::Context;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -39,7 +39,7 @@ pub(super) async fn each_command_says_how_to_go_on(who: &Operator) {
 
         who.json(&format!("code issue --resume {file}"));
         let code = provisioning::codes::read_codes(&who.dir.join(file)).unwrap()[0].to_string();
-        let api = control::api::Api::of(&Context::load(Some(Path::new(&who.context))).unwrap()).unwrap();
+        let api = nodes_client::Api::of(&Context::load(Some(Path::new(&who.context))).unwrap()).unwrap();
         let found: serde_json::Value =
             api.look_up("/v1/codes/find", &serde_json::json!({ "code": code })).await.unwrap();
         assert_eq!(text(&found["reference"]), "Kim's order");

@@ -2,18 +2,18 @@
 
 use super::site::{Shared, Site, reports, sell};
 use crate::released::programs::released;
-use control::context::Context;
 use control::offline::read_keyring;
 use events::keyring::Keyring;
 use events::log::takeover::{Branch, Lineage, Takeover};
 use futures::StreamExt as _;
 use nodes::bus::HISTORY_SUBJECT;
 use nodes::config::{NatsLogin, NodeConfig};
-use nodes::entropy::{EntropyRng, OsEntropy};
 use nodes::fence::{Announcement, Probe};
-use nodes::troubles::{
+use nodes_api::health_issues::{
     AUTHORIZER_AHEAD, FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS,
 };
+use nodes_client::context::Context;
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use std::time::Duration;
 use testbed::service::AuthorizerProcess;
 use tests::wait::until;
@@ -113,7 +113,7 @@ async fn a_recovery_during_a_nats_outage_does_not_fence_and_keeps_its_recovery_p
         events.map(|body| serde_json::from_str::<serde_json::Value>(&body).unwrap()["id"].take()).collect()
     };
     // The restore takes the cursors from this backup, and the delivered revocation from the disk.
-    let cursors = shared.staged.dir.path().join(old.data()).join(nodes::storage::CURSORS_FILE);
+    let cursors = shared.staged.dir.path().join(old.data()).join(nodes_storage::CURSORS_FILE);
     until("the stored cursors", || cursors.exists().then_some(())).await;
     old.json(&old.backup("backups"));
     old.json(&format!("device revoke {device} --yes --reason test"));

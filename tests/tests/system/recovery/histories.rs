@@ -1,7 +1,7 @@
 //! Restores that must choose between histories, or that meet a key rotation.
 
 use super::site::Shared;
-use nodes::troubles::{FENCED, TWO_CLUSTERS};
+use nodes_api::health_issues::{FENCED, TWO_CLUSTERS};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tests::wait::until;

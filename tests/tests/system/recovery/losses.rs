@@ -3,7 +3,7 @@
 use super::flip_bit;
 use crate::released::programs::Cluster;
 use crate::troubles::observer::Observer;
-use nodes::troubles::{ARCHIVE_MISSING, BACKUP_OLD};
+use nodes_api::health_issues::{ARCHIVE_MISSING, BACKUP_OLD};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

@@ -2,7 +2,7 @@
 
 use crate::released::programs::{Cluster, released};
 use crate::support::ran;
-use nodes::troubles::RESTORE_WAITS;
+use nodes_api::health_issues::RESTORE_WAITS;
 use serde_json::Value;
 use std::process::Command;
 use tests::wait::until;
@@ -124,7 +124,7 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
     cluster.json(&sell("erased"));
     let code = provisioning::codes::read_codes(&cluster.dir().join("erased.csv")).unwrap().remove(0);
     let erasure = format!("code,reference\n{code},\n");
-    control::files::write_secret(&cluster.dir().join("erasure.csv"), erasure.as_bytes()).unwrap();
+    nodes_client::files::write_secret(&cluster.dir().join("erasure.csv"), erasure.as_bytes()).unwrap();
     cluster.json("code reference --list erasure.csv --yes");
     cluster.json("cluster backup --config cluster/nodes/1/node.toml --to backups");
     for name in ["lost", "released"] {

@@ -1,9 +1,10 @@
 //! `muster cluster replace`, from the files that docs/backups.md lists.
 
 use crate::support::{muster, muster_json};
-use control::context::Context;
-use control::files::{copy_dir, read_node_config};
+use control::config::read_node_config;
+use control::dirs::copy_dir;
 use nodes::node::check_before_restore;
+use nodes_client::context::Context;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 use std::fs;

@@ -2,15 +2,15 @@
 
 use crate::support::{CommandOutput, ran};
 use axum::extract::{Path as UrlPath, State};
-use control::api::Api;
-use control::api::uploads::register_codes;
-use control::context::Context;
+use control::uploads::register_codes;
 use events::ids::{LogIndex, NodeId};
 use events::vocabulary::license::Plan;
-use nodes::api::shapes::Status;
 use nodes::config::NodeConfig;
-use nodes::entropy::{EntropyRng, OsEntropy};
-use nodes::troubles::Trouble;
+use nodes_api::Status;
+use nodes_api::health_issues::Trouble;
+use nodes_client::Api;
+use nodes_client::context::Context;
+use nodes_common::entropy::{EntropyRng, OsEntropy};
 use parking_lot::Mutex;
 use provisioning::codes::{IssuedCodes, SaleTerms};
 use serde_json::Value;

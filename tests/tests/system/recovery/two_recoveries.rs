@@ -3,8 +3,8 @@
 
 use super::checker::{ConfirmedSale, ReplacedSite, STOPS_WITHIN, Violation, check};
 use super::site::{Shared, Site, faketime, free_ports, sell};
-use nodes::api::shapes::{MemberStanding, Status};
-use nodes::troubles::PREDECESSOR_RUNNING;
+use nodes_api::health_issues::PREDECESSOR_RUNNING;
+use nodes_api::{MemberStanding, Status};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::process::Command;

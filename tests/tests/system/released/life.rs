@@ -4,7 +4,7 @@
 use super::programs::{Cluster, released};
 use events::ids::{LogIndex, NodeId};
 use events::log::proof_file::ProofFile;
-use nodes::api::shapes::ProofAnswer;
+use nodes_api::ProofAnswer;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ops::Range;

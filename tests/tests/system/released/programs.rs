@@ -2,10 +2,10 @@
 
 use super::{recorded, releases_with, text_of};
 use crate::support::ran;
-use control::api::Api;
-use control::context::Context;
 use events::ids::{GATE, NodeId};
-use nodes::api::shapes::Status;
+use nodes_api::Status;
+use nodes_client::Api;
+use nodes_client::context::Context;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;

@@ -4,9 +4,9 @@ use super::{releases_with, text_of};
 use events::keyring::Keyring;
 use events::log::record::EntryBody;
 use nodes::applied_tree::split_frontier;
-use nodes::storage::disk::OsDisk;
-use nodes::storage::log_reader::{History, HistoryEntry, LogReader};
-use nodes::storage::snapshot_file::examine;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::log_reader::{History, HistoryEntry, LogReader};
+use nodes_storage::snapshot_file::examine;
 use projector::Projector;
 use std::sync::Arc;
 

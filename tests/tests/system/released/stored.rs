@@ -5,9 +5,9 @@ use crate::support::CommandOutput;
 use control::cluster::certificates::Authority;
 use control::offline::{Fold, Moment, open_logs, read_keyring};
 use events::time::Timestamp;
-use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
+use nodes_common::clock::{Clock, SystemClock};
 use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -60,7 +60,7 @@ impl RestartedNode {
     pub(super) async fn start(release: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
-        control::files::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
+        control::dirs::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
         let free = testbed::ports::free(PORTS.len()).unwrap();
         let with_ports = [CONFIG, "cluster/context.json", "cluster/edge.json", "terminal/agent.toml"];
         for name in with_ports.into_iter().filter(|name| file(name).exists()) {
@@ -76,12 +76,16 @@ impl RestartedNode {
         let authority = Authority::generate(cluster, year).unwrap();
         let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
         for (name, certified) in [("cluster/ca", authority.own()), ("cluster/nodes/1/node", &node)] {
-            control::files::write_secret(&file(&format!("{name}.pem")), certified.certificate.as_bytes())
+            nodes_client::files::write_secret(
+                &file(&format!("{name}.pem")),
+                certified.certificate.as_bytes(),
+            )
+            .unwrap();
+            nodes_client::files::write_secret(&file(&format!("{name}.key")), certified.key.as_bytes())
                 .unwrap();
-            control::files::write_secret(&file(&format!("{name}.key")), certified.key.as_bytes()).unwrap();
         }
 
-        control::tls::install_provider();
+        nodes_client::tls::install_provider();
         let root = reqwest::Certificate::from_pem(authority.own().certificate.as_bytes()).unwrap();
         let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
         let config = NodeConfig::load(&file(CONFIG)).unwrap();

@@ -2,11 +2,11 @@
 
 use super::observer::Observer;
 use control::cluster::certificates::Authority;
-use control::context::Context;
-use nodes::troubles::{
+use nodes_api::health_issues::{
     ACCESS_REFUSED, API_UNTRUSTED, BREAKER_OPEN, NO_LEADER, NO_QUORUM, NODE_AWAY, NOT_A_NODE, PEER_LOST,
     TOO_FEW_ANSWER,
 };
+use nodes_client::context::Context;
 use testbed::cluster::{LocalCluster, LocalPlan};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,7 +16,7 @@ async fn quorum_loss_is_reported_for_a_lost_quorum_and_not_for_a_wrong_context()
     let LocalCluster { nodes: mut cluster, nats, public, .. } = LocalCluster::start(plan).await.unwrap();
     let right = cluster.context.clone();
     let (token, ca) = (dir.path().join("token"), dir.path().join("ca.pem"));
-    control::files::write_secret(&token, b"of last year").unwrap();
+    nodes_client::files::write_secret(&token, b"of last year").unwrap();
     std::fs::write(&ca, &Authority::generate(public.cluster, 2026).unwrap().own().certificate).unwrap();
     for (trouble, wrong) in [
         (&ACCESS_REFUSED, Context { token: Some(token), ..right.clone() }),

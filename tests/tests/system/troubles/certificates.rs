@@ -2,7 +2,7 @@
 
 use super::observer::Observer;
 use crate::support::{muster, muster_json};
-use nodes::troubles::{
+use nodes_api::health_issues::{
     CERTIFICATE_ENDS, CERTIFICATE_ENDS_SOON, OPERATOR_CERTIFICATE_ENDS, OPERATOR_CERTIFICATE_ENDS_SOON,
 };
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
@@ -32,7 +32,7 @@ fn shorten(dir: &Path, file: &str, hosts: &[&str], (authority, name): (&str, &st
 async fn each_certificate_is_reported_a_month_and_a_week_before_expiry_until_it_is_renewed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    control::files::close_dir(dir).unwrap();
+    control::dirs::close_dir(dir).unwrap();
     let run = |words: &str| muster_json(dir, &words.split(' ').collect::<Vec<_>>());
     let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
     let made = run(&format!(

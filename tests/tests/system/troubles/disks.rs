@@ -1,8 +1,8 @@
 //! Disks that are full, and disks that hang. Each node gets a file system of its own, which needs root.
 
 use super::observer::Observer;
-use nodes::storage::disk::{Disk, OsDisk};
-use nodes::troubles::{DISK_HANGS, LOG_STANDS_STILL, NO_ROOM};
+use nodes_api::health_issues::{DISK_HANGS, LOG_STANDS_STILL, NO_ROOM};
+use nodes_storage::disk::{Disk, OsDisk};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -4,7 +4,7 @@ use super::observer::Observer;
 use control::cluster::certificates::{Authority, CertificateWithKey};
 use edge_agent::machine::Settings;
 use nodes::gate::{GatePublic, SpeaksFor};
-use nodes::troubles::{
+use nodes_api::health_issues::{
     GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_REFUSES, NATS_UNREACHABLE,
     NATS_UNTRUSTED, TERMINALS_REFUSED, TERMINALS_SILENT,
 };
@@ -199,7 +199,7 @@ async fn wrong_terminal_and_server_settings_are_reported_everywhere() {
     observer.sees(&TERMINALS_REFUSED, ALL, 5).await;
 
     let other = events::keyring::Keyring::generate(
-        &mut nodes::entropy::EntropyRng(&nodes::entropy::OsEntropy),
+        &mut nodes_common::entropy::EntropyRng(&nodes_common::entropy::OsEntropy),
         site.public.cluster,
     );
     site.restart_server(&[(&site.gate.xkey.clone(), &GatePublic::of(&other).xkey)]);

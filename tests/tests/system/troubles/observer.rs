@@ -3,9 +3,9 @@
 
 use super::rules::firing;
 use crate::support::muster;
-use control::context::Context;
 use events::ids::NodeId;
-use nodes::troubles::{DISK_LOW, Seen, TIMERS_DO_NOT_FIT, Trouble, VERDICTS_SLOW};
+use nodes_api::health_issues::{DISK_LOW, Seen, TIMERS_DO_NOT_FIT, Trouble, VERDICTS_SLOW};
+use nodes_client::context::Context;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -46,7 +46,7 @@ impl Observer {
         let said = || serde_json::from_slice::<Value>(&std::fs::read(&output).unwrap());
         until("the console", async || said().map(drop).map_err(|error| error.to_string())).await;
         let address = said().unwrap()["address"].as_str().unwrap().to_owned();
-        control::tls::install_provider();
+        nodes_client::tls::install_provider();
         let ca = std::fs::read(Context::load(Some(context)).unwrap().ca).unwrap();
         let http = reqwest::Client::builder()
             .tls_backend_rustls()
@@ -132,7 +132,8 @@ impl Observer {
     /// Waits until no interface shows a health issue, and the logs report those of this scenario as resolved.
     pub async fn sees_all_clear(&mut self) {
         let is_clear = |text: &str| {
-            let mut named = nodes::troubles::ALL.iter().filter(|trouble| text.contains(trouble.code));
+            let mut named =
+                nodes_api::health_issues::ALL.iter().filter(|trouble| text.contains(trouble.code));
             check(named.all(|trouble| OF_THE_MACHINE.contains(trouble)), text)
         };
         let succeeds = |(code, text): (i32, String)| check(code == 0, &text).and(is_clear(&text));

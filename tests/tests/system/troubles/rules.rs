@@ -1,11 +1,11 @@
 //! Generates the alert rules, and checks that they match the list of health issues and the guide.
 
-use nodes::troubles::{ALL, Alert, Seen, Trouble};
+use nodes_api::health_issues::{ALL, Alert, Seen, Trouble};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const HEAD: &str = r#"# Alerts of one muster cluster, generated from nodes/src/troubles/list.rs. The nodes detect health issues;
+const HEAD: &str = r#"# Alerts of one muster cluster, generated from nodes/api/src/health_issues/list.rs. The nodes detect health issues;
 # these rules set each alert's delay and severity.
 groups:
   - name: muster

@@ -2,9 +2,9 @@
 
 use super::observer::Observer;
 use events::ids::NodeId;
-use nodes::api::shapes::Status;
-use nodes::clock::{Clock, SystemClock};
-use nodes::troubles::{CLOCKS_JUMPED, LOG_TIME_AHEAD, OLDER_DISK};
+use nodes_api::Status;
+use nodes_api::health_issues::{CLOCKS_JUMPED, LOG_TIME_AHEAD, OLDER_DISK};
+use nodes_common::clock::{Clock, SystemClock};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -87,7 +87,7 @@ impl Clocks {
     }
 
     fn set_ahead(&self, seconds: u64) {
-        control::files::write_public(&self.0, format!("+{seconds}\n").as_bytes()).unwrap();
+        nodes_client::files::write_public(&self.0, format!("+{seconds}\n").as_bytes()).unwrap();
     }
 }
 

@@ -16,9 +16,9 @@ use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::*;
-use nodes::api::shapes::{DeviceDetail, Story};
-use nodes::api::{FeedCursor, authorizer_keys, feed_page};
-use nodes::config::Right;
+use nodes::api::{FeedCursor, feed_page};
+use nodes_api::roles::Right;
+use nodes_api::{DeviceDetail, Story, authorizer_keys};
 use projector::view::{CustomerAction, PLAYS, Service, ServiceReason};
 use simulation::{Chance, DrivenFleet, Identity, Rules};
 use std::collections::BTreeSet;
@@ -75,7 +75,7 @@ impl Model {
             fleet.adopt(&Rules::shipped());
         }
         let app = config.apps[0].clone();
-        let authorizer = Authorizer::new(config, nodes::crypto_engine::node_engine());
+        let authorizer = Authorizer::new(config, nodes_common::crypto_engine::node_engine());
         let numbers = fleet.projector().read(|fold| fold.authorizer_keys().clone());
         authorizer.set_keys(KeySet::new(&authorizer_keys(fleet.keyring(), &numbers).unwrap()).unwrap());
         (0..TERMINALS).for_each(|terminal| fleet.switch_on(terminal));

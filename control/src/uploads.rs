@@ -1,0 +1,37 @@
+//! Uploads manifests and activation codes that were created offline.
+
+use anyhow::Result;
+use events::identity::key::PublicKey;
+use events::identity::manifest::Manifest;
+use nodes_api::{Base64, Done, ImportManifest, ImportReport, IssueCodes, PlainCode, TopUp};
+use nodes_client::Api;
+use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind};
+use zeroize::Zeroizing;
+
+/// Sends a manifest to the cluster, which decrypts and verifies it.
+pub async fn import_manifest(api: &Api, manifest: &Manifest, factory: &PublicKey) -> Result<ImportReport> {
+    let request = ImportManifest {
+        manifest: Base64(manifest.encode()),
+        factory_key: Base64(factory.as_bytes().to_vec()),
+    };
+    api.patient().post("/v1/manifests", &request).await
+}
+
+/// Sends codes to the cluster, which stores keyed digests of them.
+pub async fn register_codes(api: &Api, codes: &IssuedCodes, reference: Option<String>) -> Result<Done> {
+    let plain = codes.codes.iter().map(|code| PlainCode(Zeroizing::new(code.to_string())));
+    let SaleTerms { plan, reseller } = codes.sold.clone();
+    let issue = IssueCodes {
+        batch: Some(codes.batch),
+        plan,
+        reseller,
+        codes: plain.collect(),
+        count: None,
+        reference,
+        top_up: codes.top_up.map(|kind| match kind {
+            TopUpKind::AnyPlan => TopUp::AnyPlan,
+            TopUpKind::SamePlan => TopUp::SamePlan,
+        }),
+    };
+    api.patient().post("/v1/codes", &issue).await
+}

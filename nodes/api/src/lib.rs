@@ -1,0 +1,498 @@
+//! The API's request and response types, shared by server and client. Request types reject unknown fields.
+//!
+//! The OpenAPI document (`GET /v1/openapi.json`, `muster node openapi`), which is generated from the handlers,
+//! describes all requests and responses.
+//!
+//! Every non-2xx response carries a [`Refusal`]. 503 and 504 mean that this node cannot answer right now. Any POST can
+//! be retried on any node, because the projector ignores duplicates. With an `Idempotency-Key`, the log records the
+//! key, so a retry is not applied again even if the state has changed since.
+
+#![warn(clippy::print_stderr, reason = "it panics on a full disk")]
+
+mod access;
+mod archive;
+mod authorizer;
+pub mod authorizer_status;
+mod bans;
+pub mod calendar;
+mod codes;
+mod evidence;
+mod hardware_keys;
+mod headers;
+mod health;
+pub mod health_issues;
+mod heartbeat_interval;
+mod key_derivation;
+mod large_changes;
+mod license;
+mod live;
+mod members;
+mod moment;
+mod month;
+mod naming;
+mod pages;
+mod reaction;
+mod regions;
+pub mod roles;
+mod sales;
+mod scenarios;
+mod search;
+mod subscriptions;
+mod troubles;
+mod update;
+
+pub use crate::authorizer_status::{AuthorizerRequests, AuthorizerStatus, AuthorizerView};
+pub use access::*;
+pub use archive::*;
+pub use authorizer::*;
+pub use bans::*;
+pub use codes::*;
+pub use evidence::*;
+pub use hardware_keys::{BindDevice, ChangeBindings};
+pub use headers::*;
+pub use health::*;
+pub use heartbeat_interval::SetHeartbeatInterval;
+pub use key_derivation::authorizer_keys;
+pub use large_changes::*;
+pub use license::*;
+pub use live::*;
+pub use members::*;
+pub use month::Month;
+pub use naming::*;
+pub use pages::*;
+pub use reaction::*;
+pub use regions::*;
+pub use sales::*;
+pub use scenarios::*;
+pub use search::*;
+pub use subscriptions::*;
+pub use troubles::*;
+pub use update::*;
+
+use events::ids::{ClusterId, DeviceId, LogIndex, LotId, NodeId, StationId};
+use events::time::Timestamp;
+use events::vocabulary::shared::{Factor, OperationKind};
+use projector::view::{
+    BreakerView, Counts, DeviceSummary, Explanation, FlagView, LicenseView, OperationView, StoryLine,
+};
+use projector::{CaseView, DirectiveView, LadderView, PartView, StateDigest};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+/// An error response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Refusal {
+    pub code: RefusalCode,
+    /// More specific than `code`, such as `license_ended`. Newer versions may add reasons; older ones omit this field.
+    #[serde(default)]
+    pub reason: String,
+    /// Zero-based positions of the invalid items in the request's list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rows: Vec<usize>,
+    pub message: String,
+    pub what_to_do: String,
+    /// With the reason `needs_number`: what the write would affect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<Box<projector::view::Impact>>,
+    /// With the reason `needs_second_person`: the change that is waiting for approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub large_change: Option<Box<projector::view::LargeChangeView>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum RefusalCode {
+    /// The token is missing or invalid.
+    Unauthorized,
+    /// The caller is authenticated, but its role does not permit the request.
+    Forbidden,
+    /// The request has invalid JSON, an unknown field or a value out of range.
+    Malformed,
+    /// The request exceeds its size limit.
+    Oversized,
+    NotFound,
+    /// The path does not support this HTTP method.
+    MethodNotAllowed,
+    /// The request took too long to arrive or to process.
+    TimedOut,
+    /// The idempotency key was used for another request.
+    KeyReused,
+    /// The node has too many requests in progress. Retry shortly.
+    Busy,
+    /// The caller has too many requests in progress. Wait for their responses before sending more.
+    ShareTaken,
+    /// The request conflicts with the log or with the current state.
+    Declined,
+    /// The write was definitely not proposed: there is no leader, or the leader cannot timestamp it.
+    Unavailable,
+    /// The write may have been committed. Retry it to find out.
+    Unknown,
+}
+
+/// Bytes, as base64 in JSON.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Base64(pub Vec<u8>);
+
+impl utoipa::PartialSchema for Base64 {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
+        events::schema::text("^[A-Za-z0-9+/]*={0,2}$".to_owned())
+    }
+}
+
+impl ToSchema for Base64 {}
+
+impl std::fmt::Debug for Base64 {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Base64({} bytes)", self.0.len())
+    }
+}
+
+impl Drop for Base64 {
+    /// Zeroizes the bytes, since some values are keys.
+    fn drop(&mut self) {
+        zeroize::Zeroize::zeroize(&mut self.0);
+    }
+}
+
+impl Serialize for Base64 {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&data_encoding::BASE64.encode_display(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Base64 {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = zeroize::Zeroizing::new(String::deserialize(deserializer)?);
+        let bytes = data_encoding::BASE64.decode(text.as_bytes()).map_err(serde::de::Error::custom)?;
+        Ok(Base64(bytes))
+    }
+}
+
+/// A node's view of itself and its cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Status {
+    pub cluster: ClusterId,
+    pub node: NodeId,
+    pub name: String,
+    pub region: String,
+    pub version: String,
+    pub role: Role,
+    pub leader: Option<NodeId>,
+    pub term: u64,
+    pub last_log: Option<LogIndex>,
+    pub committed: Option<LogIndex>,
+    pub applied: LogIndex,
+    /// Log time.
+    pub stamp: Timestamp,
+    pub snapshot: Option<LogIndex>,
+    /// The state digest at the latest comparison index.
+    pub digest: Option<DigestAt>,
+    /// State digests at the latest comparison indexes, in ascending order.
+    pub digests: Vec<DigestAt>,
+    pub automation: AutomationView,
+    pub breaker: BreakerView,
+    /// Lots and regions for which the circuit breaker stopped automation.
+    #[serde(default)]
+    pub stopped_parts: Vec<PartView>,
+    /// Number of steps that the circuit breaker is holding; see `GET /v1/operations/held`.
+    #[serde(default)]
+    pub held_steps: u32,
+    pub clock: ClockView,
+    /// Active rules that harm legitimate customers, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub harmful_rules: Vec<String>,
+    /// The feature level that this node supports, and the level that is active. Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level_in_force: Option<u16>,
+    /// The heartbeat interval assigned to terminals. Nodes before 0.2.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heartbeat_ms: Option<u32>,
+    pub members: Vec<MemberView>,
+    /// A digest of this node's configured webhook receivers, which should be the same on every node. 0 if
+    /// there are no receivers. Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub webhook_receivers: Option<u32>,
+    /// Null if `[retention]` is not configured. Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveView>,
+    /// Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub distance: Option<DistanceView>,
+    /// Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nats: Option<NatsView>,
+    pub counts: Counts,
+    /// Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent_heartbeats: Option<RecentHeartbeats>,
+    /// Previously seen licensed terminals that missed more than three heartbeats because they are off,
+    /// disconnected or rejected. Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent: Option<u64>,
+    /// Counts of silent and recently seen terminals, by the region in which they were last seen.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub terminals: BTreeMap<String, RegionTerminalsView>,
+    /// Present for three days after a restore from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<projector::view::RestoreProgress>,
+    /// Age of this node's last successful backup; null if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_age_seconds: Option<u64>,
+    /// Secrets encrypted with keys that are missing from this node's keyring. It rejects terminals that need them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lacking_keys: Vec<KeyUse>,
+    /// The authorizers of the whole cluster. Omitted if there are none, and by nodes before 0.3.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub authorizers: Vec<AuthorizerView>,
+    /// Counters since the process started, by name.
+    pub counters: BTreeMap<String, u64>,
+    /// Health issues that this node has detected. Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub troubles: Option<Vec<TroubleView>>,
+}
+
+/// Heartbeats in the last minute or heartbeat interval, whichever is longer. The window is shorter after startup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecentHeartbeats {
+    pub count: u64,
+    pub within_millis: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    Leader,
+    Follower,
+    Candidate,
+    Learner,
+    Stopped,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DigestAt {
+    /// Digests of different feature levels, as during a rolling upgrade, cannot be compared.
+    pub level: u16,
+    pub index: LogIndex,
+    #[serde(with = "digest_text")]
+    #[schema(value_type = StateDigest)]
+    pub digest: StateDigest,
+}
+
+/// Whether policies issue commands automatically.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AutomationView {
+    pub running: bool,
+    pub why: Option<String>,
+}
+
+/// How this node's clock compares with a majority of the members' clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "verdict", rename_all = "snake_case")]
+pub enum ClockView {
+    Unjudged,
+    Agrees,
+    Off { by_millis: i64 },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeviceDetail {
+    pub summary: DeviceSummary,
+    pub license: Option<LicenseView>,
+    pub flags: Vec<FlagView>,
+    pub operations: Vec<OperationView>,
+    /// Why the device is in this state, and what to do next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub explanation: Option<Explanation>,
+    /// Restrictions that automation imposed, by case.
+    #[serde(default)]
+    pub cases: Vec<CaseView>,
+    /// The device's position in each policy's escalation steps, and the next step.
+    #[serde(default)]
+    pub ladders: Vec<LadderView>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Story {
+    pub summary: DeviceSummary,
+    pub lines: Vec<StoryLine>,
+    /// Why the device is in this state, and what to do next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub explanation: Option<Explanation>,
+    #[serde(default)]
+    pub cases: Vec<CaseView>,
+    /// The device's position in each policy's escalation steps, the reason, and the next step.
+    #[serde(default)]
+    pub ladders: Vec<LadderView>,
+}
+
+/// The result of a committed write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Done {
+    /// The log index of this request. For a retry with the same `Idempotency-Key`, the index of the original request.
+    pub index: LogIndex,
+    /// True if the requested state already existed, so nothing was changed.
+    pub duplicate: bool,
+    /// Why the write may not have the intended effect, such as a ban on an unknown source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateLot {
+    /// The lot declaration, as encoded by `LotDeclaration::encode`.
+    pub declaration: Base64,
+    /// The lot's 32-byte tamper key (`LotSecret::tamper_key`). The lot secret itself never leaves the factory.
+    pub tamper_key: Base64,
+    /// The factory public key that signed the declaration (see [`ImportManifest::factory_key`]).
+    pub factory_key: Base64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CertifyStation {
+    /// The station certificate, as encoded by `StationCertificate::encode`.
+    pub certificate: Base64,
+    /// The factory public key that signed the certificate (see [`ImportManifest::factory_key`]).
+    pub factory_key: Base64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Certified)]
+pub struct StationAnswer {
+    pub station: StationId,
+    pub lot: LotId,
+    pub index: LogIndex,
+    pub duplicate: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Reason {
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImportManifest {
+    /// The manifest as the station exported it, containing the lot, station and units.
+    pub manifest: Base64,
+    /// The factory public key that signed the lot and station: an uncompressed SEC1 point of 97 bytes. If the
+    /// node's configuration lists factory keys, it must be one of them. Otherwise the node trusts the caller.
+    pub factory_key: Base64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportReport {
+    pub lot: LotId,
+    pub station: StationId,
+    pub imported: u32,
+    /// Units that are already in the log with the same properties.
+    pub duplicate: u32,
+    pub refused: Vec<RefusedUnit>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RefusedUnit {
+    pub unit: u32,
+    pub device: DeviceId,
+    pub why: String,
+}
+
+/// A command issued by an operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OrderOperation {
+    pub kind: OperationKind,
+    /// Who issues the command.
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: String,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+    /// The command expires after this many seconds. If omitted, it does not expire.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
+    #[schema(minimum = 1)]
+    pub for_seconds: Option<u64>,
+    /// For a challenge: what the terminal must prove. Defaults to `otp` and `signature`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub factors: Vec<Factor>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Ordered)]
+pub struct OrderAnswer {
+    pub index: LogIndex,
+    /// The directive sent to the terminal, if this kind of operation has one. The response to a retry omits
+    /// it; find it in the list of operations.
+    pub directive: Option<DirectiveView>,
+    pub duplicate: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClearFlag {
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: String,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetBreaker {
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: String,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TransferLeader {
+    /// Defaults to the voter with the most up-to-date log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<NodeId>,
+    /// How long the new leader keeps leadership. If omitted, leadership returns to the preferred region once it is healthy.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
+    #[schema(maximum = 604_800)]
+    pub hold_seconds: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Transferring)]
+pub struct LeaderTransfer {
+    pub from: NodeId,
+    pub to: NodeId,
+    /// Why the new leader may transfer leadership before `hold_seconds` have passed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// The snapshot has started. The node's status shows when it is complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Triggered)]
+pub struct SnapshotAnswer {
+    pub node: NodeId,
+}
+
+/// A digest as hexadecimal digits.
+mod digest_text {
+    use projector::StateDigest;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(digest: &StateDigest, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(digest)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<StateDigest, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let bytes = data_encoding::HEXLOWER.decode(text.as_bytes()).map_err(serde::de::Error::custom)?;
+        let got = bytes.len();
+        let bytes = bytes.try_into().map_err(|_| serde::de::Error::invalid_length(got, &"32 bytes"))?;
+        Ok(StateDigest(bytes))
+    }
+}

@@ -1,0 +1,49 @@
+//! Health issues as the API reports them.
+
+use crate::NatsView;
+use crate::health_issues::{self, Finding, NotReadyCode, Seen, Severity};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A health issue, with its cause and the recommended next step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TroubleView {
+    /// Such as `NO_ROOM`. Newer versions add codes.
+    pub code: String,
+    pub severity: Severity,
+    pub what: String,
+    pub next_step: String,
+    /// The section of the troubleshooting guide that covers it.
+    pub guide: String,
+    /// Set if the issue makes the node not ready. It is then only a warning as long as another node is serving.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<NotReadyCode>,
+    /// True if the issue is derived from the log, so every node reports it.
+    #[serde(default)]
+    pub of_cluster: bool,
+}
+
+impl From<Finding> for TroubleView {
+    fn from(Finding { trouble, what }: Finding) -> Self {
+        TroubleView {
+            code: trouble.code.to_owned(),
+            severity: trouble.severity,
+            what,
+            next_step: trouble.next_step.to_owned(),
+            guide: trouble.guide(),
+            not_ready: trouble.unready,
+            of_cluster: trouble.seen == Seen::ByAllNodes,
+        }
+    }
+}
+
+impl NatsView {
+    /// Derives the issue from an older node's status, which has no further details.
+    #[must_use]
+    pub fn trouble(&self) -> Option<Finding> {
+        match &self.refused {
+            Some(why) => Some(health_issues::NATS_REFUSES.because(why)),
+            None => (!self.connected).then(|| health_issues::NATS_UNREACHABLE.found()),
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! Plans a restore: determines what it keeps and what it omits, without changing anything.
+
+use super::find::node_folders_in;
+use super::lineage::LineageScan;
+use super::restore::archives_set_aside;
+use super::sources::HistorySource;
+use super::{Backup, BackupError, ReportProgress};
+use crate::config::StorageConfig;
+use crate::snapshot_file::StoredSnapshot;
+use crate::view::LogEntry;
+use events::batch::{access, split_stamp};
+use events::ids::{Generation, LogIndex, NodeId};
+use events::log::record::{EntryBody, LogPosition};
+use events::log::takeover::Lineage;
+use events::time::Timestamp;
+use events::vocabulary::Event;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+/// Bytes of entries that are read at once.
+pub(super) const READ_BYTES: usize = 4 * 1024 * 1024;
+/// The last entries of a backup are read for their time, and for changes of members that its files do not show yet.
+const RECENT_ENTRIES: LogIndex = 1_000;
+
+/// Where the restored log ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreTarget {
+    /// The files of the backup are put back as they are.
+    BackupFiles,
+    Latest,
+    Index(LogIndex),
+    /// The last entry at or before this time.
+    Time(Timestamp),
+}
+
+/// What the operator asked for.
+#[derive(Clone, Copy)]
+pub struct RestoreRequest<'a> {
+    pub target: RestoreTarget,
+    /// Other sources of later entries.
+    pub also: &'a [PathBuf],
+    /// The operator chose the backup's generation, so the restore stays in it even if it was replaced.
+    pub keeps_generation: bool,
+}
+
+/// Entries after the recovery point that still exist.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct LeftOut {
+    pub last_index: LogIndex,
+    pub until: Timestamp,
+    /// The number of events by their name, without routine ones such as heartbeats.
+    pub changes: BTreeMap<String, u64>,
+}
+
+pub struct RestorePlan<'a> {
+    pub backup: &'a Backup,
+    pub(super) target: RestoreTarget,
+    /// The entry after which the log begins, or `None` if the log has the whole history.
+    pub(super) base: Option<LogPosition>,
+    pub(super) last: LogPosition,
+    /// The time of the last entry that is kept.
+    pub recovery_point: Timestamp,
+    pub left_out: Option<LeftOut>,
+    /// Archives and other copies that continue the backup's history, each with its last entry.
+    pub continued_by: Vec<(PathBuf, LogIndex)>,
+    /// Sources that have later entries but do not continue the backup's history, each with its last entry.
+    pub unconnected: Vec<(PathBuf, LogIndex)>,
+    /// The history that is restored.
+    pub lineage: Lineage,
+    /// The generations that the sources contain or know of.
+    pub generations: BTreeSet<Generation>,
+    /// Members that the last entries removed.
+    pub removed_members: BTreeSet<NodeId>,
+    /// The index of the backup's snapshot, unless the snapshot is newer than the last restored entry.
+    pub(super) snapshot: Option<LogIndex>,
+    /// The backup and the sources that continue it, each with the last entry that is read from it.
+    pub(super) parts: Vec<(HistorySource, LogIndex)>,
+}
+
+impl<'a> RestorePlan<'a> {
+    /// Looks for later entries in `also`, and then in all archives that `config` can see.
+    pub fn new(
+        backup: &'a Backup,
+        config: &StorageConfig,
+        RestoreRequest { target, also, keeps_generation }: RestoreRequest<'_>,
+        progress: ReportProgress<'_>,
+    ) -> Result<Self, BackupError> {
+        let own = backup.source().ok_or_else(|| BackupError::NoHistory { dir: backup.dir.clone() })?;
+        let mut others = Vec::new();
+        for path in also {
+            others.extend(HistorySource::all_at(path, backup)?);
+        }
+        others.iter().try_for_each(|source| source.check_readable(Some(config.cluster)))?;
+        let archives =
+            config.retention.iter().flat_map(|retention| node_folders_in(&retention.archive_directory));
+        let archives = archives_set_aside(config).into_iter().chain(archives);
+        others.extend(archives.filter_map(|archive| HistorySource::at(&archive, &backup.keys)));
+        if target != RestoreTarget::BackupFiles {
+            others.iter().try_for_each(|source| source.check_readable(None))?;
+        }
+        let mut plan = RestorePlan {
+            backup,
+            target,
+            base: None,
+            last: LogPosition { term: 0, index: 0 },
+            recovery_point: Timestamp::ZERO,
+            left_out: None,
+            continued_by: Vec::new(),
+            unconnected: Vec::new(),
+            lineage: backup.history().branches.clone(),
+            generations: others.iter().flat_map(|source| source.record().generations()).collect(),
+            removed_members: BTreeSet::new(),
+            snapshot: None,
+            parts: vec![(own, backup.summary.last_index)],
+        };
+        plan.connect(others, keeps_generation)?;
+        plan.cut(target, progress)?;
+        plan.lineage = plan.lineage.through(plan.last.index);
+        Ok(plan)
+    }
+
+    /// The first entry of the restored history.
+    #[must_use]
+    pub fn first_index(&self) -> LogIndex {
+        self.base.map_or(0, |base| base.index + 1)
+    }
+
+    #[must_use]
+    pub fn last_index(&self) -> LogIndex {
+        self.last.index
+    }
+
+    /// Whether the nodes must apply the whole log at their first start.
+    #[must_use]
+    pub fn replays_log(&self) -> bool {
+        self.snapshot.is_none()
+    }
+
+    /// The snapshot from which the restored node starts.
+    pub fn snapshot(&self) -> Result<Option<StoredSnapshot>, BackupError> {
+        Ok(if self.replays_log() { None } else { self.backup.snapshot()? })
+    }
+
+    /// The restored entries, starting at `from`.
+    pub fn entries(&self, from: LogIndex) -> impl Iterator<Item = Result<LogEntry, BackupError>> + use<> {
+        let parts: Vec<_> = self.parts.iter().map(|(source, last)| (source.history(), *last)).collect();
+        let mut buffered = Vec::new().into_iter();
+        (from..=self.last.index).map(move |index| {
+            if buffered.len() == 0
+                && let Some((history, last)) = parts.iter().find(|(_, last)| index <= *last)
+            {
+                let mut entries = history.range(index, READ_BYTES)?;
+                entries.retain(|entry| entry.at.index <= *last);
+                buffered = entries.into_iter();
+            }
+            buffered.next().ok_or(BackupError::Unreadable { index })
+        })
+    }
+
+    /// Appends the sources that continue the history so far. A source that continues into a later generation wins over
+    /// one that continues the history which that generation replaced.
+    fn connect(&mut self, mut others: Vec<HistorySource>, keeps_generation: bool) -> Result<(), BackupError> {
+        let entry = |source: &HistorySource, index| source.history().range(index, 0).ok()?.into_iter().next();
+        let is_rebuild = self.target != RestoreTarget::BackupFiles;
+        let replaced: BTreeSet<_> = others.iter().flat_map(|source| source.record().replaced()).collect();
+        let mut end = self.backup.summary.last_index;
+        while let Some(known) = self.parts.last().and_then(|(source, last)| entry(source, *last)) {
+            let mut candidates = Vec::new();
+            for (at, source) in others.iter().enumerate().filter(|(_, source)| source.continues(&known)) {
+                let mut scan = LineageScan::from(self.lineage.clone(), end);
+                let last = scan.read(&source.history(), end + 1..=LogIndex::MAX) - 1;
+                self.generations.extend(scan.lineage.generations());
+                if last > end && !(keeps_generation && scan.lineage != self.lineage) {
+                    candidates.push((scan.lineage, last, at));
+                }
+            }
+            let best = candidates.iter().rev().max_by_key(|(lineage, last, _)| (lineage.generation(), *last));
+            let Some((lineage, last, at)) = best.cloned() else { break };
+            let is_rival = |generation| !lineage.contains(generation) && !replaced.contains(&generation);
+            if is_rebuild && let Some(rival) = candidates.iter().find(|it| is_rival(it.0.generation())) {
+                let [one, other] = [at, rival.2].map(|at| others[at].path.clone());
+                return Err(BackupError::RivalSources { one, other });
+            }
+            let source = others.remove(at);
+            (self.lineage, end) = (lineage, last);
+            self.continued_by.push((source.path.clone(), end));
+            self.parts.push((source, end));
+        }
+        if is_rebuild && !keeps_generation && replaced.contains(&self.lineage.generation()) {
+            return Err(BackupError::ReplacedHistory { histories: vec![self.backup.describe()] });
+        }
+        let all = others.iter().chain(self.parts.iter().skip(1).map(|(source, _)| source));
+        self.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
+        Ok(())
+    }
+
+    /// Reads the history, and finds the last entry to keep.
+    fn cut(&mut self, target: RestoreTarget, progress: ReportProgress<'_>) -> Result<(), BackupError> {
+        let backup_end = self.backup.summary.last_index;
+        let end = self.parts.last().map_or(backup_end, |(_, last)| *last);
+        let recent = backup_end.saturating_sub(RECENT_ENTRIES);
+        let (mut next, until_index, until_time) = match target {
+            RestoreTarget::BackupFiles => (recent, backup_end, None),
+            RestoreTarget::Latest => (0, end, None),
+            RestoreTarget::Index(wanted) if wanted > end => {
+                return Err(BackupError::BeyondEnd { wanted, last: end });
+            }
+            RestoreTarget::Index(index) => (0, index, None),
+            RestoreTarget::Time(time) => (0, end, Some(time)),
+        };
+        let (mut stamp, mut expected, mut first_after_gap) = (Timestamp::ZERO, 0, None);
+        for (source, last) in &self.parts {
+            let history = source.history();
+            while next <= *last {
+                let entries = history.range(next, READ_BYTES)?;
+                next = match entries.last() {
+                    Some(entry) => entry.at.index.min(*last) + 1,
+                    None => source.first_from(next + 1).unwrap_or(LogIndex::MAX).min(last + 1),
+                };
+                for entry in entries.iter().take_while(|entry| entry.at.index <= *last) {
+                    stamp = stamp.max(entry.stamp().unwrap_or_default());
+                    if entry.at.index > until_index || until_time.is_some_and(|until| stamp > until) {
+                        self.left_out.get_or_insert_default().add(entry, stamp);
+                        continue;
+                    }
+                    if std::mem::replace(&mut expected, entry.at.index + 1) != entry.at.index {
+                        first_after_gap = Some(entry.at);
+                    }
+                    (self.last, self.recovery_point) = (entry.at, stamp);
+                    let events = if entry.at.index >= recent { events_of(entry) } else { Vec::new() };
+                    self.removed_members.extend(events.iter().filter_map(|event| match event {
+                        Event::MemberRemoved(removed) => Some(removed.node),
+                        _ => None,
+                    }));
+                }
+                progress(next, end + 1);
+            }
+        }
+        self.snapshot = self.backup.snapshot_index();
+        if target == RestoreTarget::BackupFiles {
+            self.last.index = backup_end;
+            return Ok(());
+        }
+        if self.recovery_point == Timestamp::ZERO {
+            return Err(BackupError::BeforeBeginning);
+        }
+        self.snapshot = self.snapshot.filter(|index| *index <= self.last.index);
+        if until_time.is_none() && self.last.index != until_index {
+            return Err(BackupError::NoSnapshot { first: until_index + 1, last: until_index });
+        }
+        first_after_gap.map_or(Ok(()), |first| self.begin_at(first))
+    }
+
+    /// The entries before `first` are missing, so the log must continue the snapshot.
+    fn begin_at(&mut self, first: LogPosition) -> Result<(), BackupError> {
+        let floor = self.parts.first().and_then(|(own, _)| own.purge_floor());
+        // The log must know the term of the entry after which it begins.
+        let base = floor.filter(|floor| floor.index + 1 == first.index).unwrap_or(first);
+        self.base = Some(base);
+        match self.snapshot >= Some(base.index) {
+            true => Ok(()),
+            false => Err(BackupError::NoSnapshot { first: first.index, last: self.last.index }),
+        }
+    }
+}
+
+impl LeftOut {
+    fn add(&mut self, entry: &LogEntry, stamp: Timestamp) {
+        (self.last_index, self.until) = (entry.at.index, stamp);
+        for name in events_of(entry).iter().filter_map(name_of_change) {
+            *self.changes.entry(name).or_default() += 1;
+        }
+    }
+}
+
+/// Returns `None` for routine events, which the cluster and its terminals generate again on their own.
+#[must_use]
+pub fn name_of_change(event: &Event) -> Option<String> {
+    match event {
+        Event::DeviceActivated(activated) if activated.code.is_none() => None,
+        Event::OperationOrdered(order) => Some(format!("{} ({})", event.name(), order.kind)),
+        Event::Tick(_)
+        | Event::CheckpointSigned(_)
+        | Event::SessionResumed(_)
+        | Event::AbilitiesSeen(_)
+        | Event::ConnectionSeen(_)
+        | Event::HeartbeatObserved(_)
+        | Event::SpoolDrained(_)
+        | Event::RejectionSummary(_)
+        | Event::OperationSettled(_)
+        | Event::SecretsRewrapped(_)
+        | Event::UsageReported(_)
+        | Event::ServiceAddressesSeen(_)
+        | Event::RequestKeyed(_)
+        | Event::WriteKeyed(_)
+        | Event::WriteConditioned(_)
+        | Event::WriteAttributed(_)
+        | Event::WriteListed(_)
+        | Event::WriteGuarded(_) => None,
+        other => Some(other.name().to_owned()),
+    }
+}
+
+pub(super) fn events_of(entry: &LogEntry) -> Vec<Event> {
+    let EntryBody::Batch(payload) = &entry.body else { return Vec::new() };
+    let batch = split_stamp(payload).and_then(|(_, batch)| access(batch));
+    batch.map(|batch| batch.decode_events().flatten().collect()).unwrap_or_default()
+}

@@ -1,0 +1,241 @@
+//! Takes a backup without contacting or stopping the running node, and verifies that it is complete.
+
+use super::copier::{Copier, Previous};
+use super::store::BackupStore;
+use super::{
+    ARCHIVE, Backup, BackupError, BackupSummary, DATA, DIGESTS_FILE, HistoryIdentity, RESTORING_FILE,
+    ReportProgress, RestoreNote, SUMMARY_FILE, UNFINISHED_FOLDER, files, numbered_in,
+};
+use crate::config::StorageConfig;
+use crate::disk::{Disk, OsDisk};
+use crate::error::{CorruptionKind, StorageError};
+use crate::files::write_file;
+use crate::gaps::{BACKFILL_FOLDER, GapTracker};
+use crate::history_record::{HistoryRecord, RecordedMember};
+use crate::log_reader::LogReader;
+use crate::retention::{AcceptedLoss, ArchiveIdentity};
+use crate::scrub::Scrub;
+use crate::segment_file::Owner;
+use crate::snapshot_file::{SnapshotFiles, SnapshotOptions};
+use crate::{LOG_FOLDER, SNAPSHOT_FOLDER, json_file, segment_number_of};
+use events::ids::LogIndex;
+use events::keyring::Keyring;
+use events::keyring::rotation::KeyList;
+use events::log::keys::SegmentKeys;
+use events::time::Timestamp;
+use nodes_common::entropy::OsEntropy;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The file's name within the data directory.
+pub(super) const LAST_BACKUP_FILE: &str = "last-backup.json";
+
+/// The record of a node's last good backup, from which the node reports its age.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LastBackup {
+    pub taken_at: Timestamp,
+    /// After this time the node raises a health issue.
+    pub max_age_seconds: u64,
+}
+
+impl LastBackup {
+    pub fn read(disk: &dyn Disk, data: &Path) -> Result<Option<Self>, StorageError> {
+        json_file::read(disk, &data.join(LAST_BACKUP_FILE))
+    }
+
+    pub fn write(&self, data: &Path) -> Result<(), StorageError> {
+        json_file::persist(&OsDisk, &data.join(LAST_BACKUP_FILE), self)
+    }
+}
+
+pub struct TakeOptions<'a> {
+    pub config: &'a StorageConfig,
+    pub keyring: &'a Keyring,
+    pub keys: &'a SegmentKeys,
+    pub members: &'a [RecordedMember],
+    /// Share no file with an earlier backup.
+    pub full: bool,
+    pub now: Timestamp,
+}
+
+/// A backup that was just taken.
+pub struct NewBackup {
+    pub backup: Backup,
+    /// The bytes that were copied. The rest is shared with the previous backup.
+    pub copied_bytes: u64,
+    /// The files that were damaged in the previous backup.
+    pub replaced: Vec<PathBuf>,
+    /// Descriptions of history that the node itself does not have.
+    pub not_included: Vec<String>,
+}
+
+/// Takes a backup into a new folder of the store.
+pub fn take(
+    store: &BackupStore,
+    options: &TakeOptions<'_>,
+    progress: ReportProgress<'_>,
+) -> Result<NewBackup, BackupError> {
+    let TakeOptions { config, keyring, keys, members, full, now } = *options;
+    let accepted = check_source(config)?;
+    let newest = numbered_in(&store.dir)?.into_iter().next();
+    let number = newest.as_ref().map_or(1, |(number, _)| number + 1);
+    let previous = match newest.map(|(_, dir)| Backup::open_at(&dir, config.cluster, Some(config.node), keys))
+    {
+        Some(Err(error @ (BackupError::OtherCluster { .. } | BackupError::OtherNode { .. }))) => {
+            return Err(error);
+        }
+        // Nothing is shared with a damaged backup, or with one whose key was retired.
+        opened => opened.and_then(Result::ok).filter(|_| !full),
+    };
+    let (dir, suspects) = (store.dir.join(UNFINISHED_FOLDER), store.noted_damage());
+    if full {
+        files::remove_folder(&dir)?;
+    }
+    let earlier = previous.clone();
+    let previous = previous.map(|backup| Previous::new(backup, number, &suspects));
+    let mut copier = Copier { dir, previous, ..Copier::default() };
+    let bytes = copier.copy_one_moment(config, progress)?;
+    // The archive may have been unmounted meanwhile.
+    check_source(config)?;
+    let last_index = check_copy(&copier, config, keys).map_err(BackupError::FailedCheck)?;
+    let not_included = check_history(&copier.dir, config, keys, accepted)?;
+    let in_use = |list: KeyList| Some((list.as_str().to_owned(), *keyring.key_numbers(list).0.first()?));
+    let summary = BackupSummary {
+        cluster: config.cluster,
+        node: config.node,
+        taken_at: now,
+        last_index,
+        bytes,
+        digests_sha256: write_digests(&copier)?,
+        keys_in_use: KeyList::ALL.into_iter().filter_map(in_use).collect(),
+        history: HistoryIdentity::default(),
+    };
+    let mut backup = Backup { dir: copier.dir.clone(), summary, digests: copier.digests, keys: keys.clone() };
+    let held = |list: KeyList| (list.as_str().to_owned(), keyring.key_numbers(list).0.into_iter().collect());
+    let mut history = backup.derive_identity(&earlier);
+    (history.members, history.keys) = (members.to_vec(), KeyList::ALL.map(held).into());
+    backup.summary.history = history;
+    let owner = Owner { cluster: Some(config.cluster), node: Some(config.node), keys: keys.clone() };
+    json_file::persist_sealed(&OsDisk, &copier.dir.join(SUMMARY_FILE), &backup.summary, &owner)?;
+
+    let time: String =
+        now.to_string().chars().take_while(|c| !".Z".contains(*c)).filter(|c| *c != ':').collect();
+    let dir = store.dir.join(format!("{number:06}-{time}Z"));
+    std::fs::rename(&copier.dir, &dir).map_err(StorageError::io("renaming to", &dir))?;
+    files::sync_folders(store.dir.parent().unwrap_or(&store.dir), std::slice::from_ref(&dir))?;
+    backup.dir = dir;
+    store.repair(&backup, &(&copier.replaced | &suspects))?;
+    Ok(NewBackup {
+        backup,
+        copied_bytes: copier.copied_bytes,
+        replaced: Vec::from_iter(copier.replaced),
+        not_included,
+    })
+}
+
+/// Refuses a node that is fenced, or that was restored and has not taken over yet.
+pub fn check_active(data: &Path) -> Result<(), BackupError> {
+    let record = HistoryRecord::read(&OsDisk, data).unwrap_or_default();
+    if record.awaits_operator || RestoreNote::waiting_in(data).is_some() {
+        return Err(BackupError::RestoreWaits);
+    }
+    let replacing = record.replacing(record.generation);
+    replacing.map_or(Ok(()), |statement| Err(BackupError::Fenced { by: statement.takeover.generation() }))
+}
+
+/// Refuses a data directory without a log, and a folder that is not the node's archive.
+fn check_source(config: &StorageConfig) -> Result<AcceptedLoss, BackupError> {
+    let data = &config.data_directory;
+    let log = files::entries_of(&data.join(LOG_FOLDER))?;
+    if data.join(RESTORING_FILE).exists() || !log.iter().any(|file| segment_number_of(file).is_some()) {
+        return Err(BackupError::NoLog { dir: data.clone() });
+    }
+    let archive = ArchiveIdentity::of(config, Arc::new(OsDisk));
+    Ok(archive.map(|archive| archive.check()).transpose()?.flatten().unwrap_or_default())
+}
+
+/// Decrypts the snapshot and the segments that are new in the copy, and returns its last committed entry.
+fn check_copy(copier: &Copier, config: &StorageConfig, keys: &SegmentKeys) -> Result<LogIndex, StorageError> {
+    let (snapshots, names) = (Path::new(DATA).join(SNAPSHOT_FOLDER), || copier.digests.keys());
+    if let Some(name) = names().find(|name| name.starts_with(&snapshots) && copier.copied.contains(*name)) {
+        let (dir, cluster, node) = (copier.dir.join(&snapshots), config.cluster, config.node);
+        let options = SnapshotOptions { dir, cluster, node, keys: keys.clone(), reserve_bytes: 0 };
+        if SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?.check_all(|| true)? > 0 {
+            return Err(StorageError::corrupt(
+                &config.data_directory.join(files::below_top(name)),
+                0,
+                CorruptionKind::SnapshotPart,
+            ));
+        }
+    }
+    let mut last_index = 0;
+    for folder in [BACKFILL_FOLDER, LOG_FOLDER] {
+        let log = Path::new(DATA).join(folder);
+        let segments =
+            || names().filter(|name| name.parent() == Some(&log) && segment_number_of(name).is_some());
+        let first = segments().find(|name| copier.copied.contains(*name)).or(segments().next_back());
+        let Some(first) = first.and_then(|name| segment_number_of(name)) else { continue };
+        let scrub = Scrub { disk: Arc::new(OsDisk), dir: copier.dir.join(&log), keys: keys.clone() };
+        if let Some(missing) = scrub.first_missing()? {
+            let file = config.data_directory.join(folder).join(missing.file_name().unwrap_or_default());
+            return Err(StorageError::corrupt(&file, 0, CorruptionKind::Missing));
+        }
+        let reader = LogReader::open(scrub.disk, scrub.dir, scrub.keys)?;
+        let mut reader = reader.of_cluster(config.cluster).checking_end().beginning_with(first);
+        reader.by_ref().try_for_each(|history| history.map(drop))?;
+        let standing = reader.report().standing;
+        last_index = standing.committed.max(standing.floor).map_or(0, |position| position.index);
+    }
+    Ok(last_index)
+}
+
+/// Rejects a copy that lacks segments that the node has archived. Returns the history that is missing for a known
+/// reason.
+fn check_history(
+    copy: &Path,
+    config: &StorageConfig,
+    keys: &SegmentKeys,
+    accepted: AcceptedLoss,
+) -> Result<Vec<String>, BackupError> {
+    let copied =
+        ArchiveIdentity { disk: Arc::new(OsDisk), data: copy.join(DATA), archive: copy.join(ARCHIVE) };
+    let mut not_included = Vec::new();
+    for (log, accepted) in copied.logs(config, keys).iter().zip([accepted.own, accepted.fetched]) {
+        let absent = log.absent_segments()?;
+        match (absent.check_files(accepted), &config.retention) {
+            (Err(StorageError::IncompleteArchive { archive, file }), Some(retention)) => {
+                let below = archive.strip_prefix(&copied.archive).unwrap_or(Path::new(""));
+                let archive = retention.archive_of(config.node).iter().chain(below).collect();
+                return Err(StorageError::IncompleteArchive { archive, file }.into());
+            }
+            (Err(_), None) => not_included
+                .push("the archived segments, because the node no longer has `[retention]`".to_owned()),
+            (checked, _) => checked?,
+        }
+        not_included.extend(
+            (accepted > 0)
+                .then(|| format!("segments up to {accepted} that were lost with an earlier archive")),
+        );
+        let cold = |last| {
+            format!("the entries up to {last}, whose segments were moved out of the archive (cold storage)")
+        };
+        not_included.extend(absent.cold_through.map(cold));
+    }
+    let missing = *GapTracker::open(Arc::new(OsDisk), copied.data.join(BACKFILL_FOLDER))?.missing().borrow();
+    not_included.extend(
+        (missing > 0)
+            .then(|| format!("{missing} older entries that the node has not received from its peers")),
+    );
+    Ok(not_included)
+}
+
+/// Makes all file names durable, and returns the digest of the file list.
+fn write_digests(copier: &Copier) -> Result<String, StorageError> {
+    let lines = copier.digests.iter().map(|(name, digest)| format!("{digest}  {}\n", name.display()));
+    let path = copier.dir.join(DIGESTS_FILE);
+    write_file(&OsDisk, &path, lines.collect::<String>().as_bytes())?;
+    let names: Vec<PathBuf> = copier.digests.keys().map(|name| copier.dir.join(name)).collect();
+    files::sync_folders(&copier.dir, &names)?;
+    Ok(files::digest_of(&path)?.0)
+}
