@@ -13,27 +13,27 @@ mod affected;
 pub mod audit;
 pub mod back_test;
 mod bytes_read;
+pub mod device_history;
 pub mod differences;
 mod errors;
 pub mod export;
-mod fold;
 mod logs;
+mod replay;
 
 pub mod moment;
 mod read_ahead;
 mod rewrite;
 mod signals;
 mod start;
-pub mod story;
 pub mod unshared;
 pub mod what_if;
 
 pub use affected::items_about;
 pub use bytes_read::BytesRead;
 pub use errors::refusal;
-pub use fold::{Fold, FoldedEntry};
 pub use logs::Logs;
 pub use moment::{Moment, Span};
+pub use replay::{Fold, FoldedEntry};
 pub use signals::SignalStore;
 pub use start::{open_after_point, open_fold, open_near, starting_points};
 

@@ -1,10 +1,10 @@
 //! Rereads this node's log while the node is serving, for queries that the current state cannot answer.
 
 mod past_changes;
-mod point_upkeep;
+mod snapshot_upkeep;
 
 pub use past_changes::PastChanges;
-pub use point_upkeep::PointUpkeep;
+pub use snapshot_upkeep::PointUpkeep;
 
 use nodes_storage::error::StorageError;
 use nodes_storage::log_reader::EntryPlace;
@@ -15,7 +15,7 @@ use nodes_storage::tree_index::{EntrySink, HistorySource};
 use events::ids::LogIndex;
 use events::log::record::EntryBody;
 use events::time::Timestamp;
-use nodes_storage::starting_points::FoldStart;
+use nodes_storage::replay_snapshots::FoldStart;
 use nodes_storage::view::LogEntry;
 use projector::{AppliedEntry, ApplyError, Projector};
 use std::ops::RangeInclusive;

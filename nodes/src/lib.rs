@@ -42,6 +42,7 @@
 
 pub mod api;
 pub mod applied_tree;
+pub mod auth_callout;
 pub mod authorizers;
 pub mod bus;
 pub mod certificate_ends;
@@ -52,7 +53,6 @@ mod dial;
 pub mod egress;
 pub mod feed;
 pub mod fence;
-pub mod gate;
 pub mod health_board;
 pub mod history;
 pub mod ingress;

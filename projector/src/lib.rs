@@ -31,12 +31,12 @@ mod vocabulary;
 
 pub use apply::changes::Change;
 pub use apply::effects::{AppliedEntry, DeviceChanges, Effect, Notice, WantBan, WantOperation};
-pub use apply::judgement::{CLONE_EVIDENCE_ENOUGH, Judgement};
 pub use apply::outcome;
 pub use apply::outcome::{
     Decline, Grant, HeartbeatOutcome, HeartbeatOutcomes, HeartbeatStatus, LicenseGrant, Outcome, Outcomes,
 };
 pub use apply::projector::{ApplyError, Projector};
+pub use apply::sessions::judgement::{CLONE_EVIDENCE_ENOUGH, Judgement};
 pub use history::digest::StateDigest;
 pub use history::frozen::{FrozenState, RegionTerminals, WrappedCounts};
 pub use history::invariants;
@@ -45,34 +45,34 @@ pub use parallel::{DoAll, Work};
 pub use rules::file::RuleError;
 pub use rules::{policy, settings, signal};
 pub use state::bans::Ban;
+pub use state::command::{Order, OrderResult};
 pub use state::factory::{Lot, Station};
 pub use state::flag::{Flag, Participant, Review, ScenarioMatch};
 pub use state::level::{LEVELS as SNAPSHOT_LEVELS, VERSION as SNAPSHOT_VERSION};
-pub use state::order::{Order, OrderResult};
 pub use state::row::{HOT_ROW_BYTES, HeardHeader};
 pub use state::usage::AuthorizerKeyNumbers;
 pub use text::names;
 pub use view::breaker::PartView;
 pub use view::case::{ApprovalView, AskView, CaseStanding, CaseView, DecisionView};
 pub use view::device::{DeviceView, EpochStanding, EpochView};
+pub use view::escalation::{LadderStep, LadderView, PoliciesView};
+pub use view::full_history::WholeStory;
 pub use view::held::HeldStep;
 pub use view::hits::StepHits;
-pub use view::ladder::{LadderStep, LadderView, PoliciesView};
 pub use view::preview::{AdoptionPreview, NextStep, StepStart, TrialCopy};
 pub use view::updates::OfferedUpdate;
-pub use view::whole_story::WholeStory;
 pub use view::{find, reasons};
 pub use vocabulary::{DirectiveView, FleetPart};
 
 /// The limits of bulk changes.
-pub mod large_change {
-    pub use crate::state::large_change::{FEW, HELD_EVENTS_MAX, KEPT, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
+pub mod bulk_change {
+    pub use crate::state::bulk_change::{FEW, HELD_EVENTS_MAX, KEPT, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
 }
 
 /// Scenarios, their test cases, and back-tests.
 pub mod scenario {
-    pub use crate::apply::notes::{Note, OrderNote, ProofNote};
-    pub use crate::apply::trial::{DeviceFacts, Fleet, Tally};
+    pub use crate::apply::detect::notes::{Note, OrderNote, ProofNote};
+    pub use crate::apply::detect::trial::{DeviceFacts, Fleet, Tally};
     pub use crate::history::fleet::FleetWatch;
     pub use crate::rules::scenario::alteration::Alteration;
     pub use crate::rules::scenario::shipped::{SHIPPED, ShippedFile, shipped};

@@ -2,8 +2,8 @@
 //!
 //! The tests do not build the programs. `./ops/test` does so before it runs them.
 
+pub mod auth_callout;
 pub mod bench;
-pub mod gate;
 pub mod generated;
 pub mod regions;
 pub mod team;

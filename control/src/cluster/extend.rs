@@ -12,7 +12,7 @@ use nodes_client::context::Context;
 use nodes_client::exit::usage;
 use nodes_client::files::{read_text, write_public, write_secret};
 use nodes_common::entropy::Entropy;
-use nodes_storage::birth::BirthFile;
+use nodes_storage::bootstrap::BirthFile;
 use nodes_storage::disk::OsDisk;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

@@ -15,7 +15,7 @@ use nodes_client::exit::usage;
 use nodes_client::files::{write_public, write_secret};
 use nodes_client::random::random_text;
 use nodes_common::entropy::{Entropy, EntropyRng};
-use nodes_storage::birth::BirthFile;
+use nodes_storage::bootstrap::BirthFile;
 use nodes_storage::disk::OsDisk;
 use provisioning::ceremony::{CLUSTER_PUBLIC_FILE, KEYRING_FILE, create_keyring};
 use std::path::{Path, PathBuf};

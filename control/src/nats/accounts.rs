@@ -3,8 +3,8 @@
 
 use super::config::{INBOXES, NOWHERE, Permissions, User};
 use super::config_string::ConfigString;
+use nodes::auth_callout::{ACCOUNT, CALLOUT, GatePublic, NETWORKS, WHO_IS_CONNECTED};
 use nodes::bus::HISTORY_SUBJECT;
-use nodes::gate::{ACCOUNT, CALLOUT, GatePublic, NETWORKS, WHO_IS_CONNECTED};
 
 /// The system account, which accepts commands for servers.
 const SYSTEM: &str = "SYS";

@@ -3,7 +3,7 @@
 use super::accounts::accounts_text;
 use super::config_string::ConfigString;
 use events::spread::LOGINS_PER_SECOND;
-use nodes::gate::GatePublic;
+use nodes::auth_callout::GatePublic;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 use std::path::PathBuf;

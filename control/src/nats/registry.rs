@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceName};
 use events::json;
 use events::keyring::{GateSecret, Keyring};
-use nodes::gate::{GatePublic, SourcePasswords, SpeaksFor};
+use nodes::auth_callout::{GatePublic, SourcePasswords, SpeaksFor};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_list, write_secret};
 use nodes_client::random::random_text;

@@ -1,8 +1,8 @@
 //! Back-tests other detection rules and policies on a log. It uses the log's cached signals as far as they reach, and
 //! replays the remaining entries.
 
-use super::fold::{Fold, check_reached};
 use super::moment::Moment;
+use super::replay::{Fold, check_reached};
 use super::signals::{Coverage, NeededSignals, SignalStore, SignalWriter};
 use anyhow::Result;
 use events::ids::LogIndex;

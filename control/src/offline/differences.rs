@@ -4,8 +4,8 @@
 //! Routine heartbeats change only a count and a time, and appear as numbers, not as differences.
 
 use super::affected::in_words;
-use super::fold::{Fold, FoldedEntry};
 use super::moment::Moment;
+use super::replay::{Fold, FoldedEntry};
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex, Slot};

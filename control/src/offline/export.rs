@@ -22,8 +22,8 @@ mod whole_file;
 pub use rows::{Filter, Table};
 pub use sheet::FileFormat;
 
-use super::fold::Fold;
 use super::moment::{Moment, Span};
+use super::replay::Fold;
 use anyhow::Result;
 use sheet::Sheet;
 use std::io::Write;

@@ -9,7 +9,7 @@
 
 mod file;
 
-use super::fold::{Fold, FoldedEntry};
+use super::replay::{Fold, FoldedEntry};
 use crate::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;

@@ -1,9 +1,9 @@
 //! Finds where to start reading for a range of the log: at a replay snapshot, or at the segment that contains a moment.
 
-use super::fold::Fold;
 use super::logs::Logs;
 use super::moment::{Moment, Span};
 use super::open_logs;
+use super::replay::Fold;
 use anyhow::Result;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
@@ -12,7 +12,7 @@ use nodes_client::stderr::say;
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::log_reader::EntryPlace;
-use nodes_storage::starting_points::{OpenPoint, PointError, StartingPoints};
+use nodes_storage::replay_snapshots::{OpenPoint, PointError, StartingPoints};
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -6,8 +6,8 @@
 //! does not change: a device that would have been restricted continues in the log as it really did.
 
 use super::differences::{CausePair, Differences, compare};
-use super::fold::Fold;
 use super::moment::Moment;
+use super::replay::Fold;
 use super::rewrite::with_events_replaced;
 use anyhow::{Context as _, Result};
 use events::batch::{access, split_stamp};

@@ -8,6 +8,7 @@
 
 pub mod authorizers;
 pub mod cases;
+pub mod health_issues;
 pub mod holders;
 pub mod leader;
 pub mod month_report;
@@ -19,4 +20,3 @@ pub mod scenarios;
 pub mod search;
 pub mod series;
 pub mod shared_properties;
-pub mod troubles;

@@ -1,7 +1,7 @@
 //! The state of the fleet and its cluster, with problems and what to do about them.
 
+use super::health_issues::{ClusterTrouble, Survey};
 use super::series::HOUR_MILLIS;
-use super::troubles::{ClusterTrouble, Survey};
 use super::{authorizers, cases};
 use crate::output::joined;
 use anyhow::Result;

@@ -2,10 +2,10 @@
 
 use super::boot::{self, BootError};
 use super::bus::{Address, Bus, BusError};
+use super::callout_login::GateLogin;
 use super::config::Config;
 use super::control::NetworkState;
 use super::folder_origin::{self, FolderOrigin};
-use super::gate_login::GateLogin;
 use super::key_signer::KeySigner;
 use super::lock::{InstanceLock, LockError};
 use super::owner::{self, NotOwner};

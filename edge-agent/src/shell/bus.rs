@@ -7,9 +7,9 @@
 //!
 //! The agent needs every answer, not only the first: two nodes may answer one request, and the newer verdict counts.
 
+use super::callout_login::GateLogin;
 use super::config::Config;
 use super::connector::Connector;
-use super::gate_login::GateLogin;
 use super::home_server::{HomeSearch, HomeServer};
 use super::server_order::ServerOrder;
 use super::spans::Spans;

@@ -2,8 +2,8 @@
 //! each attempt.
 
 use super::bus::BusError;
+use super::callout_login::GateLogin;
 use super::config::NatsConfig;
-use super::gate_login::GateLogin;
 use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
 use async_nats::{Auth, AuthError, ConnectOptions};

@@ -3,17 +3,17 @@
 //! The keyring is one JSON file that is stored outside the data directory (protocol.md rule 19). Agents and stations
 //! pin its public part.
 
+mod auth_callout;
 mod authorizer;
 pub mod engine;
 mod file;
-mod gate;
 pub mod hpke;
 pub mod rotation;
 
 pub use self::hpke::{HpkeError, HpkePublicKey, HpkeSecretKey, hpke_open, hpke_seal};
+pub use auth_callout::GateSecret;
 pub use authorizer::AuthorizerSecret;
 pub use file::KeyringError;
-pub use gate::GateSecret;
 
 use crate::identity::key::{PublicKey, SigningKey};
 use crate::ids::{ClusterId, CodeDigest, Epoch};

@@ -24,6 +24,7 @@
 pub mod checkpoint;
 pub mod compact_range;
 pub mod frame;
+pub mod hard_state;
 mod header;
 pub mod keys;
 pub mod leaf;
@@ -35,5 +36,4 @@ pub mod recent;
 pub mod record;
 pub mod segment;
 pub mod snapshot;
-pub mod standing;
 pub mod takeover;

@@ -24,11 +24,11 @@
 //! repeats vote and positions, an open can begin at the first segment that it needs instead of at the first of the
 //! log.
 
+use super::hard_state::Standing;
 use super::header::{is_genuine, read_header, seal_header};
 pub use super::keys::{KeyEncryptionKey, SegmentKeysError};
 use super::keys::{SALT_BYTES, SegmentKeys};
 use super::record::{LogPosition, VoteRecord};
-use super::standing::Standing;
 use crate::ids::{ClusterId, NodeId};
 use aes_gcm::Aes256Gcm;
 

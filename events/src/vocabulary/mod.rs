@@ -11,13 +11,13 @@ pub mod access;
 pub mod activation;
 pub mod authorizer;
 pub mod ban;
+pub mod bulk_change;
 pub mod challenge;
 pub mod cluster;
 pub mod description;
 pub mod flag;
 pub mod hardware_key;
 pub mod heartbeat;
-pub mod large_change;
 mod level;
 pub mod license;
 pub mod naming;
@@ -38,6 +38,9 @@ pub use access::{AccountNamed, LoginRestored, LoginRevoked, WriteAttributed};
 pub use activation::{ActivationLost, DeviceActivated};
 pub use authorizer::{AuthorizerKeysRotated, ServiceAddressesSeen, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
+pub use bulk_change::{
+    LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded, WriteListed,
+};
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
 pub use cluster::{
     CheckpointSigned, ClusterCreated, HeartbeatIntervalSet, LevelRaised, MemberAdded, MemberPlace,
@@ -49,9 +52,6 @@ pub use hardware_key::{
     HardwareKeyUnbound,
 };
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
-pub use large_change::{
-    LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded, WriteListed,
-};
 pub use license::{
     CodeReplaced, CodeVoided, CodesIssued, LicenseCancelled, LicenseReissued, LicenseRenewed, LicenseResumed,
     LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, SaleVoided,

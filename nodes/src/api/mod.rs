@@ -2,89 +2,37 @@
 //! leader, like all other events.
 //!
 //! ```text
-//!   TLS (serve) ─▶ caller (access) ─▶ limits ─▶ permission ─▶ path, query, body (extract)
-//!                                                               ├─▶ reads, status, live     this node's projector
-//!                                                               ├─▶ evidence, whole_story   its log (history)
-//!                                                               └─▶ licenses, orders, factory, codes
-//!                                                                     write: Proposer ─▶ outcome ─▶ response
+//!   TLS (http) ─▶ caller (auth) ─▶ limits (http) ─▶ permission ─▶ handler, in the directory of its topic
+//!                                                                   ├─▶ this node's projector
+//!                                                                   ├─▶ this node's log (log)
+//!                                                                   └─▶ guard ─▶ Proposer ─▶ outcome (writes)
 //! ```
 //!
 //! The OpenAPI document is generated from the same table as the router ([`routes`]), so the two always agree. Only
 //! health checks are unauthenticated.
 
-mod access;
-mod audit;
+mod admin;
+mod auth;
 mod authorizer;
-mod bans;
-mod batches;
-mod breaker;
-mod cases;
-mod census;
-mod clock_times;
-mod cluster;
-mod codes;
-mod connections;
-mod cursor;
-mod early_health;
-mod evidence;
-mod extract;
-mod factory;
-mod findings;
-mod freshness;
-mod hardware_keys;
-mod health;
-mod heartbeat_interval;
-mod held_steps;
-mod history;
-mod import;
-mod large_changes;
-mod levels;
-mod licenses;
-mod limits;
-mod listing;
-mod live;
-mod logins;
-mod members;
-mod metrics;
-mod naming;
+mod detection;
+mod devices;
+pub mod enforcement;
+mod http;
+mod licensing;
+mod log;
+mod monitoring;
 pub mod openapi;
-pub mod orders;
-mod own_writes;
-mod past_events;
-mod policies;
-mod reads;
-mod refusal;
-mod report;
+mod rollouts;
 mod routes;
-mod rows;
-mod sales;
-mod scenarios;
-mod search;
-mod serve;
-mod shares;
-mod standings;
-mod status;
-mod steering;
-mod subscriptions;
-mod takeover;
-mod theft;
-mod troubles;
-mod unknown_items;
-mod unknown_names;
-mod unread_body;
-mod updates;
-mod whole_story;
-mod write;
-mod write_guard;
-mod write_request;
+mod writes;
 
-pub use access::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
+pub use auth::access::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
 pub use authorizer::feed::{FeedCursor, feed_page};
 pub use authorizer::usage::usage_entries;
-pub use early_health::EarlyHealth;
-pub use live::UNBUFFERED;
-pub use serve::{TlsFiles, serve_https};
-pub use troubles::troubles_in;
+pub use http::serve::{TlsFiles, serve_https};
+pub use log::live::UNBUFFERED;
+pub use monitoring::early_health::EarlyHealth;
+pub use monitoring::health_issues::troubles_in;
 
 use crate::bus::{BusHealth, UsedServer};
 use crate::clock_guard::ClockGuard;
@@ -110,7 +58,7 @@ use axum::http::request::Parts;
 use axum_server::Handle;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
-use limits::Places;
+use http::limits::Places;
 use nodes_api::health_issues::Finding;
 use nodes_common::entropy::Entropy;
 use nodes_storage::disk_space::DiskSpace;
@@ -178,18 +126,18 @@ pub struct ApiDeps {
 #[derive(Clone)]
 struct ApiState {
     shared: Arc<StateInner>,
-    caller: Option<access::Caller>,
-    write_request: Option<Arc<write_request::WriteRequest>>,
-    place: Option<limits::RequestPlace>,
+    caller: Option<auth::access::Caller>,
+    write_request: Option<Arc<writes::write_request::WriteRequest>>,
+    place: Option<http::limits::RequestPlace>,
 }
 
 struct StateInner {
     deps: ApiDeps,
     counters: ApiCounters,
     places: Places,
-    census: census::Census,
+    census: monitoring::census::Census,
     usage_budgets: authorizer::LogBudgets,
-    last_read: past_events::PastChangesCache,
+    last_read: log::past_events::PastChangesCache,
     /// The health issues from the last check, at most a second ago.
     last_troubles: parking_lot::Mutex<Vec<Finding>>,
     /// The node is about to stop, so health checks say that it is not ready.
@@ -230,11 +178,11 @@ impl FromRequestParts<ApiState> for ApiState {
 }
 
 impl ApiState {
-    fn caller(&self) -> Option<&access::Caller> {
+    fn caller(&self) -> Option<&auth::access::Caller> {
         self.caller.as_ref()
     }
 
-    fn write_request(&self) -> Option<&write_request::WriteRequest> {
+    fn write_request(&self) -> Option<&writes::write_request::WriteRequest> {
         self.write_request.as_deref()
     }
 
@@ -269,7 +217,7 @@ impl ApiState {
 
 /// Validates the API's TLS files.
 pub fn check_tls(config: &ApiConfig) -> Result<(), ApiError> {
-    serve::tls(config).map(drop)
+    http::serve::tls(config).map(drop)
 }
 
 /// The API of one node, serving until [`ApiServer::stop`].
@@ -290,7 +238,7 @@ impl ApiServer {
         deps: ApiDeps,
     ) -> Result<Self, ApiError> {
         let limits = &deps.config.api.limits;
-        let door = serve::ApiAcceptor::new(serve::tls(&deps.config.api)?, limits.connections);
+        let door = http::serve::ApiAcceptor::new(http::serve::tls(&deps.config.api)?, limits.connections);
         let places = Places::new(limits);
         let leadership = supervisor.spawn(
             "leadership feed",
@@ -302,9 +250,9 @@ impl ApiServer {
             deps,
             counters,
             places,
-            census: census::Census::default(),
+            census: monitoring::census::Census::default(),
             usage_budgets: authorizer::LogBudgets::default(),
-            last_read: past_events::PastChangesCache::default(),
+            last_read: log::past_events::PastChangesCache::default(),
             last_troubles: parking_lot::Mutex::default(),
             draining: draining.clone(),
             stopping: stopping.clone(),
@@ -312,14 +260,14 @@ impl ApiServer {
         let state = ApiState { shared: Arc::new(inner), caller: None, write_request: None, place: None };
         let app = routes::router(state.clone());
         let handle = Handle::new();
-        let served = serve::serve(listener, door, handle.clone(), app)?;
+        let served = http::serve::serve(listener, door, handle.clone(), app)?;
         let task = supervisor.spawn("API server", async move {
             if let Err(error) = served.await {
                 tracing::error!(%error, "the operator API stopped");
             }
         });
         supervisor.spawn("authorizer status", authorizer::presence::share(state.clone()));
-        let troubles = supervisor.spawn("health monitor", troubles::watch(state));
+        let troubles = supervisor.spawn("health monitor", monitoring::health_issues::watch(state));
         Ok(ApiServer { handle, task, leadership, troubles, draining, stopping })
     }
 

@@ -1,16 +1,21 @@
 //! The route table: each route's required permission, its limits, and its entry in the OpenAPI document.
 
-use super::access::Requirement;
+use super::admin::{cluster, heartbeat_interval, members, takeover};
+use super::auth::access::Requirement;
+use super::auth::{access, audit, logins};
 use super::authorizer::{feed, keys, presence, usage};
-use super::limits::{Bounds, bound};
-use super::refusal::Refused;
-use super::{
-    ApiState, access, audit, bans, batches, breaker, cases, clock_times, cluster, codes, connections,
-    evidence, factory, findings, freshness, hardware_keys, health, heartbeat_interval, held_steps, import,
-    large_changes, licenses, live, logins, members, metrics, naming, openapi, orders, own_writes,
-    past_events, policies, reads, report, sales, scenarios, search, status, steering, subscriptions,
-    takeover, theft, unread_body, updates, whole_story, write_request,
-};
+use super::detection::{flags, report, scenarios};
+use super::devices::{device_history, factory, hardware_keys, import, naming, reads, search, theft};
+use super::enforcement::{bans, breaker, cases, commands, held_steps, policies};
+use super::http::limits::{Bounds, bound};
+use super::http::refusal::Refused;
+use super::http::{clock_times, connections, freshness, own_writes, unread_body};
+use super::licensing::{batches, codes, licenses, sales, subscriptions};
+use super::log::{evidence, live, past_events};
+use super::monitoring::{health, metrics, status};
+use super::rollouts::{progress, updates};
+use super::writes::{bulk_changes, write_request};
+use super::{ApiState, openapi};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
@@ -91,7 +96,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             group![
                 reads::devices,
                 reads::flags,
-                findings::show,
+                flags::show,
                 report::month,
                 scenarios::in_force,
                 scenarios::check,
@@ -102,8 +107,8 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 policies::check,
                 updates::list,
                 updates::show,
-                steering::devices,
-                steering::groups,
+                progress::devices,
+                progress::groups,
                 evidence::checkpoints
             ],
         ),
@@ -114,12 +119,12 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             group![search::search, reads::device, reads::story, cases::list, cases::show, bans::list],
         ),
         (Right::Look, Bounds::Small, group![status::status, metrics::metrics, reads::lots, reads::charts]),
-        (Right::Read, Bounds::Small, group![large_changes::list, large_changes::show]),
+        (Right::Read, Bounds::Small, group![bulk_changes::list, bulk_changes::show]),
         // Each also requires the permission of the original change.
         (
             Right::Identify,
             Bounds::Small,
-            group![large_changes::confirm, large_changes::reject, large_changes::undo],
+            group![bulk_changes::confirm, bulk_changes::reject, bulk_changes::undo],
         ),
         (Right::Read, Bounds::Watching, group![live::events]),
         (Right::Authorize, Bounds::Watching, group![feed::follow]),
@@ -132,7 +137,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             Right::Assist,
             Bounds::Small,
             group![
-                orders::order,
+                commands::order,
                 cases::decide,
                 bans::unban,
                 theft::mark_stolen,
@@ -162,19 +167,13 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (
             Right::Detect,
             Bounds::Small,
-            group![
-                findings::clear_flag,
-                findings::confirm,
-                findings::withdraw,
-                scenarios::adopt,
-                scenarios::allow
-            ],
+            group![flags::clear_flag, flags::confirm, flags::withdraw, scenarios::adopt, scenarios::allow],
         ),
         (
             Right::Operate,
             Bounds::Small,
             group![
-                orders::order_many,
+                commands::order_many,
                 hardware_keys::change_bindings,
                 theft::mark_found,
                 breaker::reset_breaker,
@@ -188,8 +187,8 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 updates::pause,
                 updates::resume,
                 updates::abort,
-                steering::retry,
-                steering::push,
+                progress::retry,
+                progress::push,
                 evidence::sign
             ],
         ),
@@ -205,12 +204,12 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::Provision, Bounds::Large, group![import::manifest]),
         (Right::Sell, Bounds::BySize, group![codes::issue]),
         // These requests can list thousands of devices.
-        (Right::Operate, Bounds::BySize, group![updates::create, steering::change_group]),
+        (Right::Operate, Bounds::BySize, group![updates::create, progress::change_group]),
         (Right::Read, Bounds::Proofs, group![evidence::prove]),
         (
             Right::Read,
             Bounds::Stories,
-            group![whole_story::whole_story, past_events::past_events, scenarios::back_test],
+            group![device_history::whole_story, past_events::past_events, scenarios::back_test],
         ),
         (
             Right::Administer,

@@ -73,10 +73,10 @@ pub use dispatcher::LANES;
 
 use self::buckets::Rate;
 use self::failures::FAILURES;
+use crate::auth_callout::Networks;
 use crate::bus::{Bus, Outgoing};
 use crate::config::Limits;
 use crate::egress::Outbox;
-use crate::gate::Networks;
 use crate::shared_projector::SharedProjector;
 use crate::supervisor::Supervisor;
 use batcher::{Batcher, LogAccess};

@@ -11,7 +11,7 @@ use crate::telemetry::measures::Measures;
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
 use nodes_common::entropy::Entropy;
-use nodes_storage::birth::{BIRTH_FILE, EmptyLogPolicy};
+use nodes_storage::bootstrap::{BIRTH_FILE, EmptyLogPolicy};
 use nodes_storage::disk::Disk;
 use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use nodes_storage::log::{DurableLog, LogOptions};

@@ -10,9 +10,9 @@ use super::repair::Repair;
 use super::service_switch::ServiceSwitch;
 use super::{NodeError, archive_watch, backup_watch, certificate_watch, disk_forecast, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
+use crate::auth_callout::{self, Gate, GateDeps, Networks};
 use crate::bus::{Bus, MemBus, NatsBus, NatsOptions};
 use crate::config::NodeConfig;
-use crate::gate::{self, Gate, GateDeps, Networks};
 use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
 use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, Roster, TonicTransport};
@@ -49,7 +49,7 @@ impl NodeDeps {
         let name = format!("muster node {} ({})", config.node, config.name);
         // Without the auth callout the keyring is not needed here, and the start reports what is wrong with it.
         let nats = match config.nats.gate {
-            true => gate::with_login(&config.nats, &keyring::load(config)?),
+            true => auth_callout::with_login(&config.nats, &keyring::load(config)?),
             false => config.nats.clone(),
         };
         let supervisor = Supervisor::default();

@@ -5,7 +5,6 @@
 //! again, from peers or from the intact parts. Entries that contradict a signed checkpoint are also set aside, and
 //! never used again.
 
-use super::birth::EmptyLogPolicy;
 use super::disk::Disk;
 use super::error::{Corruption, CorruptionKind, StorageError};
 use super::gaps::{Gap, GapTracker};
@@ -14,6 +13,7 @@ use super::log_reader::{History, HistoryEntry, LogReader};
 use super::repair::{self, salvage_set_aside};
 use super::view::LogEntry;
 use super::writer::Completion;
+use crate::bootstrap::EmptyLogPolicy;
 use events::ids::LogIndex;
 use events::log::record::LogPosition;
 use nodes_common::entropy::Entropy;

@@ -2,9 +2,9 @@
 
 use events::ids::{ClusterId, NodeId};
 use events::log::frame::{FrameDamage, FrameRefusal, RecordTooLarge};
+use events::log::hard_state::StandingError;
 use events::log::record::RecordError;
 use events::log::segment::{HeaderError, HeaderKeyError};
-use events::log::standing::StandingError;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

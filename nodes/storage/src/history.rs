@@ -4,7 +4,7 @@ use super::log_reader::EntryPlace;
 use super::segment_file::segment_number_of;
 use super::view::LogEntry;
 use events::ids::{ClusterId, LogIndex, NodeId};
-use events::log::standing::Standing;
+use events::log::hard_state::Standing;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

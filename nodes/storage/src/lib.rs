@@ -30,7 +30,7 @@
 
 pub mod backfill;
 pub mod backup;
-pub mod birth;
+pub mod bootstrap;
 pub mod config;
 pub mod damage_note;
 pub mod disk;
@@ -47,13 +47,13 @@ pub mod node_history;
 pub mod notes;
 pub mod poison;
 pub mod repair;
+pub mod replay_snapshots;
 pub mod retention;
 pub mod scrub;
 pub mod segment_repair;
 pub mod snapshot_file;
 pub mod snapshot_on_disk;
 pub mod snapshot_spill;
-pub mod starting_points;
 pub mod tree_index;
 pub mod view;
 pub mod writer;

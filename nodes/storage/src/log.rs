@@ -3,7 +3,6 @@
 //! Each call is validated and visible in memory at once. The writer's thread makes the changes durable in the same
 //! order and calls back. After a failed write every call fails (see [`Poison`]).
 
-use super::birth::EmptyLogPolicy;
 use super::disk::{Disk, DiskLock};
 use super::error::{PoisonError, StorageError};
 use super::files::create_dir_durably;
@@ -15,13 +14,14 @@ use super::segment_file::Owner;
 use super::segment_writer::{SegmentWriter, WriterOptions};
 use super::view::{EntrySource, LogEntry, LogView, Ticket};
 use super::writer::{Completion, Durability, Request, Writer};
+use crate::bootstrap::EmptyLogPolicy;
 use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
 use events::limits::SEGMENT_BYTES_TARGET;
 use events::log::frame::frame_length;
+use events::log::hard_state::Standing;
 use events::log::keys::SegmentKeys;
 use events::log::record::{LogPosition, Record, VoteRecord};
-use events::log::standing::Standing;
 use nodes_common::entropy::Entropy;
 use parking_lot::{Mutex, RwLock};
 use std::io::ErrorKind;

@@ -1,7 +1,7 @@
 //! Reads ranges of committed history for peers and proofs. It works while the node writes the files, and if some of
 //! them are damaged.
 
-use super::starting_points::StartingPoints;
+use crate::replay_snapshots::StartingPoints;
 
 use super::disk::Disk;
 use super::error::StorageError;

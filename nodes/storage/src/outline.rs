@@ -3,8 +3,8 @@
 use super::error::{Corruption, CorruptionKind};
 use super::retention::RetiredSegments;
 use super::segment_file::segment_path;
+use events::log::hard_state::Standing;
 use events::log::segment::SegmentHeader;
-use events::log::standing::Standing;
 use std::path::Path;
 
 /// A segment's header and length.

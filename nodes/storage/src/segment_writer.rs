@@ -11,10 +11,10 @@ use super::newest_segment::NewestSegment;
 use super::segment_file::{FrameLocation, SegmentFile, segment_path};
 use bytes::Bytes;
 use events::log::frame::FramePlace;
+use events::log::hard_state::Standing;
 use events::log::keys::SALT_BYTES;
 use events::log::record::Record;
 use events::log::segment::{HEADER_BYTES, SegmentHeader, SegmentIdentity};
-use events::log::standing::Standing;
 use nodes_common::entropy::Entropy;
 use std::sync::Arc;
 

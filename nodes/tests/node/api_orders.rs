@@ -5,7 +5,7 @@ use crate::support::members::lot_created;
 use crate::support::served::{TOKEN, served};
 use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
-use nodes::api::orders::{DEVICES_MAX, OrderedDevice, OrderedMany};
+use nodes::api::enforcement::commands::{DEVICES_MAX, OrderedDevice, OrderedMany};
 use nodes_api::{DeviceDetail, RefusalCode};
 use reqwest::StatusCode;
 use serde_json::{Value, json};

@@ -10,7 +10,7 @@ use events::ids::ClusterId;
 use events::log::keys::KeyEncryptionKey;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
 use nodes_common::entropy::OsEntropy;
-use nodes_storage::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
+use nodes_storage::bootstrap::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
 use nodes_storage::error::{CorruptionKind, StorageError};
 use nodes_storage::log::{DurableLog, LogOptions};
 use std::path::{Path, PathBuf};

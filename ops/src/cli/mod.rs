@@ -1,75 +1,23 @@
 //! The command line: a noun, then a verb, with one file per noun. Every command accepts `--json`.
 
-mod access;
-mod adoption;
-mod answer;
-mod authorizer;
-mod back_test;
-mod back_test_text;
-mod birth;
-mod case;
-mod case_text;
-mod cluster;
-mod code;
-mod code_input;
-mod confirmation;
-mod console;
-mod dev;
-mod device;
-mod device_text;
-mod enrol;
-mod evidence;
-mod find;
-mod flag;
-mod fleet;
-mod interrupt;
-mod keys;
-mod large_change;
-mod license;
-mod link;
-mod lists;
-mod log;
-mod log_files;
-mod lot;
-mod manifest;
-mod manual;
-mod member;
-mod moments;
-mod naming;
-mod node;
-mod operation;
+mod commands;
 mod parsing;
-mod policy;
-mod progress;
-mod redteam;
-mod replay;
-mod rule_files;
-mod scenario;
-mod short_ids;
-mod simulate;
-mod source;
-mod station;
-mod time_text;
-mod token;
-mod top;
-mod update;
-mod value_parsers;
-mod webhook;
+mod shared;
 
-use answer::fields;
 use anyhow::Result;
-use clap::{Args, CommandFactory, Parser, Subcommand};
-use control::output::{Format, name_of};
-use control::times;
-use control::times::now;
-use events::time::Timestamp;
-use nodes_client::context::Context;
-use nodes_client::exit::usage;
+use clap::{CommandFactory, Parser, Subcommand};
+use commands::{
+    access, authorizer, bulk_change, case, cluster, code, console, dev, device, find, flag, fleet, keys,
+    license, link, log, lot, manifest, manual, member, node, operation, policy, redteam, replay, rollout,
+    rule, simulate, source, station, top, webhook,
+};
+use control::output::name_of;
+use nodes_client::exit;
 use nodes_client::stderr::say;
 use nodes_client::unknown_kinds::AnyRefusal;
-use nodes_client::{Api, exit};
-use provisioning::ceremony::FACTORY_PUBLIC_FILE;
-use std::path::PathBuf;
+use shared::answer::fields;
+use shared::confirmation;
+use shared::options::Global;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -102,104 +50,6 @@ struct Cli {
     confirmation: confirmation::ConfirmationFlags,
     #[command(subcommand)]
     command: Command,
-}
-
-/// Options that every command accepts.
-#[derive(Args, Clone)]
-pub(crate) struct Global {
-    /// Print one JSON document instead of human-readable text
-    #[arg(long, global = true)]
-    json: bool,
-    /// Context file of the cluster, as written by `cluster init` or `dev` [default: .dev/context.json]
-    #[arg(long, global = true, value_name = "FILE", env = "MUSTER_CONTEXT")]
-    context: Option<PathBuf>,
-}
-
-/// The author of a change and the reason for it.
-#[derive(Args, Clone)]
-pub(crate) struct Signature {
-    /// Reason for the change, recorded in the log
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Name of the operator who makes the change, recorded in the log
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
-}
-
-impl Global {
-    pub(crate) fn format(&self) -> Format {
-        if self.json { Format::Json } else { Format::Human }
-    }
-
-    pub(crate) fn context(&self) -> Result<Context> {
-        Context::load(self.context.as_deref())
-    }
-
-    pub(crate) fn api(&self) -> Result<Api> {
-        let context = self.context()?;
-        context.client.iter().for_each(enrol::warn_before_end);
-        Api::of(&context)
-    }
-
-    /// Formats a command for the same cluster, quoted so that it can be pasted into a shell.
-    fn command(&self, words: &[&str]) -> String {
-        let context = self.context.as_ref().map(|file| file.to_string_lossy());
-        let context = context.iter().flat_map(|file| ["--context", file.as_ref()]);
-        format!(
-            "muster {}",
-            words
-                .iter()
-                .copied()
-                .chain(context)
-                .map(control::output::shell_word)
-                .collect::<Vec<_>>()
-                .join(" ")
-        )
-    }
-}
-
-/// The file with the factory's public key: the given one, or that of the context's factory.
-fn factory_public(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    let missing = "the context has no factory; pass the factory's `factory.pub` with --factory-key";
-    let of_context =
-        || Ok(global.context()?.factory.ok_or_else(|| usage(missing))?.join(FACTORY_PUBLIC_FILE));
-    named.map_or_else(of_context, Ok)
-}
-
-/// The factory's directory: the given one, or the one in the context.
-fn factory_dir(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    let missing = "the context has no factory; pass --factory DIR (`muster keys create` creates one)";
-    named.map_or_else(|| global.context()?.factory.ok_or_else(|| usage(missing)), Ok)
-}
-
-/// The cluster's keyring: the given one, or the one in the context.
-fn keyring_path(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    let missing = "the context has no keyring; pass --keyring FILE (each node has a copy)";
-    named.map_or_else(|| global.context()?.keyring.ok_or_else(|| usage(missing)), Ok)
-}
-
-/// Parses the value of `--until`.
-fn until(text: &str, far_off: bool) -> Result<Timestamp> {
-    times::end(text, now(), far_off).map_err(|why| usage(format!("--until: {why}")))
-}
-
-/// Parses a number in `unit`, or a duration with its own unit, into seconds.
-fn span(unit: times::Unit) -> impl Fn(&str) -> Result<u64, String> + Clone {
-    move |text| fitted(times::span(text, unit))
-}
-
-/// Parses a number of seconds, or a duration with its own unit.
-fn seconds<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
-    fitted(times::span(text, times::Unit::Seconds))
-}
-
-/// Parses a number of milliseconds, or a duration with its own unit.
-fn millis<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
-    fitted(events::span::count(text, times::Unit::Millis, times::Unit::Millis))
-}
-
-fn fitted<T: TryFrom<u64>>(count: Result<u64, events::span::SpanError>) -> Result<T, String> {
-    T::try_from(count.map_err(|why| why.to_string())?).map_err(|_| "this time span is too long".to_owned())
 }
 
 #[derive(Subcommand)]
@@ -251,16 +101,16 @@ enum Command {
     Operation(operation::OperationCommand),
     /// List, approve and undo bulk changes that affect many terminals
     #[command(subcommand)]
-    LargeChange(large_change::LargeChangeCommand),
+    LargeChange(bulk_change::LargeChangeCommand),
     /// Show, back-test and adopt detection rules (scenarios)
     #[command(subcommand)]
-    Scenario(scenario::ScenarioCommand),
+    Scenario(rule::ScenarioCommand),
     /// Manage NATS users (sources), their permissions and bans
     #[command(subcommand)]
     Source(source::SourceCommand),
     /// Sign software updates and manage their rollouts
     #[command(subcommand)]
-    Update(update::UpdateCommand),
+    Update(rollout::UpdateCommand),
     /// Create webhook signing secrets and test receivers
     #[command(subcommand)]
     Webhook(webhook::WebhookCommand),
@@ -280,7 +130,7 @@ enum Command {
     Manual(manual::ManualArguments),
 }
 
-pub use node::HEALTH_WITHIN;
+pub use commands::node::HEALTH_WITHIN;
 
 /// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
@@ -339,10 +189,10 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Policy(command) => policy::run(&global, command).await,
         Command::Case(command) => case::run(&global, command).await,
         Command::Operation(command) => operation::run(&global, command).await,
-        Command::LargeChange(command) => large_change::run(&global, command).await,
+        Command::LargeChange(command) => bulk_change::run(&global, command).await,
         Command::Source(command) => source::run(&global, command).await,
-        Command::Scenario(command) => scenario::run(&global, command).await,
-        Command::Update(command) => update::run(&global, command).await,
+        Command::Scenario(command) => rule::run(&global, command).await,
+        Command::Update(command) => rollout::run(&global, command).await,
         Command::Webhook(command) => webhook::run(&global, command).await,
         Command::Console(arguments) => console::run(&global, arguments).await,
         Command::Top(arguments) => top::run(&global, arguments).await,

@@ -7,10 +7,10 @@
 //! - A typographic dash before a flag is read as two hyphens, because some programs substitute it.
 //! - A guessed command works if it is unambiguous and read-only (`muster status`, `device get`, `update ls`). For any
 //!   other unknown command, the error lists the commands that have this verb.
-//! - An ID may be shortened, and names are case-insensitive ([`super::value_parsers`]).
+//! - An ID may be shortened, and names are case-insensitive ([`super::shared::value_parsers`]).
 
-use super::short_ids::{self, ShortIds};
-use super::value_parsers::with_readers;
+use super::shared::short_ids::{self, ShortIds};
+use super::shared::value_parsers::with_readers;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
 use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};

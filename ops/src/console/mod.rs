@@ -9,9 +9,9 @@
 //! The templates escape all user-supplied text. The pages load nothing from other servers.
 
 mod actions;
+mod bulk_change_actions;
 mod form;
 mod guard;
-mod large_change_actions;
 mod license_actions;
 mod live;
 mod pages;
@@ -119,8 +119,8 @@ impl Console {
             .route("/", get(pages::now::show))
             .route("/cases", get(pages::cases::show))
             .route("/flag/{id}", get(pages::finding::show))
-            .route("/orders", get(pages::orders::show))
-            .route("/large-change/{id}", get(pages::large_change::show).post(large_change_actions::decide))
+            .route("/orders", get(pages::commands::show))
+            .route("/large-change/{id}", get(pages::bulk_change::show).post(bulk_change_actions::decide))
             .route("/device", get(pages::devices::show))
             .route("/device/{id}", get(pages::device::show))
             .route("/changes", get(pages::changes::show))
@@ -140,7 +140,7 @@ impl Console {
             .route("/act/{what}", post(actions::act))
             .route("/live", get(live::changes))
             .fallback(pages::nothing_here)
-            .layer(from_fn_with_state(self.clone(), large_change_actions::ask_first))
+            .layer(from_fn_with_state(self.clone(), bulk_change_actions::ask_first))
             .layer(axum::middleware::map_request(form::refuse_too_large))
             .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
             .layer(from_fn_with_state(self.clone(), guard::admit))

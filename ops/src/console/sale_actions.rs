@@ -14,7 +14,7 @@ use nodes_api::{
     ChangeLicenses, CodeReplacement, Done, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone, SaleDone,
 };
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
-use projector::large_change::FEW;
+use projector::bulk_change::FEW;
 use projector::view::Impact;
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -11,7 +11,7 @@ use events::time::Timestamp;
 use events::vocabulary::{CheckpointSigned, Event};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::backfill::BackfillPlace;
-use nodes_storage::birth::EmptyLogPolicy;
+use nodes_storage::bootstrap::EmptyLogPolicy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::gaps::{Gap, GapTracker};
 use nodes_storage::log::{DurableLog, LogOptions};

@@ -2,7 +2,7 @@
 //! side effects.
 
 use super::changes::Change;
-use super::notes::Note;
+use super::detect::notes::Note;
 use super::outcome::Outcomes;
 use crate::state::checkpoints::CheckpointView;
 use crate::state::flag::Flag;

@@ -1,4 +1,4 @@
-//! The state transition for one committed entry, with one file per family of events. No other module changes the state.
+//! The state transition for one committed entry, with one directory per topic. No other module changes the state.
 //!
 //! ```text
 //!   entry ─▶ decode everything ─▶ run timers ─▶ duplicate? ─▶ rows ─▶ events ─▶ outcomes, effects
@@ -6,86 +6,41 @@
 //!                  └── unreadable: error, state untouched
 //! ```
 
-mod activation;
-mod affected;
-mod approval;
-mod audit;
-mod authorizer_keys;
-mod ban;
-mod cancel;
-mod case;
-mod challenge;
+mod admin;
 pub(crate) mod changes;
-pub(crate) mod claimants;
-mod cluster;
-mod codes;
-mod contest;
-mod cool_down;
+pub(crate) mod clones;
 pub(crate) mod decide;
-mod detect;
+pub(crate) mod detect;
+mod devices;
 pub(crate) mod effects;
-mod factory;
-mod flag;
-mod grant;
-mod hardware_key;
-mod heartbeat;
-pub(crate) mod held_terms;
-mod holder;
-mod impact;
-pub(crate) mod judgement;
-mod large_change;
+mod enforcement;
 mod last_changes;
-mod lease_floor;
-mod license;
-mod license_edit;
-pub(crate) mod license_undo;
+pub(crate) mod licensing;
 pub(crate) mod lookup;
-mod members;
-mod naming;
-pub(crate) mod notes;
-mod operation;
-mod origin;
 pub mod outcome;
-mod pause;
-mod plan;
 pub(crate) mod projector;
-mod reaction;
-mod recall;
-mod rejection;
 mod repeated_batch;
-mod request;
-mod restore;
-mod routine;
-mod scenarios;
-mod service_addresses;
-mod session;
-mod signals;
-mod spool;
-mod steering;
+mod rollouts;
+pub(crate) mod sessions;
 pub(crate) mod step;
-mod theft;
 mod time;
-mod top_up;
-pub(crate) mod trial;
-mod update;
-pub(crate) mod usage;
-mod usage_challenge;
 pub(crate) mod working_state;
+pub(crate) mod writes;
 
 use crate::features;
 use crate::state::level::VERSION;
 use crate::vocabulary::CodeKind;
-use audit::AttributedWrite;
 use effects::{AppliedEntry, WantOperation};
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
 use events::vocabulary::{Event, EventError, OperationOrdered};
-use large_change::GuardedWrite;
 use outcome::{Decline, HeartbeatOutcomes, Outcome, Outcomes};
 use projector::ApplyError;
-use request::RequestStatus;
 use step::Step;
 use working_state::WorkingState;
+use writes::audit::AttributedWrite;
+use writes::bulk_change::GuardedWrite;
+use writes::request::RequestStatus;
 
 /// Whether `index` is the one that follows.
 pub(crate) fn check_next(state: &WorkingState, index: LogIndex) -> Result<(), ApplyError> {

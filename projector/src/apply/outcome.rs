@@ -2,7 +2,7 @@
 //! the node that accepted a message seals its answer from the outcome alone.
 
 use crate::state::bans::BANS_MAX;
-use crate::state::large_change::{HELD_EVENTS_MAX, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
+use crate::state::bulk_change::{HELD_EVENTS_MAX, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
 use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, Epoch, Generation, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;

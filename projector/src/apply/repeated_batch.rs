@@ -1,8 +1,8 @@
 //! Handles duplicate batches. The state is unchanged, and the outcomes are derived from it, because the proposing node
 //! lost them and its devices are still waiting for replies.
 
-use super::activation::transcript_digest;
 use super::outcome::Outcome;
+use super::sessions::activation::transcript_digest;
 use super::step::Step;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{DeviceActivated, Event};

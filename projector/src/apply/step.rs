@@ -1,20 +1,20 @@
 //! An entry that is being applied: the state, the entry's index, and the collected effects.
 
 use super::changes::Change;
+use super::detect::notes::Note;
 use super::effects::{DeviceChanges, Effect, Notice};
-use super::large_change::GuardedWrite;
-use super::notes::Note;
 use super::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
-use super::request::RequestStatus;
 use super::working_state::WorkingState;
+use super::writes::bulk_change::GuardedWrite;
+use super::writes::request::RequestStatus;
 use crate::features;
 use crate::rules::signal::Signal;
 use crate::state::device::HeldLease;
+use crate::state::device_history::HistoryEvent;
 use crate::state::index::Index;
 use crate::state::license::license_id;
 use crate::state::row::marks;
 use crate::state::source::Source;
-use crate::state::story::HistoryEvent;
 use crate::vocabulary::LicenseState;
 use events::ids::{BootId, DeviceId, LogIndex, Slot, SourceId};
 use events::time::Timestamp;

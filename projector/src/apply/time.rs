@@ -2,8 +2,8 @@
 
 use super::changes::Change;
 use super::decide;
+use super::detect::notes::Note;
 use super::effects::{Effect, Notice};
-use super::notes::Note;
 use super::outcome::Outcome;
 use super::step::Step;
 use crate::state::breaker::PeriodCount;

@@ -1,6 +1,6 @@
 //! The stored state, together with the projector's runtime data.
 
-use super::trial::Trial;
+use super::detect::trial::Trial;
 use crate::rules::settings::Settings;
 use crate::state::State;
 use crate::state::index::Index;

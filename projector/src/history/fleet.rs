@@ -1,9 +1,9 @@
 //! Records the fleet's size in notes, because back-tests need it for the circuit breaker.
 
 use crate::apply::decide::ban::SHARED_BY_MAX;
-use crate::apply::notes::Note;
+use crate::apply::detect::notes::Note;
+use crate::apply::detect::trial::Fleet;
 use crate::apply::projector::Projector;
-use crate::apply::trial::Fleet;
 use crate::state::source::Source;
 use events::time::{DAY_MILLIS, Timestamp};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //! To test the latter, this module runs a legitimate terminal's signals through the detection code that nodes use. Only
 //! user input is checked, so nodes can always read a set that was already adopted.
 
-use crate::apply::notes::Note;
+use crate::apply::detect::notes::Note;
 use crate::apply::projector::Projector;
 use crate::rules::file::{Read, RuleError};
 use crate::rules::scenario::set::Doubt;

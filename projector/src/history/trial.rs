@@ -5,15 +5,15 @@
 //! answered in the log.
 
 use crate::apply::changes::Change;
+use crate::apply::detect::notes::{Note, OrderNote, ProofNote};
+use crate::apply::detect::trial::{DeviceFacts, Tally};
 use crate::apply::effects::{Effect, WantBan};
-use crate::apply::notes::{Note, OrderNote, ProofNote};
 use crate::apply::outcome::Outcome;
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
-use crate::apply::trial::{DeviceFacts, Tally};
 use crate::apply::working_state::WorkingState;
 use crate::rules::scenario::ScenarioSet;
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, LogIndex};

@@ -2,7 +2,7 @@
 //! the counting, so that heartbeats do not have to. The index counts devices per address.
 
 use super::State;
-use super::places::Network;
+use super::networks::Network;
 use events::ids::{LotId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;

@@ -1,5 +1,6 @@
 //! The cold record of a device: factory data, session, license, directives and history.
 
+use super::device_history::Story;
 use super::incidents::{Incidents, LazyBox};
 use super::inline_list::InlineList;
 use super::numbers::Numbers;
@@ -8,7 +9,6 @@ use super::rare_list::RareList;
 use super::row::{Row, marks};
 use super::secret::InlineSecret;
 use super::session::{Link, Origin, Session};
-use super::story::Story;
 use super::window::Window;
 use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, LotId, RecordDigest, StationId};

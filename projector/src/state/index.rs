@@ -1,15 +1,15 @@
 //! The index of the state. It is derived, rebuilt when a snapshot is read, and neither stored nor compared.
 
 use super::State;
-use super::climb::ReactionIndex;
+use super::command::Order;
 use super::device::Records;
+use super::escalation::ReactionIndex;
 use super::hash_index::HashIndex;
 use super::keyed_writes::KnownWrites;
 use super::license::{Code, CodeStatus, LicenseChange, license_id};
 use super::names::NameIndex;
-use super::order::Order;
+use super::networks::Network;
 use super::pages::Pages;
-use super::places::Network;
 use super::update::ActiveRollout;
 use crate::parallel::DoAll;
 use crate::rules::scenario::ScenarioSet;

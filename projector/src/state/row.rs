@@ -1,6 +1,6 @@
 //! The hot row of a device: the data that a routine heartbeat needs, by slot.
 
-use super::places::Places;
+use super::networks::Places;
 use super::window::Window;
 use events::ids::{Epoch, Generation, LogIndex, Sequence};
 use events::time::Timestamp;

@@ -3,7 +3,7 @@
 //! An address starts as a candidate. It is confirmed as a home once it presents a license token that was issued after
 //! the address was recorded, which a one-time copy of the terminal cannot do.
 
-use super::places::Network;
+use super::networks::Network;
 use super::rare_list::RareList;
 use events::time::{HOUR_MILLIS, Timestamp};
 use serde::{Deserialize, Serialize};

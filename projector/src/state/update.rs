@@ -5,7 +5,7 @@
 //! - `offered` counts the devices that got the offer; each has at most one result. An ended rollout is no longer
 //!   offered.
 
-use super::steering::Steering;
+use super::rollout_progress::Steering;
 use crate::vocabulary::{RolloutEnding, RolloutStanding};
 use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
 use events::time::{MINUTE_MILLIS, Timestamp};

@@ -4,11 +4,11 @@
 //! too. How a device would have behaved after a different step is unknown, so the back-test assumes the recorded
 //! behavior.
 
+use super::api_types::FlagView;
 use super::reactions::{Comparison, Reactions, Steps};
-use super::shapes::FlagView;
-use crate::apply::notes::Note;
+use crate::apply::detect::notes::Note;
+use crate::apply::detect::trial::Tally;
 use crate::apply::projector::Projector;
-use crate::apply::trial::Tally;
 use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::Field;
 use crate::state::flag::Flag;

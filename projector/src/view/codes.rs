@@ -1,6 +1,6 @@
 //! Read models for activation codes, code batches and reseller totals.
 
-use super::shapes::{CodeBatchView, CodeState};
+use super::api_types::{CodeBatchView, CodeState};
 use crate::apply::projector::Projector;
 use crate::state::license::{CodeBatch, CodeStatus};
 use crate::text::names::same;

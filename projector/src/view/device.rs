@@ -1,23 +1,22 @@
 //! The read model of one device, for ingress and operators.
 
 pub(super) mod authorization;
+mod command_in_force;
 mod explain;
 mod explain_license;
 mod hardware_key;
 mod holders;
-mod order_in_force;
 mod restore;
 pub(super) mod service;
 
-use super::shapes::DeviceSummary;
-use crate::apply::judgement::epoch_after;
+use super::api_types::DeviceSummary;
 use crate::apply::outcome::Grant;
+use crate::apply::sessions::judgement::epoch_after;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::device::Record;
 use crate::state::flag::Flag;
-use crate::state::license::CodeStatus;
-use crate::state::license::license_id;
+use crate::state::license::{CodeStatus, license_id};
 use crate::state::row::{Row, marks};
 use crate::state::secret::InlineSecret;
 use crate::state::session::{EpochState, Link, Origin, Session};

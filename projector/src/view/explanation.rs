@@ -1,6 +1,6 @@
 //! Types for the explanation of a device's state, written for an operator who has not seen the device before.
 
-use super::shapes::RolloutDeviceState;
+use super::api_types::RolloutDeviceState;
 use events::case_number::CaseNumber;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{Epoch, LicenseId, RolloutId, SourceId};

@@ -1,15 +1,15 @@
 //! Conversions from stored values to their views.
 
+use super::api_types::{BanView, FlagDecision, FlagView, OperationView, OrderEnd, RolloutEndView};
 use super::case::{ApprovalView, AskView, DecisionView};
 use super::charts::RegionBar;
 use super::scenario::{AdoptionView, Member, ScenarioFinding};
-use super::shapes::{BanView, FlagDecision, FlagView, OperationView, OrderEnd, RolloutEndView};
 use crate::state::bans::Ban;
 use crate::state::case::{Approval, Ask, CaseDecision};
 use crate::state::charts::RegionCount;
+use crate::state::command::{Order, OrderResult};
 use crate::state::detection::Adoption;
 use crate::state::flag::{Flag, Participant, Review, ScenarioMatch};
-use crate::state::order::{Order, OrderResult};
 use crate::state::update::RolloutEnd;
 
 /// Builds a view from the stored fields of the same names, plus the fields given after `;`.

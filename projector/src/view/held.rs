@@ -2,7 +2,7 @@
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::state::climb::{Climb, ClimbKey};
+use crate::state::escalation::{Climb, ClimbKey};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::FlagId;
 use events::time::Timestamp;

@@ -3,7 +3,7 @@
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::large_change::{Harm, Hits};
+use crate::state::bulk_change::{Harm, Hits};
 use events::ids::DeviceId;
 use events::vocabulary::{Event, WriteGuarded};
 use serde::{Deserialize, Serialize};

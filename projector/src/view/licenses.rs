@@ -1,6 +1,6 @@
 //! Read models for licenses, and lookups by reference or label.
 
-use super::shapes::{Cancellation, LicenseView};
+use super::api_types::{Cancellation, LicenseView};
 use crate::apply::changes::{Change, LicenseMoveView, LicenseOperation, PlanChange};
 use crate::apply::projector::Projector;
 use crate::features;

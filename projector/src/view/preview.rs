@@ -8,7 +8,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::{Policy, answering, takes};
 use crate::rules::scenario::{ScenarioSet, Status};
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use crate::state::flag::Flag;
 use crate::state::index::Index;
 use crate::vocabulary::subject::FlagSubject;

@@ -1,7 +1,7 @@
 //! Compares what automation did to devices with what it would have done.
 
 use super::back_test::LISTED_MAX;
-use crate::apply::notes::Note;
+use crate::apply::detect::notes::Note;
 use crate::rules::policy::takes;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, LogIndex, SourceId};

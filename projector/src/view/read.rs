@@ -1,20 +1,20 @@
 //! Read access to the state, for ingress (on every message, so cheap and without allocation) and for operators.
 
+use super::api_types::{Counts, LicenseView, LotView, SourceView, StationView};
 use super::breaker::BreakerView;
 use super::charts::Charts;
 use super::device::DeviceView;
+use super::device_history::StoryLine;
 use super::scenario::{AdoptionView, AllowanceView};
-use super::shapes::{Counts, LicenseView, LotView, SourceView, StationView};
-use super::story::StoryLine;
-use crate::apply::judgement::Judgement;
 use crate::apply::projector::Projector;
+use crate::apply::sessions::judgement::Judgement;
 use crate::rules::policy::select::PolicyTargets;
 use crate::state::bans::Ban;
 use crate::state::checkpoints::CheckpointView;
+use crate::state::command::Order;
 use crate::state::device::Record;
 use crate::state::factory::{Lot, Station};
 use crate::state::flag::Flag;
-use crate::state::order::Order;
 use crate::state::row::HeardHeader;
 use crate::state::source::Source;
 use crate::vocabulary::subject::FlagSubject;

@@ -1,8 +1,8 @@
 //! Human-readable reasons: a flag's reason for the customer and, in the device history, the evidence of flags, the
 //! cause of commands and the author of license changes.
 
-use super::shapes::FlagView;
-use super::story::{ReasonIn, StoryLine};
+use super::api_types::FlagView;
+use super::device_history::{ReasonIn, StoryLine};
 use crate::apply::changes::LicenseMoveView;
 use crate::apply::projector::Projector;
 use crate::rules::signal::SignalKind;

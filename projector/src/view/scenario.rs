@@ -1,6 +1,6 @@
 //! Read models for scenarios: their matches, the adopted set, and exceptions.
 
-use super::shapes::FlagView;
+use super::api_types::FlagView;
 use crate::state::detection::Detection;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, LogIndex};

@@ -1,7 +1,7 @@
 //! Runs the test cases of scenarios on the same projector that nodes use.
 
-use super::shapes::FlagView;
-use crate::apply::notes::Note;
+use super::api_types::FlagView;
+use crate::apply::detect::notes::Note;
 use crate::apply::projector::Projector;
 use crate::rules::scenario::cases::{Case, NOTHING};
 use crate::rules::scenario::{Scenario, ScenarioSet};

@@ -2,9 +2,9 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
-use crate::state::large_change::{Harm, LargeChange};
+use crate::state::bulk_change::{Harm, LargeChange};
+use crate::state::command::Order;
 use crate::state::license::LicenseChange;
-use crate::state::order::Order;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{DeviceId, LicenseId, LogIndex};

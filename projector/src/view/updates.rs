@@ -1,10 +1,10 @@
 //! Read models for rollouts, for nodes and operators.
 
-use super::shapes::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
+use super::api_types::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
-use crate::state::steering::Topic;
+use crate::state::rollout_progress::Topic;
 use crate::state::update::{Rollout, UpdateResult};
 use events::ids::{DeviceId, LotId, RolloutId, Slot};
 use events::update::{CANNOT_DOWNLOAD, UpdateFailure};

@@ -1,6 +1,6 @@
 //! Decides whether silent devices at one service address are copies, or a site that lost its connection to NATS.
 
-use crate::state::places::Network;
+use crate::state::networks::Network;
 use std::collections::BTreeMap;
 
 /// Devices with the same uplink are one site if there are at least this many, and at least a quarter of the devices at

@@ -9,7 +9,7 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::*;
-use projector::large_change::{KEPT, WAITING_OF_AUTHOR_MAX};
+use projector::bulk_change::{KEPT, WAITING_OF_AUTHOR_MAX};
 use projector::view::{LargeChangeStanding as Standing, LargeChangeView, LicenseState};
 use projector::{Decline, Outcome};
 

@@ -5,7 +5,7 @@ use crate::cluster::tap::CapturedHeartbeat;
 use anyhow::{Context as _, Result, bail};
 use async_nats::Client;
 use bytes::Bytes;
-use edge_agent::shell::gate_login::GateLogin;
+use edge_agent::shell::callout_login::GateLogin;
 use events::ids::{DeviceId, GATE, RegionName, SourceId};
 use futures::StreamExt;
 use nodes::bus::subject::UpKind;

@@ -8,7 +8,7 @@ use super::connection::Connection;
 use crate::factory::BurnedTerminal;
 use anyhow::{Context as _, Result, ensure};
 use edge_agent::machine::boot_check;
-use edge_agent::shell::gate_login::GateLogin;
+use edge_agent::shell::callout_login::GateLogin;
 use events::envelope::heartbeat::HeartbeatHead;
 use events::envelope::resume::ResumeHead;
 use events::envelope::session::EpochBinding;

@@ -9,7 +9,7 @@ use control::dirs::create_dir;
 pub use control::nats::{Permissions, User};
 use control::nats::{ServerTls, config_text, server_command};
 use events::ids::ClusterId;
-use nodes::gate::GatePublic;
+use nodes::auth_callout::GatePublic;
 use nodes_client::files::{write_public, write_secret};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

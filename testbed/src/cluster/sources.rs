@@ -2,7 +2,7 @@
 
 use crate::cluster::nats::{Permissions, User};
 use events::ids::{DeviceId, GATE, RegionName, SourceName};
-use nodes::gate::{SourcePasswords, SpeaksFor};
+use nodes::auth_callout::{SourcePasswords, SpeaksFor};
 use nodes_client::random::random_text;
 use nodes_common::entropy::OsEntropy;
 

@@ -18,7 +18,7 @@ use crate::programs::Programs;
 use anyhow::{Context as _, Result, ensure};
 use events::ids::{DeviceId, GATE};
 use events::keyring::ClusterPublic;
-use nodes::gate::SpeaksFor;
+use nodes::auth_callout::SpeaksFor;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use std::collections::BTreeMap;

@@ -11,8 +11,8 @@
 //! The subject of a reply contains the terminal's number. Looking up a terminal costs at most O(log n), so the fleet
 //! size is limited only by memory.
 
+mod callout_connections;
 mod counters;
-mod gate_connections;
 mod license_socket;
 mod report;
 mod schedule;

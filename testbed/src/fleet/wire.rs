@@ -5,7 +5,7 @@
 //! answer   _INBOX_<device>.<token>.<terminal>.<request>      received with one subscription: *.<token>.>
 //! ```
 
-use super::gate_connections::GateConnections;
+use super::callout_connections::GateConnections;
 use async_nats::{Client, ConnectOptions, HeaderMap, Message, Subscriber};
 use bytes::Bytes;
 use edge_agent::machine::{BootCheck, RequestId, Transmit, TransmitKind};

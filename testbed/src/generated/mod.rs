@@ -27,7 +27,7 @@ use events::time::Timestamp;
 use fleet::Fleet;
 use nodes_client::exit::{USAGE, coded};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
-use nodes_storage::birth::BirthFile;
+use nodes_storage::bootstrap::BirthFile;
 use nodes_storage::disk::OsDisk;
 use pending_folder::PendingFolder;
 use serde::{Deserialize, Serialize};

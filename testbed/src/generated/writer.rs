@@ -14,7 +14,7 @@ use nodes::raft::log_store::encode_membership;
 use nodes::raft_types::{Membership, PeerNode};
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::LOG_FOLDER;
-use nodes_storage::birth::{BIRTH_FILE, EmptyLogPolicy};
+use nodes_storage::bootstrap::{BIRTH_FILE, EmptyLogPolicy};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::PoisonError;
 use nodes_storage::log::{DurableLog, LogOptions};

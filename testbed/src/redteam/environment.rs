@@ -17,7 +17,7 @@ use events::keyring::ClusterPublic;
 use events::time::Timestamp;
 use events::vocabulary::ConnectionSeen;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use nodes::gate::SpeaksFor;
+use nodes::auth_callout::SpeaksFor;
 use nodes_api::{OrderAnswer, OrderOperation};
 use nodes_common::clock::Clock as _;
 use projector::Projector;

@@ -378,8 +378,8 @@ fn the_agent_stays_on_pure_rust_arithmetic() {
 fn only_tasks_for_one_connection_or_request_bypass_the_supervisor() {
     let allowed = [
         ("nodes/src/supervisor.rs", 1),
-        ("nodes/src/api/live.rs", 1),
-        ("nodes/src/api/unread_body.rs", 1),
+        ("nodes/src/api/log/live.rs", 1),
+        ("nodes/src/api/http/unread_body.rs", 1),
         ("nodes/src/bus/relay.rs", 1),
         ("nodes/src/leader/transfer.rs", 1),
         ("nodes/src/peers/client.rs", 1),

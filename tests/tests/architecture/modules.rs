@@ -37,7 +37,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "leader",
             "webhooks",
             "bus",
-            "gate",
+            "auth_callout",
             "egress",
             "ingress",
             "api",
@@ -162,10 +162,10 @@ fn first_segments(paths: &str) -> Vec<&str> {
     segments
 }
 
-/// The items of `cli` that `source` refers to, for a module that is `depth` levels below `cli`.
-fn cli_items_named(source: &str, depth: usize) -> BTreeSet<&str> {
+/// The items of `cli::<group>` that `source` refers to, for a module that is `depth` levels below the group.
+fn cli_items_named<'a>(source: &'a str, group: &str, depth: usize) -> BTreeSet<&'a str> {
     let mut items = BTreeSet::new();
-    for prefix in ["crate::cli::".to_owned(), "super::".repeat(depth)] {
+    for prefix in [format!("crate::cli::{group}::"), "super::".repeat(depth)] {
         for (at, _) in source.match_indices(prefix.as_str()) {
             if !source[..at].ends_with("::") {
                 items.extend(first_segments(&source[at + prefix.len()..]));
@@ -175,9 +175,9 @@ fn cli_items_named(source: &str, depth: usize) -> BTreeSet<&str> {
     items
 }
 
-/// The imports among the top-level modules of `ops/src/cli`. Imports of a submodule count for its parent.
-fn cli_import_graph() -> ImportGraph {
-    let dir = root().join("ops/src/cli");
+/// The imports among the top-level modules of `cli::<group>`. Imports of a submodule count for its parent.
+fn cli_import_graph(group: &str) -> ImportGraph {
+    let dir = root().join("ops/src/cli").join(group);
     let mut graph = ImportGraph::new();
     for path in sources_of("ops") {
         let Ok(inside) = path.strip_prefix(&dir) else { continue };
@@ -189,7 +189,8 @@ fn cli_import_graph() -> ImportGraph {
         }
         let text = std::fs::read_to_string(&path).unwrap();
         let source: String = code(&text).flat_map(|(_, line)| [line, "\n"]).collect();
-        let items = cli_items_named(&source, segments.len());
+        assert!(group == "commands" || !source.contains("commands::"), "{} imports a command", shown(&path));
+        let items = cli_items_named(&source, group, segments.len());
         graph.entry(segments[0].to_owned()).or_default().extend(items.into_iter().map(str::to_owned));
     }
     let modules: BTreeSet<String> = graph.keys().cloned().collect();
@@ -220,19 +221,20 @@ fn find_cycle(mut graph: ImportGraph) -> Option<String> {
 
 #[test]
 fn cli_modules_have_no_import_cycles() {
-    let graph = cli_import_graph();
-    assert!(graph["device"].contains("device_text"), "a `super::` import was not found");
-    assert!(graph["source"].contains("time_text"), "a `crate::cli::` import of a submodule was not found");
-    if let Some(cycle) = find_cycle(graph) {
+    let graphs = ["shared", "commands"].map(cli_import_graph);
+    assert!(graphs[0]["answer"].contains("options"), "an import was not found");
+    assert!(graphs[1].contains_key("device"), "a command was not found");
+    if let Some(cycle) = graphs.into_iter().find_map(find_cycle) {
         panic!("import cycle in ops/src/cli: {cycle}. Move the shared code into a module of its own");
     }
 }
 
 #[test]
 fn the_cli_check_reads_relative_paths_and_groups() {
-    let source = "use super::a;\nuse super::super::b::x;\nuse crate::cli::{\n    c::{y, z},\n    d,\n};";
-    assert_eq!(cli_items_named(source, 2), BTreeSet::from(["b", "c", "d"]));
-    assert_eq!(cli_items_named("use super::{a, b::x};", 1), BTreeSet::from(["a", "b"]));
+    let source =
+        "use super::a;\nuse super::super::b::x;\nuse crate::cli::shared::{\n    c::{y, z},\n    d,\n};";
+    assert_eq!(cli_items_named(source, "shared", 2), BTreeSet::from(["b", "c", "d"]));
+    assert_eq!(cli_items_named("use super::{a, b::x};", "shared", 1), BTreeSet::from(["a", "b"]));
 }
 
 #[test]

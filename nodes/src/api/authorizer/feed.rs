@@ -6,10 +6,12 @@
 //! the NATS auth callout also ends when the device's heartbeats arrive another way, which no entry lists as a change.
 
 use super::require_level;
-use crate::api::access::Caller;
-use crate::api::extract::QueryParams;
-use crate::api::refusal::Refused;
-use crate::api::{ApiState, freshness, limits, takeover};
+use crate::api::ApiState;
+use crate::api::admin::takeover;
+use crate::api::auth::access::Caller;
+use crate::api::http::extract::QueryParams;
+use crate::api::http::refusal::Refused;
+use crate::api::http::{freshness, limits};
 use crate::feed::ChangedDevices;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};

@@ -2,9 +2,10 @@
 
 use super::require_level;
 use crate::api::ApiState;
-use crate::api::extract::Write;
-use crate::api::refusal::{ApiResult, Refused};
-use crate::api::write::{author_and_reason, commit};
+use crate::api::http::extract::Write;
+use crate::api::http::freshness;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::write::{author_and_reason, commit};
 use axum::Json;
 use events::vocabulary::AuthorizerKeysRotated;
 use nodes_api::{AuthorizerKeys, Done, RefusalCode, RotateAuthorizerKeys, authorizer_keys};
@@ -15,7 +16,7 @@ use nodes_api::{AuthorizerKeys, Done, RefusalCode, RotateAuthorizerKeys, authori
 pub(in crate::api) async fn show(state: ApiState) -> ApiResult<AuthorizerKeys> {
     require_level(&state)?;
     // A lagging node could return a revoked key, or return keys to a revoked login.
-    crate::api::freshness::require_current(&state).await?;
+    freshness::require_current(&state).await?;
     let numbers = state.read(|fold| fold.authorizer_keys().clone());
     let failed = || Refused::new(RefusalCode::Unavailable, "key derivation failed", "try another node");
     authorizer_keys(&state.deps.keyring, &numbers).map(Json).ok_or_else(failed)

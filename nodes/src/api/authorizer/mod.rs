@@ -9,9 +9,9 @@ pub(super) mod usage;
 pub(super) use log_budget::LogBudgets;
 
 use super::ApiState;
-use super::refusal::Refused;
+use super::http::refusal::Refused;
 use projector::features;
 
 fn require_level(state: &ApiState) -> Result<(), Refused> {
-    super::levels::require(state, features::AUTHORIZERS, "an authorizer")
+    super::writes::levels::require(state, features::AUTHORIZERS, "an authorizer")
 }

@@ -1,8 +1,8 @@
 //! Receives the status of authorizers, and shares it with the other members.
 
 use crate::api::ApiState;
-use crate::api::extract::Write;
-use crate::api::refusal::Refused;
+use crate::api::http::extract::Write;
+use crate::api::http::refusal::Refused;
 use crate::peers::PeerRequest;
 use axum::http::StatusCode;
 use nodes_api::AuthorizerStatus;

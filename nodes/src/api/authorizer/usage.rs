@@ -3,10 +3,10 @@
 
 use super::require_level;
 use crate::api::ApiState;
-use crate::api::extract::Write;
-use crate::api::refusal::{ApiResult, Refused};
-use crate::api::write::commit_with;
-use crate::gate::NetworkKey;
+use crate::api::http::extract::Write;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::write::commit_with;
+use crate::auth_callout::NetworkKey;
 use crate::shared_projector::SharedProjector;
 use axum::Json;
 use events::ids::AddressDigest;

@@ -1,9 +1,9 @@
 //! Post-processes the OpenAPI document. It adds what all routes have in common and, for client generators, a name for
 //! each operation and variant and a description of each response.
 
-use crate::api::clock_times;
-use crate::api::own_writes::MIN_INDEX;
-use crate::api::write_request::WITHOUT_KEY;
+use crate::api::http::clock_times;
+use crate::api::http::own_writes::MIN_INDEX;
+use crate::api::writes::write_request::WITHOUT_KEY;
 use nodes_api::DRY_RUN;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;

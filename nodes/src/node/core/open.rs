@@ -15,13 +15,13 @@ use crate::node::history_verifier::HistoryVerifier;
 use crate::node::opening::{archive, log_options, open_disk, segment_keys};
 use crate::node::peer_handler::PeerHandler;
 use crate::node::peer_ranking::PeerRanking;
+use crate::node::replay_snapshots::PointKeeper;
 use crate::node::retention::RetentionTask;
 use crate::node::scrubbing::ScrubTask;
 use crate::node::segment_repairer::SegmentRepairer;
 use crate::node::segment_watch::SegmentWatch;
-use crate::node::starting_points::PointKeeper;
 use crate::node::tree_indexer::TreeIndexer;
-use crate::node::{NodeError, refold};
+use crate::node::{NodeError, replay};
 use crate::peers::PeerTransport;
 use crate::peers::watch::PeerWatch;
 use crate::proposer::{Proposer, ProposerDeps};
@@ -43,8 +43,8 @@ use nodes_storage::backfill::BackfillPlace;
 use nodes_storage::disk_space::{DiskSpace, DiskSpaceWatch};
 use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use nodes_storage::node_history::NodeHistory;
+use nodes_storage::replay_snapshots::StartingPoints;
 use nodes_storage::scrub::Scrub;
-use nodes_storage::starting_points::StartingPoints;
 use nodes_storage::{CURSORS_FILE, LOG_FOLDER};
 use parking_lot::Mutex;
 use projector::Projector;
@@ -201,8 +201,8 @@ async fn recover(deps: &CoreDeps) -> Result<(RecoveredNode, Machine), NodeError>
         measures.clone(),
     )
     .await?;
-    let machine = refold::from_peers(machine, &**transport, roster.peers(), &**entropy).await?;
-    let machine = refold::check_state(config, history.clone(), &log, machine, &gaps).await?;
+    let machine = replay::from_peers(machine, &**transport, roster.peers(), &**entropy).await?;
+    let machine = replay::check_state(config, history.clone(), &log, machine, &gaps).await?;
     let store = LogStore::new(log).noting(gaps.clone());
     Ok((RecoveredNode { store, projector, history, gaps, shelf }, machine))
 }

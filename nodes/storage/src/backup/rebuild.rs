@@ -10,7 +10,7 @@
 use super::plan::{READ_BYTES, RestorePlan, RestoreTarget};
 use super::restore::{RestoreNote, RestoreOutcome, Restoring};
 use super::{BackupError, ReportProgress};
-use crate::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
+use crate::bootstrap::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
 use crate::config::StorageConfig;
 use crate::disk::OsDisk;
 use crate::error::StorageError;

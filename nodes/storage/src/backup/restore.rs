@@ -10,7 +10,7 @@
 use super::files::{self, files_below};
 use super::listing::NOT_BACKED_UP;
 use super::{ARCHIVE, Backup, BackupError, DATA, ReportProgress, folders_of};
-use crate::birth::BIRTH_FILE;
+use crate::bootstrap::BIRTH_FILE;
 use crate::config::StorageConfig;
 use crate::disk::{DiskLock, OsDisk};
 use crate::error::StorageError;

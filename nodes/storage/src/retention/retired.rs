@@ -11,9 +11,9 @@ use crate::files::remove_if_there;
 use crate::json_file;
 use crate::segment_file::{Owner, SegmentFile, numbers_of_segments, segment_path};
 use events::ids::{ClusterId, LogIndex, NodeId};
+use events::log::hard_state::Standing;
 use events::log::record::{LogPosition, VoteRecord};
 use events::log::segment::SegmentHeader;
-use events::log::standing::Standing;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 

@@ -12,9 +12,9 @@ use crate::view::LogEntry;
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::frame::frame_length;
+use events::log::hard_state::Standing;
 use events::log::record::{LogPosition, PurgeFloor, Record};
 use events::log::segment::HEADER_BYTES;
-use events::log::standing::Standing;
 
 pub(super) enum Piece {
     Intact(Record<Bytes>),

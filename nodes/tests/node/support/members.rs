@@ -20,7 +20,7 @@ use nodes::supervisor::Supervisor;
 use nodes::telemetry::measures::Measures;
 use nodes_api::roles::AccessRole;
 use nodes_common::entropy::OsEntropy;
-use nodes_storage::birth::BirthFile;
+use nodes_storage::bootstrap::BirthFile;
 use nodes_storage::disk::{Disk, OsDisk};
 use nodes_storage::error::StorageError;
 use projector::StateDigest;

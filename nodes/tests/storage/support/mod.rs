@@ -10,7 +10,7 @@ use events::ids::ClusterId;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
 use events::log::record::{EntryBody, LogPosition, VoteRecord};
 use nodes_common::entropy::OsEntropy;
-use nodes_storage::birth::EmptyLogPolicy;
+use nodes_storage::bootstrap::EmptyLogPolicy;
 use nodes_storage::disk::Disk;
 use nodes_storage::error::{PoisonError, StorageError};
 use nodes_storage::log::{DurableLog, LogOptions};

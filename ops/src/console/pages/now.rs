@@ -1,10 +1,10 @@
 //! The overview page, which shows any problems and where to look. Each count links to its list.
 
 use super::attacks::{self, Attack};
+use super::bulk_change::{self, Reader};
 use super::chart::{chart, share};
 use super::forms::Forms;
 use super::icons::icon;
-use super::large_change::{self, Reader};
 use super::parts::{address, sentence, standing, table, time, words};
 use super::service::badge;
 use super::{Page, authorizers, page};
@@ -29,7 +29,7 @@ const ALL_IS_WELL: &str = "No issues";
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let now = console.reader.lock().await.read().await?;
     let attacks = attacks::read(&console.api, &now.flags, now.log_time).await;
-    let changes = large_change::read(&console.api, true, CHANGES_SHOWN).await;
+    let changes = bulk_change::read(&console.api, true, CHANGES_SHOWN).await;
     let title = news(&changes, now.log_time).into_iter().chain(headline(&now, &attacks));
     let title = Some(title.collect::<Vec<_>>().join("; ")).filter(|title| !title.is_empty());
     let main = screen(&now, title.as_deref(), &attacks, &changes, &Reader::of(&console));
@@ -45,7 +45,7 @@ fn screen(
 ) -> Markup {
     html! {
         div.live data-live="" {
-            (state(now, headline, &large_change::current(changes, reader, now.log_time)))
+            (state(now, headline, &bulk_change::current(changes, reader, now.log_time)))
             (attacks::list(attacks, now.log_time))
             div.tiles {
                 (devices(now))
@@ -73,7 +73,7 @@ fn news(changes: &[LargeChangeView], now: Timestamp) -> Option<String> {
         1 => Some("1 change needs a second approver".to_owned()),
         count => Some(format!("{count} changes need a second approver")),
     };
-    changes.iter().find(is_news).map(large_change::says).or(waiting)
+    changes.iter().find(is_news).map(bulk_change::says).or(waiting)
 }
 
 /// A short summary, in order of priority: health issues, silent authorizers, kinds of attack, then pending decisions.

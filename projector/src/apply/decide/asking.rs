@@ -3,7 +3,7 @@
 use crate::apply::step::Step;
 use crate::features;
 use crate::rules::policy::Policy;
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 

@@ -8,7 +8,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::rules::policy::Rung;
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use crate::state::row::Row;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, SourceId};

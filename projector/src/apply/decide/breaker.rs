@@ -8,7 +8,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::breaker::{Limits, PartBreaker, PeriodCount};
-use crate::state::climb::ClimbKey;
+use crate::state::escalation::ClimbKey;
 use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{BreakerPeriod, FleetPart};

@@ -3,12 +3,12 @@
 
 use super::may_enter;
 use crate::apply::changes::Change;
-use crate::apply::notes::Note;
+use crate::apply::detect::notes::Note;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::takes;
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::vocabulary::{HeldStepAllowed, HeldStepDropped};
 

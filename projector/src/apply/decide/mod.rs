@@ -8,8 +8,8 @@
 mod asking;
 pub(crate) mod ban;
 mod breaker;
+mod escalation;
 mod held;
-mod ladder;
 mod outdated;
 mod outlived;
 mod reach;
@@ -23,7 +23,7 @@ use super::outcome::Decline;
 use super::step::Step;
 use super::working_state::WorkingState;
 use crate::rules::policy;
-use crate::state::climb::ClimbKey;
+use crate::state::escalation::ClimbKey;
 use crate::state::flag::Flag;
 use crate::vocabulary::subject::FlagSubject;
 use breaker::{pass_breaker, pass_breakers};

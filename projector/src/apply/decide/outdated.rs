@@ -2,11 +2,11 @@
 //! breaker, an exception, or a policy that was adopted later. The step stays pending, and runs if the flag gets new
 //! evidence.
 
-use super::ladder::is_only_told;
+use super::escalation::is_only_told;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;

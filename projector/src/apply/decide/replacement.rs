@@ -4,7 +4,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::rules::policy::{Policy, Rung, answering};
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use std::sync::Arc;
 
 impl WorkingState {

@@ -12,14 +12,14 @@
 //! Meanwhile the escalation stays on the challenge step, and its `asks` field names the later step.
 
 use super::asking::ASK_MILLIS;
-use super::ladder::is_only_told;
-use crate::apply::claimants::Claimant;
-use crate::apply::holder::HolderPlace;
+use super::escalation::is_only_told;
+use crate::apply::clones::claimants::Claimant;
+use crate::apply::clones::holder::HolderPlace;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::rules::policy::Rung;
-use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
 use events::time::Timestamp;

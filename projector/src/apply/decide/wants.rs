@@ -4,7 +4,7 @@ use super::may_step;
 use crate::apply::effects::WantOperation;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::{Finding, Policy, Rung, takes};
-use crate::state::climb::{Climb, ClimbKey};
+use crate::state::escalation::{Climb, ClimbKey};
 use crate::state::flag::Flag;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;

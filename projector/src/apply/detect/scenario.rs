@@ -1,7 +1,7 @@
 //! Applies the scenarios in force to the signals of an entry, in the same way live, in replays and in tests.
 
+use crate::apply::detect::trial::DeviceFacts;
 use crate::apply::step::Step;
-use crate::apply::trial::DeviceFacts;
 use crate::features;
 use crate::rules::scenario::limits::DISTINCT_MAX;
 use crate::rules::scenario::{Scenario, Status};

@@ -1,8 +1,8 @@
 use super::*;
 use crate::state::device::{FactoryData, Record};
+use crate::state::device_history::HistoryEvent;
 use crate::state::row::Row;
 use crate::state::session::{Link, Origin};
-use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use events::ids::{BootId, DeviceId, LotId, RecordDigest, StationId};
 use events::time::Timestamp;

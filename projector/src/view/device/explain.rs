@@ -4,16 +4,16 @@
 //! commands in backticks, because released consoles parse them to build their buttons.
 
 use super::DeviceView;
-use super::order_in_force::OrderInForce;
+use super::command_in_force::OrderInForce;
 use crate::apply::lookup::NumberedCase;
 use crate::state::bans::Ban;
 use crate::state::holder::ChallengeResult;
 use crate::state::incidents::RefusalCount;
 use crate::state::row::marks;
+use crate::view::api_types::RolloutDeviceState;
 use crate::view::explanation::{
     Explanation, HolderView, NextAction, NextActionKind, RefusedView, UnfinishedUpdate, UnusedCode,
 };
-use crate::view::shapes::RolloutDeviceState;
 use crate::vocabulary::subject::FlagSubject;
 use NextActionKind::{
     ApplyCode, ApproveStep, AskForCode, MoveLicenseHere, Reinstate, ReissueCode, Restrict, RetryUpdate,

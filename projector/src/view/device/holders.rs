@@ -1,7 +1,7 @@
 //! The terminals that use one identity, as far as they can be distinguished.
 
 use super::DeviceView;
-use crate::apply::claimants::Claimant;
+use crate::apply::clones::claimants::Claimant;
 use crate::state::session::{EpochState, Link};
 use crate::view::explanation::HolderView;
 use events::ids::{Epoch, SourceId};

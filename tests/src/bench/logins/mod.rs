@@ -21,7 +21,7 @@ pub use report::{LoginsReport, Measured};
 use super::machine::Machine;
 use super::processes::CpuMark;
 use super::report::{millis, percentile};
-use crate::gate::GateStage;
+use crate::auth_callout::GateStage;
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;

@@ -2,7 +2,7 @@
 //! answer pings after login, so that they take little CPU time from the servers on the same machine.
 
 use super::{LoginsPlan, Pacing};
-use crate::gate::{Terminal, signed};
+use crate::auth_callout::{Terminal, signed};
 use anyhow::{Context as _, Result, ensure};
 use data_encoding::BASE64URL_NOPAD;
 use edge_agent::machine::login_delay;

@@ -8,7 +8,7 @@ use events::ids::SourceId;
 use events::keyring::GateSecret;
 use events::vocabulary::operation::Cause;
 use futures::StreamExt;
-use nodes::gate::SourcePasswords;
+use nodes::auth_callout::SourcePasswords;
 use nodes_api::{AdoptPolicies, BanPage, BanSource, Done, UnbanSource};
 use std::time::{Duration, Instant};
 use testbed::cluster::sources::crowd_by_gate;

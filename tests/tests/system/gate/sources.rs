@@ -6,7 +6,7 @@ use events::envelope::Ticket;
 use events::envelope::ticket::encode_hello;
 use events::keyring::GateSecret;
 use futures::StreamExt;
-use nodes::gate::SourcePasswords;
+use nodes::auth_callout::SourcePasswords;
 use testbed::cluster::sources::crowd_by_gate;
 use tokio::time::timeout;
 

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 pub use testbed::cluster::REGION;
-use tests::gate::GateStage;
-pub use tests::gate::{Terminal, signed};
+use tests::auth_callout::GateStage;
+pub use tests::auth_callout::{Terminal, signed};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -11,7 +11,7 @@ use testbed::cluster::nats::{Permissions, User};
 use testbed::cluster::sales::issue_codes;
 use testbed::cluster::sources::terminal_at_gate;
 use testbed::{children, ports};
-use tests::gate::GateStage;
+use tests::auth_callout::GateStage;
 
 fn insert_after(file: &Path, after: &str, line: &str) {
     let text = fs::read_to_string(file).unwrap();

@@ -3,7 +3,7 @@
 use super::observer::Observer;
 use control::cluster::certificates::{Authority, CertificateWithKey};
 use edge_agent::machine::Settings;
-use nodes::gate::{GatePublic, SpeaksFor};
+use nodes::auth_callout::{GatePublic, SpeaksFor};
 use nodes_api::health_issues::{
     GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_REFUSES, NATS_UNREACHABLE,
     NATS_UNTRUSTED, TERMINALS_REFUSED, TERMINALS_SILENT,

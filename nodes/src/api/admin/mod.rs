@@ -1,0 +1,6 @@
+//! Endpoints that administer the cluster.
+
+pub(super) mod cluster;
+pub(super) mod heartbeat_interval;
+pub(super) mod members;
+pub(super) mod takeover;

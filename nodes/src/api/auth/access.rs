@@ -1,0 +1,333 @@
+//! Authenticates and authorizes API requests, by bearer token or client certificate.
+//!
+//! ```text
+//!   request ─▶ identify ─▶ Caller ─▶ allow(right) ─▶ handler ─▶ limit_reach ─▶ log
+//!                 └── unknown caller    ├── revoked: UNAUTHORIZED    └── FORBIDDEN
+//!                                       └── FORBIDDEN
+//! ```
+//!
+//! A certificate issued by the client CA either contains its role, as `<role>.<who>.<cluster>.muster`, or is listed in
+//! the configuration. If a request has both a token and a certificate, the token takes precedence. Only a caller with
+//! the role `console` may act on behalf of a user ([`Person`]), who then becomes the caller.
+
+use crate::api::ApiState;
+use crate::api::http::refusal::Refused;
+use crate::config::{ApiConfig, TokenDigest};
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use events::ids::{ClusterId, LogIndex};
+use events::time::{HOUR_MILLIS, Timestamp};
+use events::vocabulary::{Event, LicenseResumed, LicenseSuspended, WriteAttributed};
+use futures::StreamExt as _;
+use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
+use nodes_api::{PERSON_HEADER, Person, RefusalCode};
+use projector::view::LoginView;
+use rustls::pki_types::CertificateDer;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Longer tokens are ignored, so that an unauthenticated client cannot make the node hash large inputs.
+const TOKEN_BYTES_MAX: usize = 512;
+/// Limits for callers without the permission `many`: devices per request, and devices per hour.
+pub const FEW_DEVICES_AT_ONCE: usize = 25;
+pub const FEW_DEVICES_AN_HOUR: usize = 200;
+/// How often an open stream checks whether its caller was revoked.
+const STREAM_CHECKED_EVERY: Duration = Duration::from_millis(200);
+
+/// An authenticated caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::api) struct Caller {
+    pub(in crate::api) name: String,
+    pub(in crate::api) role: CallerRole,
+    /// The name of the console that authenticated this user.
+    console: Option<String>,
+}
+
+impl Caller {
+    fn new(name: &str, role: impl Into<CallerRole>) -> Self {
+        Caller { name: name.to_owned(), role: role.into(), console: None }
+    }
+
+    /// Whether the caller is a user with roles (`Job`), rather than a token or a certificate.
+    pub(in crate::api) fn is_person(&self) -> bool {
+        matches!(self.role, CallerRole::Person(_))
+    }
+
+    pub(in crate::api) fn may(&self, right: Right) -> bool {
+        self.role.may(right)
+    }
+
+    pub(in crate::api) fn require(&self, state: &ApiState, right: Right) -> Result<(), Refused> {
+        if self.may(right) {
+            state.write_request().into_iter().for_each(|request| request.noted.lock().right = right);
+            return Ok(());
+        }
+        let (kind, able): (_, Vec<_>) = match self.role {
+            CallerRole::Person(_) if right == Right::Authorize => {
+                ("role", vec![AccessRole::Authorizer.as_str()])
+            }
+            CallerRole::Role(_) => (
+                "role",
+                AccessRole::ALL.into_iter().filter(|role| role.may(right)).map(AccessRole::as_str).collect(),
+            ),
+            CallerRole::Person(_) => {
+                ("job", Job::ALL.into_iter().filter(|job| job.may(right)).map(Job::as_str).collect())
+            }
+        };
+        let why = format!("{} has the {kind} {}, which does not permit this request", self.name, self.role);
+        Err(forbidden(state, why, format!("ask someone with the {kind} {}", able.join(" or "))))
+    }
+
+    /// The name used for limits and approvals. For a user with several names, this is the first one.
+    pub(in crate::api) fn person(&self, state: &ApiState) -> String {
+        self.names(state).swap_remove(0)
+    }
+
+    fn names(&self, state: &ApiState) -> Vec<String> {
+        match self.is_person() {
+            true => state.read(|fold| fold.names_of_person(&self.name)),
+            false => vec![self.name.clone()],
+        }
+    }
+
+    /// The login records for the caller's names and for its console.
+    fn logins(&self, state: &ApiState) -> Vec<LoginView> {
+        let names = self.names(state);
+        state.read(|fold| names.iter().chain(&self.console).filter_map(|name| fold.login(name)).collect())
+    }
+
+    /// The log index at which the caller or its console was last revoked, or 0 if never.
+    pub(in crate::api) fn revoked_index(&self, state: &ApiState) -> LogIndex {
+        self.logins(state).iter().map(|login| login.revoked_index).max().unwrap_or_default()
+    }
+
+    /// The audit event that is appended to each of the caller's writes.
+    pub(in crate::api) fn attribution(&self) -> Event {
+        WriteAttributed { name: self.name.clone(), role: self.role.to_string(), is_person: self.is_person() }
+            .into()
+    }
+}
+
+/// Formats the caller for the audit log, so that a user is distinguishable from a token of the same name.
+impl fmt::Display for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.role {
+            CallerRole::Role(role) => write!(f, "{role} {}", self.name),
+            CallerRole::Person(_) => write!(f, "{} ({})", self.name, self.role),
+        }
+    }
+}
+
+/// The verified certificate of a connection, as an extension of its requests.
+#[derive(Clone, Debug)]
+pub(in crate::api) struct ClientCertificate(pub(in crate::api) Option<Arc<CertificateDer<'static>>>);
+
+/// Authenticates the caller before anything else of the request is read.
+pub(in crate::api) async fn identify(state: ApiState, mut request: Request, next: Next) -> Response {
+    let config = &state.deps.config;
+    let given = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let caller = match given.and_then(token_of) {
+        Some(token) => of_token(&config.api, token),
+        None => {
+            let shown = request.extensions().get::<ClientCertificate>().and_then(|shown| shown.0.clone());
+            shown.and_then(|certificate| {
+                let caller = of_certificate(&config.api, config.cluster, &certificate)?;
+                state.deps.measures.certificates.note_operator(&caller.to_string(), &certificate);
+                Some(caller)
+            })
+        }
+    };
+    let Some(caller) = caller else {
+        state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
+        let what_to_do =
+            "send a token as `Authorization: Bearer …`, or use a client certificate signed by the client CA";
+        let why = "the request has no token or certificate that this node accepts";
+        return Refused::new(RefusalCode::Unauthorized, why, what_to_do).into_response();
+    };
+    let caller = match acting_for(&state, caller, request.headers()) {
+        Ok(caller) => caller,
+        Err(refused) => return refused.into_response(),
+    };
+    state.counters.requests.fetch_add(1, Ordering::Relaxed);
+    request.extensions_mut().insert(caller);
+    next.run(request).await
+}
+
+/// Returns the user on whose behalf a console acts, or else the caller itself.
+fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<Caller, Refused> {
+    let Some(named) = headers.get(PERSON_HEADER) else { return Ok(caller) };
+    if caller.role != CallerRole::Role(AccessRole::Console) {
+        let why = format!(
+            "{} does not have the role console, so it cannot act on behalf of another user",
+            caller.name
+        );
+        return Err(forbidden(state, why, "omit the `Muster-Person` header"));
+    }
+    let person = named.to_str().map_err(|error| error.to_string()).and_then(str::parse);
+    let Person { name, jobs } =
+        person.map_err(|why| Refused::malformed(format!("header `Muster-Person`: {why}")))?;
+    Ok(Caller { name, role: CallerRole::Person(jobs), console: Some(caller.name) })
+}
+
+/// What a route requires of its caller.
+#[derive(Clone, Copy)]
+pub(in crate::api) enum Requirement {
+    Only(Right),
+    /// Either this permission or `Right::Sales`.
+    OrSales(Right),
+}
+
+impl Requirement {
+    pub(in crate::api) const fn right(self) -> Right {
+        let (Requirement::Only(right) | Requirement::OrSales(right)) = self;
+        right
+    }
+}
+
+/// Middleware that admits a request only if its caller has the permission and is not revoked.
+pub(in crate::api) async fn allow(
+    State((state, requirement)): State<(ApiState, Requirement)>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Refused> {
+    let caller = request.extensions().get::<Caller>();
+    let caller = caller.ok_or_else(|| {
+        Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", "send a token")
+    })?;
+    if let Some(revoked) = caller.logins(&state).into_iter().find(|login| login.is_revoked) {
+        state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
+        let why = format!("the login of {} was revoked", revoked.name);
+        return Err(Refused::new(
+            RefusalCode::Unauthorized,
+            why,
+            "ask an admin to run `muster access restore`",
+        ));
+    }
+    if !(matches!(requirement, Requirement::OrSales(_)) && caller.may(Right::Sales)) {
+        caller.require(&state, requirement.right())?;
+    }
+    Ok(next.run(request).await)
+}
+
+/// Ends a stream when its caller is revoked.
+pub(in crate::api) async fn end_when_revoked(state: ApiState, request: Request, next: Next) -> Response {
+    let Some(caller) = state.caller().cloned() else { return next.run(request).await };
+    let at_first = caller.revoked_index(&state);
+    let response = next.run(request).await;
+    if !response.status().is_success() {
+        return response;
+    }
+    let revoked = async move {
+        while caller.revoked_index(&state) == at_first {
+            tokio::time::sleep(STREAM_CHECKED_EVERY).await;
+        }
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
+}
+
+/// Prevents the `shop` role from transferring licenses, and from overriding a suspension by a policy or an operator.
+pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
+    if caller.role != CallerRole::Role(AccessRole::Shop) {
+        return Ok(());
+    }
+    let obstacle = |event: &Event| match event {
+        Event::LicenseTransferred(_) => Some("transfer a license".to_owned()),
+        Event::LicenseResumed(LicenseResumed { license, .. })
+        | Event::LicenseSuspended(LicenseSuspended { license, .. }) => {
+            state.read(|fold| fold.is_suspended_by_order(license)).then(|| {
+                format!("change the suspension of {license}, which was imposed by a policy or an operator")
+            })
+        }
+        _ => None,
+    };
+    match events.iter().find_map(obstacle) {
+        Some(what) => {
+            Err(forbidden(state, format!("{caller} may not {what}"), "ask someone with the role support"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Enforces the per-request and hourly limits on affected devices, unless the caller has the permission `many`.
+pub(in crate::api) fn limit_reach(
+    state: &ApiState,
+    caller: &Caller,
+    events: &[Event],
+) -> Result<(), Refused> {
+    if caller.may(Right::Many) {
+        return Ok(());
+    }
+    let names = caller.names(state);
+    let (now, before) = state.read(|fold| {
+        let devices: BTreeSet<_> = events.iter().flat_map(|event| fold.devices_of(event)).collect();
+        let hour_ago = Timestamp::from_millis(fold.stamp().as_millis().saturating_sub(HOUR_MILLIS));
+        let let_in = events.iter().map(|event| match event {
+            Event::SourceUnbanned(event) => fold.cut_off_by_ban(&event.source),
+            _ => 0,
+        });
+        let before: usize = names.iter().map(|name| fold.devices_changed_by(name, hour_ago)).sum();
+        (devices.len().max(let_in.sum()).max(1), before)
+    });
+    let why = if now > FEW_DEVICES_AT_ONCE {
+        format!(
+            "this request changes {now} devices, but {caller} may change only {FEW_DEVICES_AT_ONCE} at once"
+        )
+    } else if before + now > FEW_DEVICES_AN_HOUR {
+        format!("{caller} made {before} changes in the last hour, and the limit is {FEW_DEVICES_AN_HOUR}")
+    } else {
+        return Ok(());
+    };
+    Err(forbidden(state, why, "ask someone with the role operator"))
+}
+
+fn forbidden(state: &ApiState, why: String, what_to_do: impl Into<String>) -> Refused {
+    state.counters.forbidden.fetch_add(1, Ordering::Relaxed);
+    Refused::new(RefusalCode::Forbidden, why, what_to_do)
+}
+
+/// Extracts the token from an `Authorization` header. The scheme is case-insensitive (RFC 9110, 11.1).
+fn token_of(given: &str) -> Option<&str> {
+    let (scheme, token) = given.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim_start())
+}
+
+/// Compares against every token, so that timing does not reveal which one matched.
+fn of_token(config: &ApiConfig, token: &str) -> Option<Caller> {
+    if token.len() > TOKEN_BYTES_MAX {
+        return None;
+    }
+    let (shown, mut found) = (TokenDigest::of(token), None);
+    for known in &config.tokens {
+        if known.digest.equals(&shown) && found.is_none() {
+            found = Some(Caller::new(&known.name, known.role.clone()));
+        }
+    }
+    found
+}
+
+/// The TLS handshake already verified the chain, so this checks only the names.
+fn of_certificate(
+    config: &ApiConfig,
+    cluster: ClusterId,
+    certificate: &CertificateDer<'_>,
+) -> Option<Caller> {
+    let leaf = webpki::EndEntityCert::try_from(certificate).ok()?;
+    let names: Vec<&str> = leaf.valid_dns_names().collect();
+    let mapped = config.clients.iter().find(|client| names.contains(&client.name.as_str()));
+    if let Some(client) = mapped {
+        return Some(Caller::new(&client.name, client.role));
+    }
+    let suffix = format!(".{cluster}.muster");
+    names.iter().find_map(|name| {
+        let (role, who) = name.strip_suffix(&suffix)?.split_once('.')?;
+        let role = AccessRole::named(role)?;
+        (!who.is_empty()).then(|| Caller::new(who, role))
+    })
+}

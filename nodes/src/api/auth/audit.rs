@@ -1,0 +1,37 @@
+//! The audit log endpoint.
+
+use super::logins::unknown_login;
+use crate::api::ApiState;
+use crate::api::http::cursor::PageRequest;
+use crate::api::http::extract::QueryParams;
+use crate::api::http::refusal::ApiResult;
+use crate::api::http::unknown_names::{self, of_empty_page};
+use axum::Json;
+use nodes_api::{AuditPage, AuditQuery};
+use projector::Projector;
+use projector::view::AuditFilter;
+
+/// Lists the audit log, newest first. From feature level 11, it contains at least the last 50000 changes made
+/// by each user or API client.
+#[utoipa::path(get, path = "/v1/audit", tag = "access", operation_id = "list_audit", params(AuditQuery),
+    responses((status = 200, body = AuditPage)))]
+pub(in crate::api) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<AuditQuery>,
+) -> ApiResult<AuditPage> {
+    let AuditQuery { name, device, since, before, after, limit } = query;
+    let conditions = format!("audit {name:?} {device:?} {since:?} {before:?}");
+    let ask = PageRequest::new(&state, conditions, after.as_ref(), limit)?;
+    let filter =
+        AuditFilter { name, device, since, before, before_index: after.is_some().then_some(ask.from) };
+    let mut changes = state.read(Projector::audit).latest(&filter, ask.limit + 1);
+    let next = changes.get(ask.limit).map(|beyond| ask.next(beyond.index + 1));
+    changes.truncate(ask.limit);
+    let warning = of_empty_page(&state, (&changes, &after), |fold| {
+        [
+            filter.name.as_deref().and_then(|name| unknown_login(fold, name)),
+            unknown_names::device(fold, device),
+        ]
+    });
+    Ok(Json(AuditPage { changes, next, warning }))
+}

@@ -1,0 +1,5 @@
+//! Authentication, permissions, logins and the audit log.
+
+pub(super) mod access;
+pub(super) mod audit;
+pub(super) mod logins;

@@ -1,0 +1,70 @@
+//! Endpoints for a single flag: show its participants and consequences, and confirm or close it.
+
+use crate::api::ApiState;
+use crate::api::http::extract::{Id, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::write::{author_and_reason, commit};
+use axum::Json;
+use events::ids::FlagId;
+use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
+use nodes_api::{ClearFlag, Done, FlagDetail};
+
+/// Returns a flag with its devices, its case and the next steps.
+#[utoipa::path(get, path = "/v1/flags/{id}", tag = "flags", params(("id" = FlagId, Path)),
+    responses((status = 200, body = FlagDetail)))]
+pub(in crate::api) async fn show(state: ApiState, Id(id): Id<FlagId>) -> ApiResult<FlagDetail> {
+    let detail = state.read(|fold| {
+        let flag = fold.flag(&id)?;
+        let view = |device| Some(fold.device(fold.slot_of(&device)?)?.summary());
+        Some(FlagDetail {
+            right: fold.is_right(flag),
+            says: flag.says(),
+            members: fold.members_of(flag),
+            devices: flag.devices().filter_map(view).collect(),
+            case: fold.cases_of(&flag.subject).into_iter().find(|case| case.flag == id),
+            ladders: fold.ladders_of(&flag.subject),
+            steps: fold.step_hits(&id),
+            flag: flag.into(),
+        })
+    });
+    detail.map(Json).ok_or_else(|| Refused::not_found(id))
+}
+
+/// Confirms a flag as a true positive. It counts in favor of the scenario that raised it, even if it was
+/// closed as a false positive before. Confirming does not open or close the flag. The request is rejected if
+/// an operator reversed the flag's case.
+#[utoipa::path(post, path = "/v1/flags/{id}/confirm", tag = "flags", request_body = ClearFlag,
+    params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn confirm(
+    state: ApiState,
+    Id(flag): Id<FlagId>,
+    Write { body, caller, key, .. }: Write<ClearFlag>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
+    commit(&state, key, FlagConfirmed { flag, by, reason }.into()).await
+}
+
+/// Withdraws the confirmation of a flag. The flag then counts as if nobody had confirmed it.
+#[utoipa::path(post, path = "/v1/flags/{id}/confirm/withdraw", tag = "flags", request_body = ClearFlag,
+    operation_id = "withdraw_confirmation", params(("id" = FlagId, Path)),
+    responses((status = 200, body = Done)))]
+pub(in crate::api) async fn withdraw(
+    state: ApiState,
+    Id(flag): Id<FlagId>,
+    Write { body, caller, key, .. }: Write<ClearFlag>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
+    commit(&state, key, ConfirmationWithdrawn { flag, by, reason }.into()).await
+}
+
+/// Closes a flag after review.
+#[utoipa::path(post, path = "/v1/flags/{id}/clear", tag = "flags", request_body = ClearFlag,
+    params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn clear_flag(
+    state: ApiState,
+    Id(flag): Id<FlagId>,
+    Write { body: clear, caller, key, .. }: Write<ClearFlag>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, Some(clear.by), clear.reason)?;
+    commit(&state, key, FlagCleared { flag, by, reason }.into()).await
+}

@@ -1,0 +1,6 @@
+//! Endpoints for detection rules and their flags.
+
+pub(super) mod flags;
+pub(super) mod report;
+pub(super) mod rule_statistics;
+pub(super) mod scenarios;

@@ -1,0 +1,151 @@
+//! Flag statistics for each scenario and for each kind of detection that the protocol proves: the number of flags, the
+//! licensed devices affected, and how often operators confirmed them.
+
+use events::case_notice::reason;
+use events::ids::DeviceId;
+use events::time::{DAY_MILLIS, Timestamp};
+use events::vocabulary::shared::FlagKind;
+use nodes_api::{ScenarioStanding, ScenariosInForce};
+use projector::policy::PROVEN;
+use projector::scenario::{Scenario, ScenarioSet, Status};
+use projector::{Flag, Projector};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Flags are counted over this window, however often the scenario set changed during it.
+const COUNTED_MILLIS: u64 = 30 * DAY_MILLIS;
+/// The name of the built-in response to a clone, before policies are first adopted. No policy can have this name.
+const BUILT_IN: &str = "built in";
+
+/// What raised a flag.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Origin<'a> {
+    /// A scenario's name and version.
+    Scenario(&'a str, u32),
+    Protocol(FlagKind),
+}
+
+impl<'a> Origin<'a> {
+    fn of(flag: &'a Flag) -> Self {
+        match &flag.found {
+            Some(found) => Origin::Scenario(&found.scenario, found.version),
+            None => Origin::Protocol(flag.kind),
+        }
+    }
+}
+
+/// The outcomes of the flags from one origin.
+#[derive(Default)]
+struct Tally {
+    raised: u32,
+    open: u32,
+    cleared: u32,
+    confirmed: u32,
+    last: Option<Timestamp>,
+    /// The devices named by open flags.
+    devices: BTreeSet<DeviceId>,
+}
+
+impl Tally {
+    /// Counts a flag. `is_right` is the result of its review, if any.
+    fn take(&mut self, flag: &Flag, is_right: Option<bool>) {
+        self.raised += 1;
+        self.last = self.last.max(Some(flag.raised_at));
+        self.confirmed += u32::from(is_right == Some(true));
+        self.cleared += u32::from(is_right == Some(false));
+        if flag.cleared.is_none() {
+            self.open += 1;
+            self.devices.extend(flag.devices());
+        }
+    }
+}
+
+/// The tallies of one state.
+struct Standings<'a> {
+    fold: &'a Projector,
+    tallies: BTreeMap<Origin<'a>, Tally>,
+}
+
+pub(in crate::api) fn standings(fold: &Projector) -> ScenariosInForce {
+    let mut standings = Standings { fold, tallies: BTreeMap::new() };
+    let (adopted, now) = (fold.adoption(), fold.stamp());
+    let mut since = adopted.as_ref().map_or(now, |adopted| adopted.at);
+    for flag in fold.flags().filter(|flag| now.millis_since(flag.raised_at) < COUNTED_MILLIS) {
+        if flag.found.is_some() {
+            since = since.min(flag.raised_at);
+        }
+        standings.tallies.entry(Origin::of(flag)).or_default().take(flag, fold.is_right(flag));
+    }
+    // Protocol detections have run since the cluster was created. The first flag gives a lower bound on its age.
+    let began = fold.flags().next().map_or(now, |flag| flag.raised_at);
+    // Before scenarios were first adopted, the built-in rules raised other kinds too.
+    let mut proven: BTreeSet<FlagKind> = PROVEN.into();
+    proven.extend(standings.tallies.keys().filter_map(|origin| match origin {
+        Origin::Protocol(kind) => Some(*kind),
+        Origin::Scenario(..) => None,
+    }));
+    let scenarios = fold.scenarios().into_iter().flat_map(ScenarioSet::iter);
+    ScenariosInForce {
+        scenarios: scenarios.map(|scenario| standings.of_scenario(scenario, since)).collect(),
+        proven: proven.into_iter().map(|kind| standings.of_proof(kind, began)).collect(),
+        adopted,
+        allowed: fold.allowances().collect(),
+    }
+}
+
+impl Standings<'_> {
+    fn of_scenario(&self, scenario: &Scenario, since: Timestamp) -> ScenarioStanding {
+        ScenarioStanding {
+            name: scenario.name.clone(),
+            version: scenario.version,
+            status: scenario.status,
+            raises: scenario.raises,
+            says: scenario.says.clone(),
+            answered_by: self.fold.policies_for(scenario),
+            ..self.of(Origin::Scenario(&scenario.name, scenario.version), since)
+        }
+    }
+
+    fn of_proof(&self, kind: FlagKind, since: Timestamp) -> ScenarioStanding {
+        let is_restricted = kind == FlagKind::Clone && self.fold.policies().is_none();
+        ScenarioStanding {
+            name: kind.to_string(),
+            raises: kind,
+            says: reason(kind).to_owned(),
+            answered_by: match is_restricted {
+                true => vec![BUILT_IN.to_owned()],
+                false => self.fold.policies_for_proof(kind),
+            },
+            ..self.of(Origin::Protocol(kind), since)
+        }
+    }
+
+    /// Fills in the counts; the caller fills in the rest.
+    fn of(&self, origin: Origin<'_>, since: Timestamp) -> ScenarioStanding {
+        let none = Tally::default();
+        let tally = self.tallies.get(&origin).unwrap_or(&none);
+        let judged = tally.confirmed + tally.cleared;
+        let since_then = self.fold.stamp().millis_since(since).min(COUNTED_MILLIS);
+        let days = (since_then as f64 / DAY_MILLIS as f64).max(1.0);
+        let pays = |device: &&DeviceId| {
+            let view = self.fold.slot_of(device).and_then(|slot| self.fold.device(slot));
+            view.is_some_and(|device| device.has_customer())
+        };
+        ScenarioStanding {
+            name: String::new(),
+            version: 1,
+            status: Status::Stable,
+            raises: FlagKind::Clone,
+            says: String::new(),
+            raised: tally.raised,
+            raised_per_day: f64::from(tally.raised) / days,
+            last: tally.last,
+            open: tally.open,
+            devices: u32::try_from(tally.devices.len()).unwrap_or(u32::MAX),
+            licensed: u32::try_from(tally.devices.iter().filter(pays).count()).unwrap_or(u32::MAX),
+            confirmed: tally.confirmed,
+            cleared: tally.cleared,
+            answered_by: Vec::new(),
+            precision: (judged > 0).then(|| f64::from(tally.confirmed) / f64::from(judged)),
+        }
+    }
+}

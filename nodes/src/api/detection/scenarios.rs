@@ -1,0 +1,289 @@
+//! Endpoints to list, back-test and adopt detection rules (scenarios), and to exempt subjects from them.
+
+use super::rule_statistics::standings;
+use crate::api::ApiState;
+use crate::api::devices::device_history::refuse_large_fold;
+use crate::api::enforcement::policies;
+use crate::api::http::extract::{UnchangedSince, Write};
+use crate::api::http::limits::LargePlace;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::log::history::with_history;
+use crate::api::writes::write::{author_and_reason, commit, commit_unless_changed};
+use crate::api::writes::{levels, write_guard};
+use crate::history::{HistoryError, HistoryReader, apply};
+use axum::Json;
+use axum::extract::Extension;
+use axum::http::HeaderMap;
+use axum::http::header::USER_AGENT;
+use events::ids::{LogIndex, SourceId};
+use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed, WriteSubject};
+use nodes_api::{
+    AdoptScenarios, AllowSubject, Done, RefusalCode, ScenarioReport, ScenarioText, ScenariosInForce,
+    TryScenarios, UNTESTED,
+};
+use projector::Projector;
+use projector::policy::{Policy, PolicyTargets};
+use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
+use projector::view::FlagSubject;
+
+/// Lists the active detection rules (scenarios), with their numbers of flags and false positives.
+#[utoipa::path(get, path = "/v1/scenarios", tag = "scenarios",
+    responses((status = 200, body = ScenariosInForce)))]
+pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<ScenariosInForce> {
+    Json(state.read(|fold| {
+        let mut standings = standings(fold);
+        if let (Some(adopted), Some(set)) = (&mut standings.adopted, fold.scenarios()) {
+            match client_level(&heads) {
+                10 => adopted.text = set.for_level_10().text(),
+                11 => adopted.text = set.for_level_11().text(),
+                _ => {}
+            }
+        }
+        standings
+    }))
+}
+
+/// Previews the effect of adopting these scenarios now. It shows which policies respond to them, and what
+/// would follow immediately from the flags that they raised on trial. Nothing is changed.
+#[utoipa::path(post, path = "/v1/scenarios/check", tag = "scenarios", request_body = ScenarioText,
+    operation_id = "check_scenarios", responses((status = 200, body = ScenarioReport)))]
+pub(in crate::api) async fn check(
+    state: ApiState,
+    heads: HeaderMap,
+    Write { body, .. }: Write<ScenarioText>,
+) -> ApiResult<ScenarioReport> {
+    let (set, _) = read(&state, &heads, &body.text)?;
+    let (answered_by, unknown_names, policies, copy) = state.read(|fold| {
+        let answered_by = set.iter().map(|scenario| (scenario.name.clone(), fold.policies_for(scenario)));
+        let unknown = set.iter().map(|scenario| (scenario.name.clone(), fold.unknown_names_in(scenario)));
+        let unknown = unknown.filter(|(_, names)| !names.is_empty());
+        (answered_by.collect(), unknown.collect(), fold.policies(), fold.trial_copy())
+    });
+    let is_idle = |policy: &Policy| {
+        let names = policy.scenarios.as_ref();
+        names.is_some_and(|names| names.iter().all(|name| set.get(name).is_none()))
+    };
+    let policies = policies.into_iter().flat_map(|adopted| adopted.policies);
+    let idle_policies = policies.filter(is_idle).map(|policy| policy.name).collect();
+    let preview = copy.with_scenarios(&set);
+    Ok(Json(ScenarioReport { answered_by, idle_policies, unknown_names, preview }))
+}
+
+/// Adopts a set of scenarios, replacing the current set.
+#[utoipa::path(post, path = "/v1/scenarios", tag = "scenarios", request_body = AdoptScenarios,
+    operation_id = "adopt_scenarios", params(("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if scenarios were adopted after this log index")),
+    responses((status = 200, body = Done)))]
+pub(in crate::api) async fn adopt(
+    heads: HeaderMap,
+    state: ApiState,
+    since: UnchangedSince,
+    Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
+) -> ApiResult<Done> {
+    let (set, kept) = read(&state, &heads, &adopt.text)?;
+    if set.needs_level_12() {
+        levels::require(&state, 12, "a scenario on a `service_…` signal")?;
+    }
+    if set.needs_level_11() {
+        levels::require(
+            &state,
+            11,
+            "a scenario with `tell_customer`, `known`, `share` or another newer field",
+        )?;
+    }
+    if set.len() == kept.len() {
+        let why = "the set contains no scenario, so no detection rule would be active";
+        return Err(Refused::new(RefusalCode::Malformed, why, "include the scenarios that should be active"));
+    }
+    let (by, reason) = author_and_reason(&caller, Some(adopt.by), adopt.reason)?;
+    write_guard::note_hit_by_rules(&state, state.read(Projector::trial_copy).with_scenarios(&set).devices);
+    let event = ScenariosAdopted { text: set.text(), by, reason }.into();
+    let Json(done) = commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await?;
+    let warning = (!kept.is_empty()).then(|| {
+        format!(
+            "these scenarios remain active; use `muster scenario remove` to remove them: {}",
+            kept.join(", ")
+        )
+    });
+    Ok(Json(Done { warning, ..done }))
+}
+
+/// Back-tests scenarios and policies against this node's log. It compares what they would have detected and done with what
+/// actually happened. This takes as long as a replay of the whole log, or of the time range that starts at `since`.
+#[utoipa::path(post, path = "/v1/scenarios/back-test", tag = "scenarios", request_body = TryScenarios,
+    responses((status = 200, body = BackTestReport)))]
+pub(in crate::api) async fn back_test(
+    state: ApiState,
+    Extension(place): Extension<LargePlace>,
+    heads: HeaderMap,
+    Write { body: tried, .. }: Write<TryScenarios>,
+) -> ApiResult<BackTestReport> {
+    let scenarios =
+        tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?.map(|(set, _)| set);
+    if let Some(text) = &tried.policies {
+        let mut there = state.read(Projector::selectable);
+        if let Some(set) = &scenarios {
+            there.scenarios = PolicyTargets::scenarios_of(set);
+        }
+        policies::read("policies", text, &there)?;
+    }
+    let instead = TrialRules {
+        scenarios,
+        beside: false,
+        policies: tried.policies,
+        since: tried.since.map(TrialStart::Time),
+    };
+    if instead.scenarios.is_none() && instead.policies.is_none() {
+        return Err(Refused::malformed("expected `text` or `policies`: there is nothing to test"));
+    }
+    if tried.since.is_some_and(|since| since > state.read(Projector::stamp)) {
+        return Err(Refused::malformed("`since` is later than the last entry, so nothing would be tested"));
+    }
+    refuse_large_fold(&state, UNTESTED)?;
+    let through = state.read(Projector::applied);
+    let test = with_history(&state.deps.history, place, move |log| {
+        judge(log, &instead, tried.since, through).map_err(not_tested)
+    });
+    test.await.map(Json)
+}
+
+/// Runs the back-test. Blocking.
+fn judge(
+    log: &HistoryReader,
+    rules: &TrialRules,
+    since: Option<Timestamp>,
+    through: LogIndex,
+) -> Result<BackTestReport, HistoryError> {
+    let is_before = |stamp| since.is_some_and(|since| stamp < since);
+    let start = log.start(|index, stamp| index <= through && is_before(stamp), through)?;
+    let (next, mut fold, mut fleet) = (start.next(), start.state.keeping_signals(), FleetWatch::default());
+    let mut test = since.is_none().then(|| BackTest::new(rules.clone()));
+    log.try_read(next, through, |entry| {
+        if test.is_none() && entry.stamp().is_some_and(|stamp| !is_before(stamp)) {
+            test = Some(BackTest::after(&fold, rules.clone()));
+        }
+        let mut notes = apply(&mut fold, entry)?.map(|applied| applied.noted).unwrap_or_default();
+        if let Some(test) = test.as_mut().filter(|_| !notes.is_empty()) {
+            fleet.add_to(&mut notes, &fold);
+            test.take(entry.at.index, fold.stamp(), notes);
+        }
+        Ok(true)
+    })?;
+    Ok(test.unwrap_or_else(|| BackTest::after(&fold, rules.clone())).report(fold.applied(), fold.stamp()))
+}
+
+/// Reports the failure as `Declined`, so that the CLI can still adopt rules that need no test.
+fn not_tested(error: HistoryError) -> Refused {
+    let Refused(refusal) = error.into();
+    let (why, what_to_do) = (refusal.message, refusal.what_to_do);
+    Refused::conflict(
+        "not_tested",
+        format!("nothing was tested: {why}"),
+        format!("{what_to_do}; or {UNTESTED}"),
+    )
+}
+
+/// Creates or ends an allowance. Scenarios do not flag its subject until it expires.
+#[utoipa::path(post, path = "/v1/allowances", tag = "scenarios", request_body = AllowSubject,
+    responses((status = 200, body = Done)))]
+pub(in crate::api) async fn allow(
+    state: ApiState,
+    Write { body: allow, caller, key, .. }: Write<AllowSubject>,
+) -> ApiResult<Done> {
+    let subject =
+        FlagSubject::typed(&allow.subject).map_err(|why| Refused::malformed(format!("`subject`: {why}")))?;
+    let subject = state.read(|fold| fold.spelled(subject));
+    let unknown = allow.until.and_then(|_| state.read(|fold| fold.unknown_name(&subject)));
+    if let Some(why) = unknown {
+        let what_to_do = "write the name as it appears in flags and in `muster device explain`";
+        return Err(Refused::conflict("unknown_subject", why, what_to_do));
+    }
+    let warning = allow.until.and_then(|_| state.read(|fold| remaining_measures(fold, &subject)));
+    let subject = subject.to_string();
+    let (by, reason) = author_and_reason(&caller, Some(allow.by), allow.reason)?;
+    let event: Event = match allow.until {
+        Some(until) => SubjectAllowed { subject, until, by, reason }.into(),
+        None => AllowanceEnded { subject, by, reason }.into(),
+    };
+    commit(&state, key, event).await.map(|Json(done)| Json(Done { warning, ..done })).map_err(|refused| {
+        let is_ahead = allow.until.is_some_and(|until| until > state.read(|fold| fold.stamp()));
+        let most = events::limits::ALLOWANCES_MAX;
+        match is_ahead && refused.is(projector::Decline::Malformed) {
+            true => Refused::out_of_bounds(format!(
+                "the limit of {most} active allowances is reached; end one first"
+            )),
+            false => refused,
+        }
+    })
+}
+
+/// An allowance lifts nothing. Names the bans and the restriction that still affect its subject, and how to lift them.
+fn remaining_measures(fold: &Projector, subject: &FlagSubject) -> Option<String> {
+    const BANS_NAMED: usize = 3;
+    let device_of = |subject: &FlagSubject| fold.device(fold.slot_of(&subject.device()?)?);
+    let device = device_of(subject);
+    let affects_subject = |source: &&SourceId| {
+        let banned = FlagSubject::Source((*source).clone());
+        match subject {
+            FlagSubject::Region(region) => source.region() == Some(region.as_str()),
+            FlagSubject::Lot(lot) => {
+                source.at_gate() == Some(lot.to_string().as_str())
+                    || device_of(&banned).is_some_and(|device| device.lot() == *lot)
+            }
+            _ => {
+                banned == *subject
+                    || banned.device().is_some_and(|device| subject.device() == Some(device))
+                    || device.as_ref().is_some_and(|device| device.source() == Some(*source))
+            }
+        }
+    };
+    let mut banned = fold.bans().map(|ban| &ban.source).filter(affects_subject);
+    let ban = |source| {
+        format!("{source} is still banned; lift the ban with `muster source unban {source} --reason …`")
+    };
+    let mut notes: Vec<_> = banned.by_ref().take(BANS_NAMED).map(ban).collect();
+    notes.extend(banned.next().map(|_| "`muster source bans` lists the other bans".to_owned()));
+    let is_restricted = device.as_ref().is_some_and(|device| device.legitimacy() == Legitimacy::Restricted);
+    notes.extend(subject.device().filter(|_| is_restricted).map(|id| {
+        format!(
+            "{id} is still restricted; lift the restriction with `muster device reinstate {id} --reason …`"
+        )
+    }));
+    (!notes.is_empty()).then(|| notes.join(". "))
+}
+
+/// Parses a scenario set. Scenarios that are already active may stay unchanged. Also returns the names of those that
+/// were kept because an older client cannot have sent them.
+fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet, Vec<String>), Refused> {
+    let in_force = state.read(|fold| fold.scenarios().cloned()).unwrap_or_default();
+    let malformed = |error| Refused::malformed(format!("`text`: {error}"));
+    let (level, of_11) = (client_level(heads), in_force.for_level_11());
+    let mut set = match level {
+        10 => ScenarioSet::read_beside(text, &of_11.for_level_10()).map(|set| set.completed_from(&of_11)),
+        11 => ScenarioSet::read_beside(text, &of_11),
+        _ => ScenarioSet::read_beside(text, &in_force),
+    }
+    .map_err(malformed)?;
+    if level < 12
+        && let Some(name) = set.edited_placeholder(&in_force)
+    {
+        return Err(Refused::malformed(format!("only muster 0.2.0 or later can change the scenario {name}")));
+    }
+    let kept = if level < 12 { set.restore_level_12(&in_force) } else { Vec::new() };
+    if !kept.is_empty() {
+        // Together they may exceed the limits of a set.
+        ScenarioSet::read_adopted(&set.text()).map_err(malformed)?;
+    }
+    Ok((set, kept))
+}
+
+/// The feature level whose scenarios the client can parse. Released CLIs parse the text of the active scenarios:
+/// `8917827` sends no `User-Agent`, and `07bd963f` sends version 0.1.0.
+fn client_level(heads: &HeaderMap) -> u16 {
+    match heads.get(USER_AGENT) {
+        None => 10,
+        Some(agent) if agent == "muster/0.1.0" => 11,
+        Some(_) => projector::SNAPSHOT_VERSION,
+    }
+}

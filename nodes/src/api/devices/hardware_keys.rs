@@ -1,0 +1,73 @@
+//! Binds devices to their hardware keys, and unbinds them.
+
+use crate::api::ApiState;
+use crate::api::enforcement::commands::{DEVICES_MAX, OrderedMany, for_each_device};
+use crate::api::http::extract::{Id, Write};
+use crate::api::http::freshness;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::levels;
+use crate::api::writes::write::{author_and_reason, commit};
+use events::identity::hardware_key::HardwareKey;
+use events::ids::DeviceId;
+use events::vocabulary::{HardwareKeyBound, HardwareKeyUnbound};
+use nodes_api::{BindDevice, ChangeBindings, Done, SwitchLicense};
+use projector::features;
+
+/// Binds a device to the hardware key that signed its latest session request. The device then cannot open a
+/// session without that key.
+#[utoipa::path(post, path = "/v1/devices/{id}/bind", tag = "devices", operation_id = "bind_device",
+    request_body = BindDevice, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn bind(
+    state: ApiState,
+    Id(device): Id<DeviceId>,
+    Write { body, caller, key: request, .. }: Write<BindDevice>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_level(&state).await?;
+    let key = body.key.or_else(|| known_key(&state, &device));
+    commit(&state, request, HardwareKeyBound { device, key, by, reason }.into()).await
+}
+
+/// Unbinds a device from its hardware key, for example after a repair. The device, and any clone of it, can
+/// then open sessions without the key.
+#[utoipa::path(post, path = "/v1/devices/{id}/unbind", tag = "devices", operation_id = "unbind_device",
+    request_body = SwitchLicense, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn unbind(
+    state: ApiState,
+    Id(device): Id<DeviceId>,
+    Write { body, caller, key, .. }: Write<SwitchLicense>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_level(&state).await?;
+    commit(&state, key, HardwareKeyUnbound { device, by, reason }.into()).await
+}
+
+/// Binds or unbinds up to 1000 devices. Each device succeeds or fails independently.
+#[utoipa::path(post, path = "/v1/bindings", tag = "devices", request_body = ChangeBindings,
+    responses((status = 200, body = OrderedMany)))]
+pub(in crate::api) async fn change_bindings(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<ChangeBindings>,
+) -> ApiResult<OrderedMany> {
+    Refused::unless_some("devices", "devices", body.devices.len(), DEVICES_MAX)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_level(&state).await?;
+    let event = |device| {
+        let (by, reason) = (by.clone(), reason.clone());
+        match body.bound {
+            true => HardwareKeyBound { device, key: known_key(&state, &device), by, reason }.into(),
+            false => HardwareKeyUnbound { device, by, reason }.into(),
+        }
+    };
+    for_each_device(&state, key, body.devices, event, None).await
+}
+
+fn known_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey> {
+    state.read(|fold| fold.device(fold.slot_of(device)?)?.known_key())
+}
+
+/// Also waits until this node is up to date, so that it knows the latest keys.
+pub(in crate::api) async fn require_level(state: &ApiState) -> Result<(), Refused> {
+    freshness::require_current(state).await?;
+    levels::require(state, features::HARDWARE_KEYS, "a hardware key")
+}

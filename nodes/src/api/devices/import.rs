@@ -1,0 +1,155 @@
+//! Imports a manifest: verifies the factory's and the station's signatures, decrypts it with the import key, and
+//! proposes the units in batches. Units that are already in the log are left unchanged, so an import is safe to retry
+//! (protocol.md rule 22).
+
+use super::factory::{factory_key, lot_created, station_certified};
+use crate::api::ApiState;
+use crate::api::http::extract::Write;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::write::append;
+use axum::Json;
+use events::identity::key::PublicKey;
+use events::identity::manifest::{EntryBody, Manifest, ManifestError, OpenEntries, OpenedManifest};
+use events::ids::LogIndex;
+use events::keyring::Purpose;
+use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
+use nodes_api::{ImportManifest, ImportReport, RefusedUnit};
+use nodes_common::crypto_engine::node_engine;
+use nodes_common::entropy::EntropyRng;
+use projector::Outcome;
+
+/// Devices per batch, far below the maximum batch size.
+const DEVICES_PER_BATCH: usize = 1_000;
+
+/// Imports a manifest of the units that a station provisioned. It ignores `Idempotency-Key`: known units are
+/// left unchanged, so an import is safe to retry.
+#[utoipa::path(post, path = "/v1/manifests", tag = "factory", request_body = ImportManifest,
+    responses((status = 200, body = ImportReport)))]
+pub(in crate::api) async fn manifest(
+    state: ApiState,
+    Write { body: import, large, .. }: Write<ImportManifest>,
+) -> ApiResult<ImportReport> {
+    let factory = factory_key(&state, &import.factory_key)?;
+    let opening = state.clone();
+    let open = move || open(&opening, &import.manifest.0, &factory);
+    let opened = match large {
+        Some(place) => place.work(open).await??,
+        None => open()?,
+    };
+
+    if opened.entries.iter().any(|entry| entry.hardware_key.is_some()) {
+        super::hardware_keys::require_level(&state).await?;
+    }
+
+    let mut report = ImportReport {
+        lot: opened.declaration.lot(),
+        station: opened.station.station(),
+        imported: 0,
+        duplicate: 0,
+        refused: Vec::new(),
+    };
+    let mut index = announce(&state, &opened).await?;
+    for some in opened.entries.chunks(DEVICES_PER_BATCH) {
+        let mut events: Vec<Event> = some.iter().map(|entry| provisioned(&state, entry).into()).collect();
+        events.extend(some.iter().filter_map(binding));
+        let outcomes = append(&state, &events).await?;
+        for (entry, outcome) in some.iter().zip(&outcomes.events) {
+            count(&mut report, entry, outcome);
+        }
+        index = outcomes.index;
+    }
+    state.caught_up(index).await;
+    tracing::info!(
+        lot = %report.lot,
+        station = %report.station,
+        imported = report.imported,
+        duplicate = report.duplicate,
+        refused = report.refused.len(),
+        "imported a manifest"
+    );
+    Ok(Json(report))
+}
+
+/// Decrypts all units or none. Blocking: each unit costs a P-384 operation.
+fn open(state: &ApiState, bytes: &[u8], factory: &PublicKey) -> Result<OpenedManifest, Refused> {
+    let malformed = |e: ManifestError| Refused::malformed(format!("`manifest`: {e}"));
+    let verified = Manifest::parse(bytes).and_then(|manifest| manifest.verify(factory)).map_err(malformed)?;
+    let threads = state.deps.config.limits.activations_parallel;
+    let open_all = |sealed: &[Vec<u8>], open: &OpenEntries<'_>| open_on_threads(threads, sealed, open);
+    verified.open_with(&node_engine(), &state.deps.keyring, open_all).map_err(malformed)
+}
+
+/// Gives the same result as a single thread: the units in order, or the error for the first invalid one.
+fn open_on_threads(
+    threads: usize,
+    sealed: &[Vec<u8>],
+    open: &OpenEntries<'_>,
+) -> Result<Vec<EntryBody>, ManifestError> {
+    std::thread::scope(|scope| {
+        let parts = sealed.chunks(sealed.len().div_ceil(threads).max(1));
+        let running: Vec<_> = parts.map(|part| scope.spawn(move || open(part))).collect();
+        let mut entries = Vec::with_capacity(sealed.len());
+        for thread in running {
+            entries.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        }
+        Ok(entries)
+    })
+}
+
+/// Registers lot and station, if the log does not know them yet.
+async fn announce(state: &ApiState, opened: &OpenedManifest) -> Result<LogIndex, Refused> {
+    let lot = lot_created(state, &opened.declaration, &opened.tamper_key);
+    let events = [lot.into(), station_certified(&opened.station).into()];
+    let outcomes = append(state, &events).await?;
+    for outcome in outcomes.events {
+        if let Outcome::Declined(decline) = outcome {
+            return Err(Refused::declined(decline));
+        }
+    }
+    Ok(outcomes.index)
+}
+
+fn binding(entry: &EntryBody) -> Option<Event> {
+    Some(HardwareKeyProvisioned { key: entry.hardware_key?, device: entry.device() }.into())
+}
+
+fn provisioned(state: &ApiState, entry: &EntryBody) -> DeviceProvisioned {
+    let EntryBody {
+        lot,
+        station,
+        unit,
+        ref public_key,
+        ref pre_shared_key,
+        nats_key,
+        ref components,
+        record,
+        burned_at,
+        hardware_key: _,
+    } = *entry;
+    let rng = &mut EntropyRng(state.deps.entropy.as_ref());
+    let device = entry.device();
+    let secret = pre_shared_key.as_bytes();
+    let keyring = &state.deps.keyring;
+    DeviceProvisioned {
+        device,
+        lot,
+        station,
+        unit,
+        public_key: public_key.as_bytes().to_vec(),
+        pre_shared_key: keyring.wrap(rng, Purpose::PreSharedKey, device.as_bytes(), 0, secret),
+        nats_key,
+        components: components.clone(),
+        record,
+        burned_at,
+    }
+}
+
+fn count(report: &mut ImportReport, entry: &EntryBody, outcome: &Outcome) {
+    let mut refuse = |why| report.refused.push(RefusedUnit { unit: entry.unit, device: entry.device(), why });
+    match outcome {
+        Outcome::Imported { .. } | Outcome::Accepted => report.imported += 1,
+        Outcome::Duplicate => report.duplicate += 1,
+        Outcome::Declined(decline) => refuse(decline.to_string()),
+        other => refuse(format!("unexpected outcome from the log: {other:?}")),
+    }
+}

@@ -1,0 +1,383 @@
+//! Searches by id, code, label, reference, source or case number.
+//!
+//! ```text
+//!   term ─▶ exact match: id, code, source, case             direct lookup
+//!        ├─▶ scan all labels and references, in chunks      blocks the projector for one chunk at a time
+//!        └─▶ no match: search again, allowing typos         listed separately, only the closest
+//!                 └─▶ still no match: explain what the term looks like, and why it matches nothing
+//! ```
+
+use crate::api::ApiState;
+use crate::api::http::extract::QueryParams;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::codes;
+use axum::Json;
+use events::case_number::{CaseNumber, CaseNumberError};
+use events::ids::{CodeDigest, FlagId, LicenseId, LotId, RolloutId, Slot};
+use events::license::code::{ActivationCode, CodeError};
+use nodes_api::{FoundBy, FoundDevice, FoundLicense, PlainCode, SearchAnswer, SearchQuery, SearchResult};
+use projector::Projector;
+use projector::find::{Hit, SearchWords};
+use projector::view::{CodeState, CodeUse, FlagSubject};
+use zeroize::Zeroizing;
+
+/// The number of items examined per read of the projector.
+const LOOKED_AT_ONCE: u32 = 4_000;
+/// The maximum number of results per response, for exact and for partial matches each.
+const FOUND_MAX: usize = 50;
+const WORDS_CHARS_MAX: usize = 200;
+/// The maximum number of approximate matches.
+const SIMILAR_MAX: usize = 10;
+/// The number of letters and digits in a partial code, when a customer reads out two or more groups.
+const CODE_PART: std::ops::Range<usize> = 10..21;
+/// What a customer may read out between “case” and its number.
+const BEFORE_A_NUMBER: [&str; 4] = ["number", "no", "nr", "id"];
+
+/// Searches devices, licenses and sources for an identifier that a customer provides. Exact matches come first.
+#[utoipa::path(get, path = "/v1/search", tag = "devices", params(SearchQuery),
+    responses((status = 200, body = SearchAnswer)))]
+pub(in crate::api) async fn search(
+    state: ApiState,
+    QueryParams(query): QueryParams<SearchQuery>,
+) -> ApiResult<SearchAnswer> {
+    let words = query.words.trim();
+    let length = words.chars().count();
+    if !(1..=WORDS_CHARS_MAX).contains(&length) {
+        let why = format!("`words` has {length} characters, expected 1 to {WORDS_CHARS_MAX}");
+        return Err(Refused::malformed(why));
+    }
+    let words = as_meant(words);
+    let mut finds = SearchResults::default();
+    if let Ok(code) = codes::digest(&state, &PlainCode(words.to_owned().into()), None) {
+        finds.extend(state.read(|fold| of_code(fold, &code, FoundBy::Code)));
+    }
+    finds.extend(state.read(|fold| named_whole(fold, words)));
+    if let Some(sought) = SearchWords::new(words) {
+        let devices = |fold: &Projector, from, count| {
+            let hits = fold.devices_like(&sought, from, count)?;
+            Some(hits.iter().filter_map(|hit| of_device(fold, hit)).collect())
+        };
+        look_through(&state, devices, |found| finds.extend(found)).await;
+        for like in [Projector::licenses_like, Projector::references_like] {
+            let licenses = |fold: &Projector, from, count| {
+                Some(
+                    like(fold, &sought, from, count)?
+                        .iter()
+                        .filter_map(|hit| of_license(fold, hit))
+                        .collect(),
+                )
+            };
+            look_through(&state, licenses, |found| finds.extend(found)).await;
+        }
+        if finds.is_empty() {
+            let mut similar = similar(&state, words, &sought).await;
+            state.read(|fold| add_licenses(fold, &mut similar));
+            let why = if similar.is_empty() { why_nothing(words) } else { typing_error(&state, words) };
+            return Ok(Json(SearchAnswer { similar, why, ..SearchAnswer::default() }));
+        }
+    }
+    let mut answer = finds.into_answer();
+    state.read(|fold| add_licenses(fold, &mut answer.found));
+    Ok(Json(answer))
+}
+
+/// Adds the licenses of devices that matched by another field. This runs only for the listed results, since many more
+/// may match.
+fn add_licenses(fold: &Projector, found: &mut [SearchResult]) {
+    for SearchResult { device, license, by, .. } in found {
+        let Some(device) = device.as_ref().filter(|_| license.is_none()) else { continue };
+        let own = fold.slot_of(&device.device).and_then(|slot| fold.device(slot)?.license());
+        let code = own.map(|license| CodeDigest::from_bytes(*license.as_bytes()));
+        *license = code.and_then(|code| of_code(fold, &code, *by)?.license);
+    }
+}
+
+/// Strips decoration from a search term: the marker of an id that the console truncated, and the word that a customer
+/// reads out before a case number.
+fn as_meant(words: &str) -> &str {
+    let words = words.trim_end_matches('…').trim_end();
+    let Some(rest) = without_word(words, "case") else { return words };
+    let rest = BEFORE_A_NUMBER.iter().find_map(|word| without_word(rest, word)).unwrap_or(rest);
+    // A label can have the same prefix.
+    match rest.parse::<CaseNumber>() {
+        Ok(_) | Err(CaseNumberError::CheckDigit(_)) => {
+            rest.trim_start_matches(|symbol: char| !symbol.is_ascii_digit())
+        }
+        Err(CaseNumberError::Form(_)) => words,
+    }
+}
+
+/// Strips the prefix `word` from `text`, ignoring case.
+fn without_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
+    let text = text.trim_start_matches(|symbol: char| !symbol.is_alphanumeric());
+    let (first, rest) = text.split_at_checked(word.len())?;
+    (first.eq_ignore_ascii_case(word) && !rest.starts_with(char::is_alphabetic)).then_some(rest)
+}
+
+/// Explains why a term that looks like a case number, a code or another id has no match.
+fn why_nothing(words: &str) -> Option<String> {
+    if let Ok(flag) = words.parse::<FlagId>() {
+        return Some(format!("this is the id of a flag: `muster flag show {flag}`"));
+    }
+    if let Ok(rollout) = words.parse::<RolloutId>() {
+        return Some(format!("this is the id of a rollout: `muster update status {rollout}`"));
+    }
+    if let Ok(lot) = words.parse::<LotId>() {
+        return Some(format!("this is the id of a lot: `muster device list --lot {lot}`"));
+    }
+    if matches!(words.parse::<CaseNumber>(), Err(CaseNumberError::CheckDigit(_))) {
+        let why = "if this is a case number, it contains a typo: its check digit does not match";
+        return Some(why.to_owned());
+    }
+    let has_both = words.contains(|c: char| c.is_ascii_digit()) && words.contains(char::is_alphabetic);
+    match words.parse::<ActivationCode>() {
+        Ok(_) => Some("this activation code was never issued by this cluster".to_owned()),
+        Err(CodeError::Length(count)) if has_both && CODE_PART.contains(&count) => Some(format!(
+            "if this is an activation code, it is incomplete: it has {count} of 21 letters and digits, and \
+             only complete codes can be looked up"
+        )),
+        Err(CodeError::Check) => Some(
+            "if this is an activation code, it has more than one mistake, or was never issued by this cluster".to_owned(),
+        ),
+        Err(_) => None,
+    }
+}
+
+/// Locates the typo, if the term is a mistyped form of exactly one known code.
+fn typing_error(state: &ApiState, words: &str) -> Option<String> {
+    let mut meant = ActivationCode::corrections_of(words);
+    meant.retain(|code| {
+        let digest = state.deps.keyring.code_digest(code);
+        state.read(|fold| fold.code(&digest)) != CodeState::Unknown
+    });
+    let [code] = &meant[..] else { return None };
+    Some(format!("this code has a typing error: {}", difference(words, code)))
+}
+
+/// Reports only the groups that differ, so that the response does not reveal the whole code.
+fn difference(typed: &str, code: &ActivationCode) -> String {
+    let as_read = |symbol: char| match symbol.to_ascii_uppercase() {
+        'O' => '0',
+        'I' | 'L' => '1',
+        other => other,
+    };
+    let typed = Zeroizing::new(
+        typed.chars().filter(|symbol| symbol.is_alphanumeric()).map(as_read).collect::<String>(),
+    );
+    let code = Zeroizing::new(code.to_string());
+    let (groups, check) = code.rsplit_once('-').unwrap_or_default();
+    let differ = (1..).zip(groups.split('-')).filter(|(_, group)| !typed.contains(group));
+    match differ.map(|(at, group)| format!("group {at} is {group}")).take(2).collect::<Vec<_>>() {
+        groups if !groups.is_empty() => groups.join(", and "),
+        _ => format!("it should have four groups of five characters, followed only by {check}"),
+    }
+}
+
+/// Finds matches within one or two typos, keeping only the closest. A code may have one typo, which its check symbol
+/// detects.
+async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<SearchResult> {
+    let meant = ActivationCode::corrections_of(words);
+    let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
+    let mut similar: Vec<(u8, SearchResult)> = state.read(|fold| {
+        let found = digests.iter().filter_map(|code| of_code(fold, code, FoundBy::Code));
+        found.map(|found| (1, SearchResult { whole: false, ..found })).collect()
+    });
+    let mut keep = |found: Vec<(u8, SearchResult)>| {
+        similar.extend(found);
+        let least = similar.iter().map(|(errors, _)| *errors).min();
+        similar.retain(|(errors, _)| Some(*errors) == least);
+        similar.truncate(SIMILAR_MAX);
+    };
+    let devices = |fold: &Projector, from, count| {
+        let hits = fold.devices_almost_like(sought, from, count)?;
+        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_device(fold, hit)?))).collect())
+    };
+    look_through(state, devices, &mut keep).await;
+    let references = |fold: &Projector, from, count| {
+        let hits = fold.references_almost_like(sought, from, count)?;
+        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_license(fold, hit)?))).collect())
+    };
+    look_through(state, references, &mut keep).await;
+    similar.into_iter().map(|(_, found)| found).collect()
+}
+
+#[derive(Default)]
+struct SearchResults {
+    whole: Vec<SearchResult>,
+    parts: Vec<SearchResult>,
+    more: bool,
+}
+
+impl SearchResults {
+    fn extend(&mut self, found: impl IntoIterator<Item = SearchResult>) {
+        for found in found {
+            let list = if found.whole { &mut self.whole } else { &mut self.parts };
+            if list.len() == FOUND_MAX {
+                self.more = true;
+            } else if !list.contains(&found) {
+                list.push(found);
+            }
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.whole.is_empty() && self.parts.is_empty()
+    }
+
+    fn into_answer(self) -> SearchAnswer {
+        let mut found = self.whole;
+        found.extend(self.parts);
+        SearchAnswer { found, more: self.more, ..SearchAnswer::default() }
+    }
+}
+
+/// Scans all items in chunks, yielding in between.
+pub(in crate::api) async fn look_through<T>(
+    state: &ApiState,
+    look: impl Fn(&Projector, u32, u32) -> Option<Vec<T>>,
+    mut take: impl FnMut(Vec<T>),
+) {
+    let mut from = 0;
+    while let Some(found) = state.read(|fold| look(fold, from, LOOKED_AT_ONCE)) {
+        take(found);
+        from = from.saturating_add(LOOKED_AT_ONCE);
+        tokio::task::yield_now().await;
+    }
+}
+
+fn plain_find(by: FoundBy) -> SearchResult {
+    SearchResult { by, whole: true, device: None, license: None, source: None, case: None }
+}
+
+/// Finds the subject of a case, by the number that a terminal displays.
+fn of_case(fold: &Projector, words: &str) -> Option<SearchResult> {
+    let case = fold.case(words.parse().ok()?)?;
+    let device = case.device.and_then(|device| found_device(fold, fold.slot_of(&device)?));
+    let source = match case.subject {
+        FlagSubject::Source(source) => Some(source),
+        _ => None,
+    };
+    Some(SearchResult { device, source, case: Some(case.case), ..plain_find(FoundBy::Case) })
+}
+
+/// Finds cases, licenses and sources by their exact ids.
+fn named_whole(fold: &Projector, words: &str) -> Vec<SearchResult> {
+    let license = words.parse::<LicenseId>().ok();
+    let license = license.map(|license| CodeDigest::from_bytes(*license.as_bytes()));
+    let license = license.and_then(|code| of_code(fold, &code, FoundBy::LicenseId));
+    let mut found: Vec<SearchResult> = of_case(fold, words).into_iter().chain(license).collect();
+    if let Ok(asked) = words.to_lowercase().parse() {
+        let meant = fold.sources().map(|source| source.source).filter(|source| source.is_meant_by(&asked));
+        let source = |source| SearchResult { source: Some(source), ..plain_find(FoundBy::Source) };
+        found.extend(meant.take(FOUND_MAX).map(source));
+    }
+    found
+}
+
+fn of_device(fold: &Projector, hit: &Hit<Slot>) -> Option<SearchResult> {
+    let device = found_device(fold, hit.what)?;
+    let by = if hit.by_id { FoundBy::DeviceId } else { FoundBy::Label };
+    Some(SearchResult { whole: hit.whole, device: Some(device), ..plain_find(by) })
+}
+
+fn of_license(fold: &Projector, hit: &Hit<LicenseId>) -> Option<SearchResult> {
+    let code = CodeDigest::from_bytes(*hit.what.as_bytes());
+    let by = if hit.by_id { FoundBy::LicenseId } else { FoundBy::Reference };
+    Some(SearchResult { whole: hit.whole, ..of_code(fold, &code, by)? })
+}
+
+pub(in crate::api) fn found_device(fold: &Projector, slot: Slot) -> Option<FoundDevice> {
+    let view = fold.device(slot)?;
+    let label = view.label().map(ToOwned::to_owned);
+    Some(FoundDevice {
+        device: view.id(),
+        legitimacy: view.legitimacy(),
+        label,
+        service: Some(view.service()),
+    })
+}
+
+/// The license of this code; none if the log does not know the code.
+fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<SearchResult> {
+    let own = LicenseId::from_bytes(*code.as_bytes());
+    let state = fold.code(code);
+    // A code that was replaced by another still finds its license.
+    let license = match state {
+        CodeState::Unknown => return None,
+        CodeState::Used { license, .. } => fold.license(&license),
+        CodeState::Unused | CodeState::Void => fold.license(&own),
+    };
+    let slot = license.as_ref().and_then(|license| fold.slot_of(&license.device));
+    let issue = fold.code_batch_of(code);
+    let reference = license.as_ref().and_then(|license| license.reference.clone());
+    let sold = FoundLicense {
+        license: license.as_ref().map(|license| license.license),
+        code: license.is_none().then_some(own),
+        state: license.as_ref().map(|license| license.state),
+        is_void: state == CodeState::Void,
+        batch: license.as_ref().map(|license| license.batch).or(issue.as_ref().map(|issue| issue.batch)),
+        reseller: license
+            .as_ref()
+            .map(|license| license.reseller.clone())
+            .or(issue.as_ref().map(|issue| issue.reseller.clone())),
+        reference: reference.or_else(|| fold.reference(&own).map(ToOwned::to_owned)),
+        kind: issue.as_ref().map(|issue| issue.kind).unwrap_or_default(),
+        plan: issue.map(|issue| issue.plan),
+        is_top_up: matches!(fold.code_use(code), Some(CodeUse::Extended(_))),
+        is_restorable: fold.is_restorable(code),
+        refused_by: fold.typed_at(code).and_then(|slot| found_device(fold, slot)),
+    };
+    let device = slot.and_then(|slot| found_device(fold, slot));
+    Some(SearchResult { device, license: Some(sold), ..plain_find(by) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_case_number_is_recognized_after_leading_words() {
+        for (read_out, meant) in [
+            ("case 100-072", "100-072"),
+            ("Case: 100 072", "100 072"),
+            ("CASE   100-072", "100-072"),
+            ("case no. 100-072", "100-072"),
+            ("Case number #100072", "100072"),
+            ("case100-072", "100-072"),
+            ("case study 4", "case study 4"),
+            ("cases 4", "cases 4"),
+            ("Case 12", "Case 12"),
+            ("100-072", "100-072"),
+            ("order 4711", "order 4711"),
+            ("größe", "größe"),
+        ] {
+            assert_eq!(as_meant(read_out), meant);
+        }
+    }
+
+    #[test]
+    fn a_mistyped_code_is_reported_with_the_groups_that_differ() {
+        let with_check = |check| format!("7KQ4M-0B1XZ-9D2RT-H5W8N-{check}").parse().ok();
+        let code: ActivationCode = ('0'..='Z').find_map(with_check).unwrap();
+        for (typed, told) in [
+            ("7kq4m oblxz 9D3RT H5W8N", "group 3 is 9D2RT"),
+            ("7KQ40-MB1XZ-9D2RT-H5W8N", "group 1 is 7KQ4M, and group 2 is 0B1XZ"),
+            ("7KQ4M-0B1Z-9D2RT-H5W8N", "group 2 is 0B1XZ"),
+        ] {
+            assert_eq!(difference(typed, &code), told);
+        }
+    }
+
+    #[test]
+    fn an_id_is_recognized_in_its_shortened_display_form() {
+        assert_eq!(as_meant("dev_h79e8naf…"), "dev_h79e8naf");
+    }
+
+    #[test]
+    fn an_empty_search_result_explains_what_the_query_resembles() {
+        let flag = FlagId::from_bytes([2; 8]).to_string();
+        assert!(why_nothing(&flag).is_some_and(|why| why.contains("muster flag show")));
+        assert!(why_nothing(as_meant("case 100-073")).is_some_and(|why| why.contains("check digit")));
+        assert_eq!(why_nothing("shop 4"), None);
+    }
+}

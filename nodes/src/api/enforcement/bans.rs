@@ -1,0 +1,122 @@
+//! Endpoints for banning NATS users (sources), which NATS and the nodes then reject.
+
+use crate::api::ApiState;
+use crate::api::http::cursor::PageRequest;
+use crate::api::http::extract::{Id, QueryParams, Write};
+use crate::api::http::freshness;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::http::unknown_names::{self, of_empty_page};
+use crate::api::writes::write::{author_and_reason, commit};
+use axum::Json;
+use events::ids::SourceId;
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::{SourceBanned, SourceUnbanned};
+use nodes_api::{BanPage, BanQuery, BanSource, Done, UnbanSource};
+use projector::view::{BanView, FlagSubject};
+use projector::{Ban, Projector, names};
+
+/// Bans a source (a NATS connection identity). Its messages and NATS logins are rejected, and its connections are closed within
+/// a second. A terminal that connects through NATS auth callout has the source `gate.<device>`.
+#[utoipa::path(post, path = "/v1/sources/{id}/ban", tag = "sources", request_body = BanSource,
+    params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn ban(
+    state: ApiState,
+    Id(source): Id<SourceId>,
+    Write { body: ban, caller, key, .. }: Write<BanSource>,
+) -> ApiResult<Done> {
+    check(&state, &source)?;
+    let (name, reason) = author_and_reason(&caller, Some(ban.by), ban.reason)?;
+    let until = ban
+        .for_seconds
+        .map_or(Timestamp::ZERO, |seconds| freshness::now(&state).plus_millis(seconds.saturating_mul(1_000)));
+    let warning = state.read(|fold| ban_warning(&state, fold, &source));
+    let banned = SourceBanned { source, until, cause: Cause::Operator { name, reason } };
+    let Json(done) = commit(&state, key, banned.into()).await?;
+    Ok(Json(Done { warning, ..done }))
+}
+
+/// Warns if a ban may have no effect. The ban is still stored, since a source may be banned before its first message.
+fn ban_warning(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<String> {
+    let Some(unknown) = fold.unknown_source(source) else {
+        let device = FlagSubject::Source(source.clone()).device()?;
+        let used = fold.device(fold.slot_of(&device)?)?.source()?;
+        return (!used.is_gate() && used.at_gate().is_none()).then(|| {
+            format!(
+                "{device} connects through the source {used} and not through NATS auth callout, so this ban \
+                 does not stop it; use `muster device restrict`"
+            )
+        });
+    };
+    let region =
+        source.region().filter(|_| source.at_gate().is_none()).and_then(|region| region.parse().ok());
+    Some(match region.and_then(|region| unknown_names::region(state, fold, &region)) {
+        Some(no_region) => format!("{unknown}, and this ban can have no effect: {no_region}"),
+        None => format!("{unknown}, so this ban affects no terminal seen so far"),
+    })
+}
+
+/// Lifts the ban on a source.
+#[utoipa::path(post, path = "/v1/sources/{id}/unban", tag = "sources", request_body = UnbanSource,
+    params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn unban(
+    state: ApiState,
+    Id(source): Id<SourceId>,
+    Write { body: unban, caller, key, .. }: Write<UnbanSource>,
+) -> ApiResult<Done> {
+    check(&state, &source)?;
+    let (by, reason) = author_and_reason(&caller, Some(unban.by), unban.reason)?;
+    let warning = state.read(|fold| {
+        let banned = fold.bans().map(|ban| ban.source.as_str());
+        names::unknown("banned source", source.as_str(), banned)
+            .filter(|_| fold.unknown_source(&source).is_some())
+    });
+    let count = state.read(|fold| fold.cut_off_by_ban(&source));
+    let Json(done) = commit(&state, key, SourceUnbanned { source, by, reason }.into()).await?;
+    let many = (count > 1).then(|| format!("this allows {count} terminals to connect again"));
+    Ok(Json(Done { warning: if done.duplicate { warning } else { many }, ..done }))
+}
+
+/// Lists banned sources.
+#[utoipa::path(get, path = "/v1/bans", tag = "sources", params(BanQuery),
+    responses((status = 200, body = BanPage)))]
+pub(in crate::api) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<BanQuery>,
+) -> ApiResult<BanPage> {
+    let BanQuery { source, .. } = &query;
+    let ask = PageRequest::new(&state, format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
+    let is_wanted = |ban: &&Ban| {
+        ban.index >= ask.from && source.as_ref().is_none_or(|wanted| ban.source.is_meant_by(wanted))
+    };
+    let mut bans: Vec<BanView> = state.read(|fold| fold.bans().filter(is_wanted).map(Into::into).collect());
+    bans.sort_by(|a, b| (a.index, &a.source).cmp(&(b.index, &b.source)));
+    // One log entry may contain several bans, so a page always ends at an entry boundary.
+    let first = bans.first().map_or(0, |ban| ban.index);
+    let end = bans.get(ask.limit).map(|beyond| beyond.index.max(first + 1));
+    bans.retain(|ban| end.is_none_or(|end| ban.index < end));
+    let next = end.map(|end| ask.next(end));
+    let warning = of_empty_page(&state, (&bans, &query.after), |fold| {
+        [source.as_ref().and_then(|source| fold.unknown_source(source))]
+    });
+    Ok(Json(BanPage { bans, next, warning }))
+}
+
+/// Validates the request up front, because the projector would reject it without giving a reason.
+fn check(state: &ApiState, source: &SourceId) -> Result<(), Refused> {
+    if source.is_gate() {
+        return Err(Refused::malformed(format!(
+            "`{source}` covers every terminal that connects through NATS auth callout; ban `gate.<device>` instead"
+        )));
+    }
+    if source.at_gate().is_none() && !source.as_str().contains('.') {
+        let known = |fold: &Projector| {
+            fold.sources().map(|known| known.source).find(|known| known.is_meant_by(source))
+        };
+        let meant = names::did_you_mean(state.read(known).as_ref().map(SourceId::as_str));
+        return Err(Refused::malformed(format!(
+            "`{source}` has no region; expected <region>.<source>{meant}"
+        )));
+    }
+    Ok(())
+}

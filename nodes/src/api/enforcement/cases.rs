@@ -1,0 +1,122 @@
+//! Endpoints to look up a case by the number that a customer quotes, to decide cases, and to approve or reject the
+//! steps that automation proposes.
+
+use crate::api::ApiState;
+use crate::api::devices::reads::from_end;
+use crate::api::http::cursor::PageRequest;
+use crate::api::http::extract::{Id, QueryParams, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::http::unknown_names::{self, of_empty_page};
+use crate::api::writes::write::{author_and_reason, commit, done, propose};
+use axum::Json;
+use events::case_number::CaseNumber;
+use events::vocabulary::policy::Decision;
+use events::vocabulary::{CaseDecided, Event, StepApproved, StepRejected};
+use nodes_api::{
+    CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
+};
+use projector::view::FlagSubject;
+use projector::{CaseStanding, CaseView, Decline, Outcome};
+
+/// The most cases that one request may decide.
+const CASES_MAX: usize = 1000;
+
+/// Lists cases, newest first.
+#[utoipa::path(get, path = "/v1/cases", tag = "cases", params(CaseQuery),
+    responses((status = 200, body = CasePage)))]
+pub(in crate::api) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<CaseQuery>,
+) -> ApiResult<CasePage> {
+    let CaseQuery { open, asks, kind, device, .. } = query.clone();
+    let name = format!("cases {open:?} {asks:?} {kind:?} {device:?}");
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
+    let is_wanted = |case: &CaseView| {
+        open.is_none_or(|open| open == (case.standing != CaseStanding::Ended))
+            && asks.is_none_or(|asks| asks == (case.standing == CaseStanding::Asks))
+            && kind.is_none_or(|kind| case.kind == kind)
+    };
+    let (cases, next) = state.read(|fold| match device {
+        None => from_end(&ask, fold.case_count(), |at| fold.case_numbered(at).filter(&is_wanted)),
+        Some(device) => {
+            let theirs = fold.cases_of(&FlagSubject::Device(device));
+            let count = u32::try_from(theirs.len()).unwrap_or(u32::MAX);
+            from_end(&ask, count, |at| theirs.get(at as usize).filter(|case| is_wanted(case)).cloned())
+        }
+    });
+    let warning = of_empty_page(&state, (&cases, &query.after), |fold| [unknown_names::device(fold, device)]);
+    Ok(Json(CasePage { cases, next, warning }))
+}
+
+/// Returns a case by the number that the terminal displays.
+#[utoipa::path(get, path = "/v1/cases/{number}", tag = "cases", params(("number" = CaseNumber, Path)),
+    responses((status = 200, body = CaseDetail)))]
+pub(in crate::api) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> ApiResult<CaseDetail> {
+    let found = state.read(|fold| {
+        let case = fold.case(number)?;
+        let slot = case.device.and_then(|device| fold.slot_of(&device));
+        let legitimacy = slot.and_then(|slot| fold.device(slot)).map(|device| device.legitimacy());
+        let ladders = fold.ladders_of(&case.subject);
+        Some(CaseDetail { case, legitimacy, ladders })
+    });
+    found.map(Json).ok_or_else(|| Refused::not_found(format!("case {number}")))
+}
+
+/// Decides cases. `reversed` restores the devices' service, and `upheld` confirms that the reaction was correct.
+#[utoipa::path(post, path = "/v1/cases/decide", tag = "cases", request_body = DecideCases,
+    responses((status = 200, body = DecidedCases)))]
+pub(in crate::api) async fn decide(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<DecideCases>,
+) -> ApiResult<DecidedCases> {
+    Refused::unless_some("cases", "cases", body.cases.len(), CASES_MAX)?;
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
+    let decided = |case: &CaseNumber| -> Event {
+        let (by, reason) = (by.clone(), reason.clone());
+        CaseDecided { case: case.at(), decision: body.decision, by, reason }.into()
+    };
+    let (index, outcomes) = propose(&state, key, body.cases.iter().map(decided).collect()).await?;
+    let results = body.cases.iter().zip(&outcomes);
+    let cases = results.map(|(&case, outcome)| match done(index, outcome) {
+        Ok(done) => DecidedCase { case, done: Some(done), refused: None },
+        Err(Refused(refusal)) => {
+            let was_decided = *outcome == Outcome::Declined(Decline::CaseWasDecided);
+            let instead = if was_decided { instead_of(body.decision) } else { "" };
+            DecidedCase { case, done: None, refused: Some(refusal.message + instead) }
+        }
+    });
+    Ok(Json(DecidedCases { cases: cases.collect() }))
+}
+
+/// Suggests a command with the same effect as `decision`, for a case that was already decided the other way.
+const fn instead_of(decision: Decision) -> &'static str {
+    match decision {
+        Decision::Reversed => "; to restore the device's service anyway, run `muster device reinstate`",
+        Decision::Upheld => "; to restrict the device again, run `muster device restrict`",
+    }
+}
+
+/// Approves the step that automation proposes in this case. A step that needs two approvals needs two different callers.
+#[utoipa::path(post, path = "/v1/cases/{number}/approve", tag = "cases", request_body = StepDecision,
+    params(("number" = CaseNumber, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn approve(
+    state: ApiState,
+    Id(number): Id<CaseNumber>,
+    Write { body, caller, key, .. }: Write<StepDecision>,
+) -> ApiResult<Done> {
+    let approver = caller.name.clone();
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
+    commit(&state, key, StepApproved { case: number.at(), approver, by, reason }.into()).await
+}
+
+/// Rejects the step that automation proposes in this case.
+#[utoipa::path(post, path = "/v1/cases/{number}/reject", tag = "cases", request_body = StepDecision,
+    params(("number" = CaseNumber, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn reject(
+    state: ApiState,
+    Id(number): Id<CaseNumber>,
+    Write { body, caller, key, .. }: Write<StepDecision>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
+    commit(&state, key, StepRejected { case: number.at(), by, reason }.into()).await
+}

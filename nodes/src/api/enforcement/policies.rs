@@ -1,0 +1,76 @@
+//! Endpoints to list, validate and adopt policies.
+
+use crate::api::ApiState;
+use crate::api::http::extract::{UnchangedSince, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::write::{author_and_reason, commit_unless_changed};
+use crate::api::writes::write_guard;
+use axum::Json;
+use events::vocabulary::{PoliciesAdopted, WriteSubject};
+use nodes_api::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, RefusalCode};
+use projector::AdoptionPreview;
+use projector::policy::{self, Policy, PolicyTargets};
+
+/// Returns the active policies and how close the circuit breaker is to its limit.
+#[utoipa::path(get, path = "/v1/policies", tag = "policies", responses((status = 200, body = Policies)))]
+pub(in crate::api) async fn list(state: ApiState) -> ApiResult<Policies> {
+    Ok(Json(state.read(|fold| Policies {
+        adopted: fold.policies(),
+        breaker: fold.breaker(),
+        held: fold.held_count(),
+        parts: fold.breaker_parts(),
+    })))
+}
+
+/// Validates policies and previews their immediate effect. Nothing is changed.
+#[utoipa::path(post, path = "/v1/policies/check", tag = "policies", request_body = PolicyText,
+    responses((status = 200, body = PolicyReport)))]
+pub(in crate::api) async fn check(
+    state: ApiState,
+    Write { body, .. }: Write<PolicyText>,
+) -> ApiResult<PolicyReport> {
+    let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
+    let policies = read("text", &body.text, &there)?;
+    let preview = copy.with_policies(&policies);
+    Ok(Json(PolicyReport { policies, preview }))
+}
+
+/// Adopts a set of policies, replacing the current set.
+#[utoipa::path(post, path = "/v1/policies", tag = "policies", request_body = AdoptPolicies,
+    params(("Muster-Unchanged-Since" = Option<u64>, Header,
+        description = "Reject the request if policies were adopted after this log index")),
+    responses((status = 200, body = Done)))]
+pub(in crate::api) async fn adopt(
+    state: ApiState,
+    since: UnchangedSince,
+    Write { body, caller, key, .. }: Write<AdoptPolicies>,
+) -> ApiResult<Done> {
+    let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
+    let policies = read("text", &body.text, &there)?;
+    if policies.is_empty() {
+        let why = "the file contains no policy, so automation would do nothing, even about proven clones";
+        let what_to_do = "add [policy.NAME] with `when` and `ladder`; to stop automation, run `muster operation trip-breaker`";
+        return Err(Refused::new(RefusalCode::Malformed, why, what_to_do));
+    }
+    let AdoptionPreview { devices, allowed, .. } = copy.with_policies(&policies);
+    if devices > allowed && !body.beyond_breaker {
+        let why = format!(
+            "these policies would immediately restrict {devices} devices, but the circuit breaker currently \
+             allows {allowed}"
+        );
+        let what_to_do = "review the open flags first (`muster flag list`), or start with simulate = true; to adopt the \
+            policies anyway, set `beyond_breaker` (`muster policy adopt --beyond-breaker`), and the circuit \
+            breaker holds the steps above its limit";
+        return Err(Refused::conflict("beyond_breaker", why, what_to_do));
+    }
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
+    write_guard::note_hit_by_rules(&state, devices);
+    let event = PoliciesAdopted { text: body.text, by, reason }.into();
+    commit_unless_changed(&state, key, (WriteSubject::Policies, since), event).await
+}
+
+/// Parses policies, and checks that they can match something. `field` is the request field that contained the text.
+pub(in crate::api) fn read(field: &str, text: &str, there: &PolicyTargets) -> Result<Vec<Policy>, Refused> {
+    let policies = policy::read(text).and_then(|policies| there.check(text).map(|()| policies));
+    policies.map_err(|error| Refused::malformed(format!("`{field}`, {error}")))
+}

@@ -1,0 +1,103 @@
+//! Endpoints for code batches and per-reseller totals. They read the state in chunks, so that they block the projector
+//! only briefly.
+
+use super::sales::sold;
+use crate::api::ApiState;
+use crate::api::devices::reads::{from_end, page};
+use crate::api::devices::search::look_through;
+use crate::api::http::cursor::PageRequest;
+use crate::api::http::extract::{Id, QueryParams};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::http::unknown_names::of_empty_page;
+use axum::Json;
+use events::ids::CodeBatchId;
+use nodes_api::{BatchPage, BatchQuery, CodePage, PageQuery, ResellerPage};
+use projector::Projector;
+use projector::names::same;
+use projector::view::{CodeBatchView, CodeKind, ResellerView};
+use std::collections::BTreeMap;
+
+/// The number of codes examined per read of the state, when only their batch number is compared.
+const CODES_AT_ONCE: u32 = 65_536;
+
+/// Lists code batches, with the number of issued, used and voided codes.
+#[utoipa::path(get, path = "/v1/codes", tag = "factory", operation_id = "codes", params(BatchQuery),
+    responses((status = 200, body = CodePage)))]
+pub(in crate::api) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<BatchQuery>,
+) -> ApiResult<CodePage> {
+    let BatchQuery { reseller, descending, after, limit } = query;
+    // Without filters, cursors stay compatible with older nodes.
+    let name = match (&reseller, descending) {
+        (None, None) => "codes".to_owned(),
+        conditions => format!("codes {conditions:?}"),
+    };
+    let ask = PageRequest::new(&state, name, after.as_ref(), limit)?;
+    let is_wanted = |batch: &CodeBatchView| {
+        reseller.as_ref().is_none_or(|name| same(&batch.reseller, name) && batch.kind != CodeKind::Remainder)
+    };
+    let (batches, next) = state.read(|fold| match descending {
+        Some(true) => {
+            from_end(&ask, fold.code_batch_count(), |at| fold.code_batch_numbered(at).filter(is_wanted))
+        }
+        _ => {
+            let all = ask.numbers().map_while(|at| fold.code_batch_numbered(at));
+            page(&ask, all.map(|batch| Some(batch).filter(is_wanted)))
+        }
+    });
+    let warning = of_empty_page(&state, (&batches, &after), |fold| {
+        [reseller.as_ref().and_then(|reseller| fold.unknown_reseller(reseller))]
+    });
+    Ok(Json(CodePage { batches, next, warning }))
+}
+
+/// Returns a code batch and the status of each of its codes.
+#[utoipa::path(get, path = "/v1/code-batches/{id}", tag = "licenses", operation_id = "show_code_batch",
+    params(("id" = CodeBatchId, Path), PageQuery), responses((status = 200, body = BatchPage)))]
+pub(in crate::api) async fn show(
+    state: ApiState,
+    Id(id): Id<CodeBatchId>,
+    QueryParams(query): QueryParams<PageQuery>,
+) -> ApiResult<BatchPage> {
+    let ask = PageRequest::new(&state, format!("batch {id}"), query.after.as_ref(), query.limit)?;
+    let batch = state.read(|fold| fold.code_batch(&id)).ok_or_else(|| Refused::not_found(id))?;
+    let (mut found, mut from) = (Vec::new(), ask.numbers().start);
+    while found.len() <= ask.limit && from < state.read(Projector::code_count) {
+        let (part, wanted) = (from..from.saturating_add(CODES_AT_ONCE), ask.limit + 1 - found.len());
+        from = part.end;
+        state.read(|fold| found.extend(fold.codes_of_batch(&id, part).take(wanted)));
+        tokio::task::yield_now().await;
+    }
+    let next = found.get(ask.limit).map(|(at, _)| ask.next(u64::from(*at)));
+    let codes =
+        state.read(|fold| found.iter().take(ask.limit).filter_map(|(_, code)| sold(fold, code)).collect());
+    Ok(Json(BatchPage { batch, codes, next }))
+}
+
+/// Lists resellers, with the number of issued, used and voided codes. A reissued code counts once.
+#[utoipa::path(get, path = "/v1/resellers", tag = "licenses", operation_id = "list_resellers", params(PageQuery),
+    responses((status = 200, body = ResellerPage)))]
+pub(in crate::api) async fn resellers(
+    state: ApiState,
+    QueryParams(query): QueryParams<PageQuery>,
+) -> ApiResult<ResellerPage> {
+    let ask = PageRequest::new(&state, "resellers".to_owned(), query.after.as_ref(), query.limit)?;
+    let (mut all, mut places) = (Vec::<ResellerView>::new(), BTreeMap::new());
+    let batches = |fold: &Projector, from: u32, count| {
+        let part = (from..from.saturating_add(count)).map_while(|at| fold.code_batch_numbered(at));
+        Some(Vec::from_iter(part)).filter(|part| !part.is_empty())
+    };
+    let add = |part: Vec<CodeBatchView>| {
+        for batch in part {
+            let at = *places.entry(batch.reseller.to_lowercase()).or_insert_with(|| {
+                all.push(ResellerView { reseller: batch.reseller.clone(), ..ResellerView::default() });
+                all.len() - 1
+            });
+            all[at].add(&batch);
+        }
+    };
+    look_through(&state, batches, add).await;
+    let (resellers, next) = page(&ask, all.into_iter().skip(ask.numbers().start as usize).map(Some));
+    Ok(Json(ResellerPage { resellers, next }))
+}

@@ -1,0 +1,309 @@
+//! Endpoints that read and change licenses. Every write specifies its result (old and new device, or end date), so it
+//! is idempotent.
+
+use super::codes;
+use crate::api::ApiState;
+use crate::api::http::extract::{Id, UnchangedSince, Write};
+use crate::api::http::refusal::{ApiResult, Refused, each_row};
+use crate::api::writes::levels::all_know;
+use crate::api::writes::rows::commit_rows;
+use crate::api::writes::write;
+use crate::api::writes::write::{author_and_reason, commit_unless_changed, commit_with};
+use axum::Json;
+use events::ids::LicenseId;
+use events::time::{DAY_MILLIS, Timestamp};
+use events::vocabulary::shared::OperationKind;
+use events::vocabulary::{
+    CodeVoided, Event, LicenseCancelled, LicensePaused, LicenseReissued, LicenseRenewed, LicenseResumed,
+    LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, PlanChanged, WriteKeyed, WriteSubject,
+};
+use nodes_api::roles::Right;
+use nodes_api::{
+    CancelLicense, ChangeLicenses, Done, LicenseAction, LicenseDone, LicenseRow, ROWS_MAX, ReissueLicense,
+    RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
+};
+use projector::view::{LicenseState, LicenseView};
+use projector::{Decline, Order};
+
+/// The advice for a license that has ended, and whose device has redeemed another code since.
+const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
+    the new license with that code";
+
+/// Returns a license with its state and change history.
+#[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
+    responses((status = 200, body = LicenseView)))]
+pub(in crate::api) async fn show(state: ApiState, Id(id): Id<LicenseId>) -> ApiResult<LicenseView> {
+    read(&state, &id).map(Json)
+}
+
+/// Transfers a license to another device, for example after a hardware replacement. The previous device is
+/// left without a license, and is not flagged if it presents its code again. It deletes its token with its
+/// next verdict; `token` shows how long it can keep working if it receives none.
+#[utoipa::path(post, path = "/v1/licenses/{id}/transfer", tag = "licenses", request_body = TransferLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn transfer(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<TransferLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let from = body.from;
+    let event = LicenseTransferred { license, from, to: body.to, by: by.clone(), reason: reason.clone() };
+    let recall = LicenseTokenRecalled { license, device: from, by, reason };
+    take_away(&state, key, event.into(), recall).await
+}
+
+/// Renews a license by setting a later end date. An expired license becomes active again, and a cancellation
+/// is undone. `warning` is set if the new end date is earlier than the one that was paid for.
+#[utoipa::path(post, path = "/v1/licenses/{id}/renew", tag = "licenses", request_body = RenewLicense,
+    params(("id" = LicenseId, Path), ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if the license changed after this log index")),
+    responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn renew(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    since: UnchangedSince,
+    Write { body, caller, key, .. }: Write<RenewLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let expires = body.expires;
+    let warning = lost_time(&state, &license, expires);
+    let event = LicenseRenewed { license, expires, by, reason }.into();
+    let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
+    // Leave this check to the projector, since a retry may specify a time that has passed in the meantime.
+    let Json(done) = done.map_err(|refused| match refused.is(Decline::Malformed) {
+        true => Refused::out_of_bounds(format!(
+            "`expires` is {expires}, expected a time in the future, or 0 for no expiry"
+        )),
+        false => refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME),
+    })?;
+    Ok(Json(LicenseDone { warning, ..answer(&state, license, done)?.0 }))
+}
+
+/// Warns if renewing a canceled license sets an end date earlier than the one that was paid for.
+fn lost_time(state: &ApiState, license: &LicenseId, expires: Timestamp) -> Option<String> {
+    let paid = read(state, license).ok()?.paid_until().filter(|_| expires != Timestamp::ZERO)?;
+    let (lost, restoring) = match paid {
+        Timestamp::ZERO => ("it had no expiry before it was cancelled".to_owned(), "without end".to_owned()),
+        _ if paid <= expires => return None,
+        _ => {
+            let days = paid.millis_since(expires).div_ceil(DAY_MILLIS);
+            (format!("that is {days} days less than the customer has paid for"), format!("until {paid}"))
+        }
+    };
+    Some(format!("{license} now ends {expires}, but {lost}; renew it {restoring} to restore that time"))
+}
+
+/// Cancels a license now or on a given date. With its next verdict, the device deletes its token or receives
+/// one that expires on that date. It can redeem another code afterwards.
+#[utoipa::path(post, path = "/v1/licenses/{id}/cancel", tag = "licenses", request_body = CancelLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn cancel(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<CancelLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let ends = end_of_cancellation(&state, &license, body.ends)?;
+    commit(&state, key, license, LicenseCancelled { license, ends, by, reason }.into()).await
+}
+
+/// Validates the end time of a cancellation. Elsewhere 0 means no expiry, and a small number is a time in seconds.
+/// Neither must end a license immediately.
+///
+/// A caller that means the last paid day sends the end of that day, which is some hours after the end of the license.
+fn end_of_cancellation(
+    state: &ApiState,
+    license: &LicenseId,
+    ends: Option<Timestamp>,
+) -> Result<Timestamp, Refused> {
+    const YEAR_2001: Timestamp = Timestamp::from_millis(978_307_200_000);
+    match ends {
+        Some(ends) if ends < YEAR_2001 => Err(Refused::malformed(format!(
+            "`ends` is {}, expected milliseconds since 1970 or RFC 3339; omit it to end the license now",
+            ends.as_millis()
+        ))),
+        Some(ends) => {
+            let expires = read(state, license).map(|license| license.expires).ok();
+            Ok(expires.filter(|end| *end < ends && ends.millis_since(*end) <= DAY_MILLIS).unwrap_or(ends))
+        }
+        None => Ok(Timestamp::ZERO),
+    }
+}
+
+/// Changes multiple licenses, or voids unused codes by id. Each row succeeds or fails independently.
+#[utoipa::path(post, path = "/v1/license-changes", tag = "licenses", request_body = ChangeLicenses,
+    responses((status = 200, body = RowsDone)))]
+pub(in crate::api) async fn change_licenses(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<ChangeLicenses>,
+) -> ApiResult<RowsDone> {
+    Refused::unless_some("changes", "licenses", body.changes.len(), ROWS_MAX)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    if body.changes.iter().any(|row| row.action == LicenseAction::Void) {
+        caller.require(&state, Right::Void)?;
+    }
+    let warning = |row: &LicenseRow| {
+        lost_time(&state, &row.license, row.ends.filter(|_| row.action == LicenseAction::Renew)?)
+    };
+    let warnings: Vec<_> = body.changes.iter().map(warning).collect();
+    let mut named = std::collections::BTreeSet::new();
+    let rows = each_row(body.changes, |row| match named.insert(row.license) {
+        true => Ok((codes::of_id(&row.license), events_of(&state, row, by.clone(), reason.clone())?)),
+        false => Err(Refused::malformed(format!("{} appears twice", row.license))),
+    })?;
+    let mut done = commit_rows(&state, key, rows, Decline::UnknownLicense).await?;
+    for (row, warning) in done.rows.iter_mut().zip(warnings) {
+        row.warning = warning.filter(|_| row.refused.is_none());
+    }
+    Ok(Json(done))
+}
+
+fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> Result<Vec<Event>, Refused> {
+    let LicenseRow { license, action, ends, plan } = row;
+    if plan.is_some() != (action == LicenseAction::ChangePlan) {
+        return Err(Refused::malformed("`change_plan` requires `plan`, and no other action accepts it"));
+    }
+    Ok(match (action, ends) {
+        (LicenseAction::Renew, Some(expires)) => vec![LicenseRenewed { license, expires, by, reason }.into()],
+        (LicenseAction::Renew, None) => {
+            return Err(Refused::malformed("`renew` requires `ends`; 0 means no expiry"));
+        }
+        (LicenseAction::Cancel, _) => {
+            vec![
+                LicenseCancelled { license, ends: end_of_cancellation(state, &license, ends)?, by, reason }
+                    .into(),
+            ]
+        }
+        (LicenseAction::Pause, Some(until)) => vec![LicensePaused { license, until, by, reason }.into()],
+        (LicenseAction::Pause, None) => return Err(Refused::malformed("`pause` requires `ends`")),
+        (_, Some(_)) => return Err(Refused::malformed("only `renew`, `cancel` and `pause` accept `ends`")),
+        (LicenseAction::ChangePlan, None) => {
+            let (name, entitlements) =
+                codes::plan_for_change(state, &license, plan.unwrap_or_default(), None)?;
+            vec![PlanChanged { license, name, entitlements, starts: Timestamp::ZERO, by, reason }.into()]
+        }
+        (LicenseAction::Void, None) => vec![CodeVoided { code: codes::of_id(&license), reason }.into()],
+        (LicenseAction::Resume, None) => vec![LicenseResumed { license, by, reason }.into()],
+        (LicenseAction::Suspend, None) => {
+            let suspension = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
+            let owner = read(state, &license).ok().map(|license| license.device);
+            let recall = owner.map(|device| LicenseTokenRecalled { license, device, by, reason }.into());
+            [suspension].into_iter().chain(recall).collect()
+        }
+    })
+}
+
+/// Suspends a license. No lease is granted until it is resumed, and the device deletes its token with its
+/// next verdict. `token` shows how long the device can keep working if it receives none.
+#[utoipa::path(post, path = "/v1/licenses/{id}/suspend", tag = "licenses", request_body = SwitchLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn suspend(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<SwitchLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let event = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
+    // For an unknown license, return the projector's error.
+    let Ok(LicenseView { device, .. }) = read(&state, &license) else {
+        return commit(&state, key, license, event).await;
+    };
+    take_away(&state, key, event, LicenseTokenRecalled { license, device, by, reason }).await
+}
+
+/// Resumes a suspended license, whatever caused the suspension. A pause ends early, and the license's end
+/// date moves earlier by the unused part of the pause.
+#[utoipa::path(post, path = "/v1/licenses/{id}/resume", tag = "licenses", request_body = SwitchLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn resume(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<SwitchLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    commit(&state, key, license, LicenseResumed { license, by, reason }.into()).await
+}
+
+/// Issues a new code for the same license and device, for example after a card was lost. The previous code is
+/// voided. Codes are sent in plain text over TLS; the log stores only their keyed digests.
+#[utoipa::path(post, path = "/v1/licenses/{id}/reissue", tag = "licenses", request_body = ReissueLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn reissue(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
+    let event = LicenseReissued { license, code, by, reason };
+    let Json(done) = commit(&state, key, license, event.into()).await?;
+    Ok(Json(LicenseDone { code: made, ..done }))
+}
+
+/// Removes a license from a device, and recalls the device's token.
+async fn take_away(
+    state: &ApiState,
+    key: Option<WriteKeyed>,
+    event: Event,
+    recall: LicenseTokenRecalled,
+) -> ApiResult<LicenseDone> {
+    let LicenseTokenRecalled { license, device, .. } = recall;
+    let recall = Event::from(recall);
+    let recalled = all_know(state, recall.level());
+    let done = commit_with(state, key, event, recalled.then_some(recall)).await?;
+    let license = read(state, &license)?;
+    let token = state.read(|fold| {
+        let recall = |order: &&Order| order.directive.kind == OperationKind::SuspendLicense;
+        let order = fold.operations_of(&device).rev().find(recall).filter(|_| recalled);
+        let at_the_latest = fold.stamp().plus_millis(u64::from(license.plan.lease_seconds) * 1_000);
+        let until = order.map_or(at_the_latest, |order| order.directive.expires);
+        let is_gone = order.is_some_and(|order| order.settled.is_some()) || until <= fold.stamp();
+        (!is_gone).then_some(TokenLeft { device, recalled, until })
+    });
+    Ok(Json(LicenseDone {
+        index: done.index,
+        duplicate: done.duplicate,
+        license,
+        token,
+        code: None,
+        warning: None,
+    }))
+}
+
+pub(in crate::api) async fn commit(
+    state: &ApiState,
+    key: Option<WriteKeyed>,
+    license: LicenseId,
+    event: Event,
+) -> ApiResult<LicenseDone> {
+    let done = write::commit(state, key, event).await;
+    let Json(done) = done.map_err(|refused| refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME))?;
+    answer(state, license, done)
+}
+
+pub(in crate::api) fn answer(state: &ApiState, license: LicenseId, done: Done) -> ApiResult<LicenseDone> {
+    let license = read(state, &license)?;
+    let token = state.read(|fold| {
+        let is_recall =
+            |order: &&Order| order.directive.kind == OperationKind::SuspendLicense && order.settled.is_none();
+        let recall = fold.operations_of(&license.device).rev().find(is_recall)?;
+        let until = match (license.state, &license.cancellation) {
+            (LicenseState::Active, _) => return None,
+            (LicenseState::Expired, Some(cancellation)) => cancellation.offline_until,
+            _ => recall.directive.expires,
+        };
+        Some(TokenLeft { device: license.device, recalled: true, until })
+    });
+    Ok(Json(LicenseDone {
+        index: done.index,
+        duplicate: done.duplicate,
+        license,
+        token,
+        code: None,
+        warning: None,
+    }))
+}
+
+fn read(state: &ApiState, id: &LicenseId) -> Result<LicenseView, Refused> {
+    state.read(|fold| fold.license(id)).ok_or_else(|| Refused::not_found(id))
+}

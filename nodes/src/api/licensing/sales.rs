@@ -1,0 +1,217 @@
+//! Endpoints for the codes sold under an order or customer reference: list them, refund them, and replace a lost card.
+
+use super::codes;
+use crate::api::ApiState;
+use crate::api::devices::search::found_device;
+use crate::api::http::cursor::PageRequest;
+use crate::api::http::extract::{QueryParams, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::http::{freshness, unknown_names};
+use crate::api::writes::write::{author_and_reason, commit, done, propose};
+use axum::Json;
+use events::ids::{CodeDigest, LicenseId};
+use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
+use events::vocabulary::{CodeReplaced, SaleVoided};
+use nodes_api::{CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale};
+use projector::names::same;
+use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, LicenseView};
+use projector::{Decline, Projector};
+use std::collections::BTreeSet;
+
+/// Lists the codes that have a given reference, with the status of each.
+#[utoipa::path(get, path = "/v1/sales", tag = "licenses", params(SaleQuery),
+    responses((status = 200, body = SalePage)))]
+pub(in crate::api) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<SaleQuery>,
+) -> ApiResult<SalePage> {
+    let reference = query.reference.ok_or_else(|| Refused::malformed("query: `reference` is missing"))?;
+    let ask = PageRequest::new(&state, format!("sales {reference:?}"), query.after.as_ref(), query.limit)?;
+    let (codes, next) = state.read(|fold| {
+        let mut all = fold.codes_with_reference(&reference, ask.numbers().start);
+        let codes: Vec<_> = all.by_ref().take(ask.limit).filter_map(|(_, code)| sold(fold, &code)).collect();
+        (codes, all.next().map(|(at, _)| ask.next(at.into())))
+    });
+    let warning = match codes.is_empty() && query.after.is_none() {
+        true => unknown_names::reference(&state, &reference).await,
+        false => None,
+    };
+    Ok(Json(SalePage { codes, next, warning }))
+}
+
+pub(in crate::api) fn sold(fold: &Projector, code: &CodeDigest) -> Option<SoldCode> {
+    let (license, CodeBatchView { batch, plan, reseller, .. }) =
+        (license_of(code), fold.code_batch_of(code)?);
+    let (fate, redeemed, extended) = match fold.code_use(code) {
+        Some(CodeUse::Created(license)) => (CodeFate::Used, fold.license(&license), None),
+        Some(CodeUse::Extended(license)) => (CodeFate::Used, None, Some(license)),
+        None if fold.code(code) == CodeState::Unused => (CodeFate::Unused, None, None),
+        None => (CodeFate::Void, None, None),
+    };
+    let slot = redeemed.as_ref().and_then(|redeemed| fold.slot_of(&redeemed.device));
+    let slot = slot.filter(|slot| fold.device(*slot).and_then(|device| device.license()) == Some(license));
+    let (device, reference) = (slot.and_then(|slot| found_device(fold, slot)), fold.reference(&license));
+    let reference = reference.map(ToOwned::to_owned);
+    Some(SoldCode { license, fate, batch, plan, reseller, redeemed, extended, reference, device })
+}
+
+/// A license has the id of the code that creates it.
+fn license_of(code: &CodeDigest) -> LicenseId {
+    LicenseId::from_bytes(*code.as_bytes())
+}
+
+/// Voids everything sold under a reference, for example after a refund. Unused codes are voided, licenses are
+/// cancelled immediately, and top-ups are removed from the licenses that they extended.
+#[utoipa::path(post, path = "/v1/sales/void", tag = "licenses", request_body = VoidSale,
+    responses((status = 200, body = SaleDone)))]
+pub(in crate::api) async fn void(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<VoidSale>,
+) -> ApiResult<SaleDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    freshness::require_current(&state).await?;
+    let codes = codes_of(&state, &body.reference).await?;
+    let event = |some: &[CodeDigest]| {
+        SaleVoided { codes: some.to_vec(), by: by.clone(), reason: reason.clone() }.into()
+    };
+    let (mut converted, mut foreign, mut top_ups) = (Vec::new(), Vec::new(), 0);
+    for some in codes.chunks(CODES_PER_EVENT_MAX) {
+        state.read(|fold| {
+            for code in some {
+                let kept = converted_top_up(fold, code);
+                top_ups +=
+                    u32::from(kept.is_none() && matches!(fold.code_use(code), Some(CodeUse::Extended(_))));
+                converted.extend(kept);
+                foreign.extend(foreign_top_ups(fold, code, &body.reference));
+            }
+        });
+    }
+    let warning = refund_warning(&foreign, &converted);
+    let proposed = propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await;
+    // Include the warning in dry runs and confirmation prompts too, before the paid time is lost.
+    let (index, outcomes) = proposed.map_err(|mut refused| {
+        let mut noted = state.write_request().map(|request| request.noted.lock());
+        let of_dry_run = noted.as_mut().and_then(|noted| noted.impact.as_mut());
+        for impact in of_dry_run.into_iter().chain(refused.0.impact.as_deref_mut()) {
+            impact.warning.clone_from(&warning);
+        }
+        refused
+    })?;
+    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning };
+    for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
+        answer.duplicate &= done(index, outcome)?.duplicate;
+        state.read(|fold| {
+            for code in some {
+                match fold.license(&license_of(code)) {
+                    Some(license) => answer.licenses += u32::from(!is_converted(&license)),
+                    None => answer.codes += 1,
+                }
+            }
+        });
+    }
+    Ok(Json(answer))
+}
+
+/// Builds the warning for a refund. Each item is a (license, code) pair. `foreign` lists top-ups from other orders, and
+/// `converted` lists refunded top-ups whose time was converted to a new code.
+fn refund_warning(
+    foreign: &[(LicenseId, LicenseId)],
+    converted: &[(LicenseId, LicenseId)],
+) -> Option<String> {
+    let ended = foreign.first().map(|(license, code)| {
+        format!(
+            "top-ups from other orders are lost when these licenses end ({} in total, such as {code} on {license}); \
+             refund those orders too, or give the customer new cards with `muster code issue --top-up`",
+            foreign.len()
+        )
+    });
+    let kept = converted.first().map(|(license, code)| {
+        format!(
+            "the time from {} was not removed, because it was converted to a new code (for example, {license} \
+             became {code}); void that code, or cancel its license on an earlier date",
+            if converted.len() == 1 { "1 top-up".to_owned() } else { format!("{} top-ups", converted.len()) }
+        )
+    });
+    ended.into_iter().chain(kept).reduce(|first, second| format!("{first}. Also, {second}"))
+}
+
+/// Whether the license's paid time was converted to another code, which is counted instead.
+fn is_converted(license: &LicenseView) -> bool {
+    let ends = [LicenseOperation::ConvertedToCode, LicenseOperation::Refunded];
+    let last = license.moves.iter().rev().filter_map(|done| done.operation).find(|done| ends.contains(done));
+    last == Some(LicenseOperation::ConvertedToCode)
+}
+
+/// Returns the license that this code extended, and the code to which that license was later converted.
+fn converted_top_up(fold: &Projector, code: &CodeDigest) -> Option<(LicenseId, LicenseId)> {
+    let CodeUse::Extended(license) = fold.code_use(code)? else { return None };
+    let moves = fold.license(&license)?.moves;
+    let later = moves.iter().rev().take_while(|done| done.code != Some(license_of(code)));
+    let conversions = later.filter(|done| done.operation == Some(LicenseOperation::ConvertedToCode));
+    let is_valid = |rest: &LicenseId| fold.code(&codes::of_id(rest)) != CodeState::Void;
+    conversions.filter_map(|done| done.code).find(is_valid).map(|rest| (license, rest))
+}
+
+/// Returns a (license, top-up code) pair for each top-up on this code's license that was sold under another reference.
+fn foreign_top_ups(fold: &Projector, code: &CodeDigest, reference: &str) -> Vec<(LicenseId, LicenseId)> {
+    let license = license_of(code);
+    let moves = fold.license(&license).map(|license| license.moves).unwrap_or_default();
+    let is_foreign = |code: &LicenseId| {
+        fold.code_use(&codes::of_id(code)) == Some(CodeUse::Extended(license))
+            && fold.reference(code).is_none_or(|own| !same(own, reference))
+    };
+    let top_ups: BTreeSet<_> = moves.iter().filter_map(|done| done.code).filter(is_foreign).collect();
+    top_ups.into_iter().map(|code| (license, code)).collect()
+}
+
+/// Reads in chunks, so that the projector is blocked only briefly.
+async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, Refused> {
+    let (mut codes, mut from) = (Vec::new(), 0);
+    while codes.len() <= CODES_PER_ISSUE_MAX {
+        let some: Vec<_> =
+            state.read(|fold| fold.codes_with_reference(reference, from).take(CODES_PER_EVENT_MAX).collect());
+        match some.last() {
+            Some((last, _)) => from = last + 1,
+            None if codes.is_empty() => {
+                return Err(Refused::not_found("this reference").because("unknown_reference"));
+            }
+            None => return Ok(codes),
+        }
+        codes.extend(some.into_iter().map(|(_, code)| code));
+        tokio::task::yield_now().await;
+    }
+    let why = format!("more than {CODES_PER_ISSUE_MAX} codes have this reference");
+    Err(Refused::conflict(
+        "too_many_codes",
+        why,
+        "void the codes and cancel the licenses with list requests instead",
+    ))
+}
+
+/// Replaces a code whose card was lost before it was redeemed. The new code has the same plan and reference,
+/// and the lost code is voided.
+#[utoipa::path(post, path = "/v1/codes/replace", tag = "licenses", request_body = ReplaceCode,
+    responses((status = 200, body = CodeReplacement)))]
+pub(in crate::api) async fn replace(
+    state: ApiState,
+    Write { body, caller, key, seed, .. }: Write<ReplaceCode>,
+) -> ApiResult<CodeReplacement> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (new, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
+    let event = CodeReplaced { code: codes::of_id(&body.license), new, by, reason };
+    let Json(done) =
+        commit(&state, key, event.into()).await.map_err(|refused| match refused.is(Decline::CodeUsed) {
+            true => Refused::conflict(
+                "code_used",
+                "the code was redeemed",
+                "reissue its license: `muster license reissue …`",
+            ),
+            false => refused,
+        })?;
+    Ok(Json(CodeReplacement {
+        index: done.index,
+        duplicate: done.duplicate,
+        license: license_of(&new),
+        code: made,
+    }))
+}

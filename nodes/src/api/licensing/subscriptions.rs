@@ -1,0 +1,119 @@
+//! Endpoints for plan changes, pauses, top-ups, conversions to a code, and undoing them. All are idempotent.
+
+use super::codes;
+use super::licenses::commit;
+use crate::api::ApiState;
+use crate::api::http::extract::{Id, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::write::author_and_reason;
+use axum::Json;
+use events::ids::LicenseId;
+use events::time::Timestamp;
+use events::vocabulary::{
+    LicenseChangeUndone, LicenseConvertedToCode, LicensePaused, LicenseToppedUp, PlanChanged,
+};
+use nodes_api::{ChangePlan, LicenseDone, PauseLicense, ReissueLicense, UndoLicenseChange, UseCode};
+use projector::Decline;
+
+/// Changes a license's plan and entitlements, now or on a given date. The end date is unchanged. This
+/// replaces any scheduled plan change.
+#[utoipa::path(post, path = "/v1/licenses/{id}/plan", tag = "licenses", operation_id = "change_plan",
+    request_body = ChangePlan, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn change_plan(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<ChangePlan>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (name, entitlements) = codes::plan_for_change(&state, &license, body.name, body.entitlements)?;
+    let starts = body.starts.unwrap_or_default();
+    let event = PlanChanged { license, name, entitlements, starts, by, reason };
+    let Json(done) = commit(&state, key, license, event.into()).await?;
+    let expires = Some(done.license.expires).filter(|end| *end != Timestamp::ZERO && *end <= starts);
+    let warning =
+        expires.map(|end| format!("the license ends {end}, so the plan starts only if it is renewed"));
+    Ok(Json(LicenseDone { warning, ..done }))
+}
+
+/// Pauses a license until a given date. It resumes automatically, and its end date is extended by the length
+/// of the pause. A second pause replaces the date.
+#[utoipa::path(post, path = "/v1/licenses/{id}/pause", tag = "licenses", operation_id = "pause_license",
+    request_body = PauseLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn pause(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<PauseLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let until = body.until;
+    let done = commit(&state, key, license, LicensePaused { license, until, by, reason }.into()).await;
+    done.map_err(|refused| match refused.is(Decline::Malformed) {
+        true => Refused::out_of_bounds(format!("`until` is {until}, expected a time in the future")),
+        false => refused,
+    })
+}
+
+/// Redeems any unused code to add its term to a license. The license keeps its plan. A cancellation is
+/// undone, and the term is added to the end date that was paid for.
+#[utoipa::path(post, path = "/v1/licenses/{id}/top-up", tag = "licenses", operation_id = "top_up_license",
+    request_body = UseCode, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn top_up(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<UseCode>,
+) -> ApiResult<LicenseDone> {
+    let code = codes::named(&state, &body).await?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let done = commit(&state, key, license, LicenseToppedUp { license, code, by, reason }.into()).await;
+    let Json(done) = done.map_err(|refused| {
+        refused.with_advice(Decline::CodeUsed, "see where it was used: `muster find CODE`")
+    })?;
+    let sold = state.read(|fold| fold.code_batch_of(&code)).map(|batch| batch.plan.name);
+    let warning = sold.filter(|sold| *sold != done.license.plan.name).map(|sold| {
+        format!(
+            "the code was sold for the plan {sold}, and the license keeps the plan {}",
+            done.license.plan.name
+        )
+    });
+    Ok(Json(LicenseDone { warning, ..done }))
+}
+
+/// Ends a license now, and converts its remaining paid time to a new code with the same plan and reference.
+#[utoipa::path(post, path = "/v1/licenses/{id}/convert-to-code", tag = "licenses", operation_id = "convert_license_to_code",
+    request_body = ReissueLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn convert_to_code(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
+    let event = LicenseConvertedToCode { license, code, by, reason };
+    let Json(done) = commit(&state, key, license, event.into()).await?;
+    Ok(Json(LicenseDone { code: made, ..done }))
+}
+
+/// Undoes one change to a license's end date, plan or suspension. A top-up code becomes unused again, and a
+/// code created by a conversion is voided.
+#[utoipa::path(post, path = "/v1/licenses/{id}/undo", tag = "licenses", operation_id = "undo_license_change",
+    request_body = UndoLicenseChange, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(in crate::api) async fn undo(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<UndoLicenseChange>,
+) -> ApiResult<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let event = LicenseChangeUndone { license, change: body.change, by, reason };
+    commit(&state, key, license, event.into()).await.map_err(|refused| {
+        refused
+            .with_advice(Decline::NothingToUndo, "see its changes with `muster license show …`")
+            .with_advice(
+                Decline::CodeUsed,
+                "the code that holds its remaining time is in use, so the license cannot be reactivated",
+            )
+            .with_advice(
+                Decline::CodeVoid,
+                "the code for that change was voided or replaced; restore it first",
+            )
+    })
+}

@@ -1,0 +1,78 @@
+//! Health checks for orchestrators and load balancers. They need no token, and reveal nothing about devices.
+//!
+//! | Path | Used for | Passes if |
+//! |---|---|---|
+//! | `/health/live` | restarting nodes | a restart would not help |
+//! | `/health/api` | routing operators' requests | reads are fresh, and writes can commit |
+//! | `/health/ready` | counting nodes that serve terminals | the same, and NATS delivers terminals' messages |
+
+use super::health_issues::readiness;
+use crate::api::ApiState;
+use axum::Json;
+use axum::http::StatusCode;
+use nodes_api::health_issues::{Finding, position};
+use nodes_api::{Liveness, NotReadyCode, NotReadyReason, Readiness};
+use openraft::async_runtime::watch::WatchReceiver;
+
+/// Checks that the process responds and Raft is running. A node without a quorum passes too, because a restart would not help.
+#[utoipa::path(get, path = "/health/live", tag = "health", security(()),
+    responses((status = 200, body = Liveness), (status = 503, body = Liveness)))]
+pub(in crate::api) async fn live(state: ApiState) -> (StatusCode, Json<Liveness>) {
+    let stopped = state.deps.raft.metrics().borrow_watched().running_state.clone();
+    match stopped {
+        Ok(()) => (StatusCode::OK, Json(Liveness { live: true, why: None })),
+        Err(error) => {
+            (StatusCode::SERVICE_UNAVAILABLE, Json(Liveness { live: false, why: Some(error.to_string()) }))
+        }
+    }
+}
+
+/// Checks that the node can serve the API. It must be the leader with a quorum, or be close behind a
+/// responsive leader. This check passes even while NATS is down.
+#[utoipa::path(get, path = "/health/api", tag = "health", security(()),
+    responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
+pub(in crate::api) async fn api(state: ApiState) -> (StatusCode, Json<Readiness>) {
+    answer(judge(&state, |code| !matches!(code, NotReadyCode::NoBus | NotReadyCode::NotJoined)))
+}
+
+/// Checks that the node can serve terminals. In addition to passing `/health/api`, it must be connected to
+/// NATS and receive its share of messages.
+#[utoipa::path(get, path = "/health/ready", tag = "health", security(()),
+    responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
+pub(in crate::api) async fn ready(state: ApiState) -> (StatusCode, Json<Readiness>) {
+    answer(judge(&state, |_| true))
+}
+
+fn answer(ready: Readiness) -> (StatusCode, Json<Readiness>) {
+    let status = if ready.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, Json(ready))
+}
+
+/// Computes readiness, considering only the reasons for which `counts` is true.
+fn judge(state: &ApiState, counts: fn(NotReadyCode) -> bool) -> Readiness {
+    let mut found = readiness::troubles(state);
+    found.retain(|finding| finding.trouble.unready.is_some_and(counts));
+    let mut others: Vec<_> = state.last_troubles.lock().iter().map(|finding| finding.trouble).collect();
+    others.retain(|trouble| trouble.unready.is_none() && !trouble.is_confidential);
+    others.dedup();
+    found.extend(others.into_iter().map(|trouble| trouble.found()));
+    found.sort_by_key(|finding| position(finding.trouble.code));
+    let metrics = state.deps.raft.metrics().borrow_watched().clone();
+    Readiness {
+        leader: metrics.current_leader,
+        applied: state.read(|fold| fold.applied()),
+        lag_entries: readiness::lag_entries(state, &metrics),
+        ..with_troubles(found)
+    }
+}
+
+/// The readiness of a node that has these health issues and no information about the log.
+pub(in crate::api) fn with_troubles(found: Vec<Finding>) -> Readiness {
+    let reason = |Finding { trouble, what }: &Finding| {
+        let what_to_do = trouble.next_step.to_owned();
+        Some(NotReadyReason { code: trouble.unready?, message: what.clone(), what_to_do })
+    };
+    let why_not: Vec<_> = found.iter().filter_map(reason).collect();
+    let troubles = found.into_iter().map(Into::into).collect();
+    Readiness { ready: why_not.is_empty(), why_not, leader: None, applied: 0, lag_entries: 0, troubles }
+}

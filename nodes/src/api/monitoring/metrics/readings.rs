@@ -1,0 +1,344 @@
+//! Renders metrics as OpenMetrics text. Names include their unit. Labels have bounded cardinality, and none identifies
+//! a device, a license or a source.
+//!
+//! `docs/metrics.md` lists the metrics, and a test compares that list with what the node serves.
+
+use crate::api::monitoring::census::FleetCounts;
+use crate::api::monitoring::health_issues::readiness::hanging_disk;
+use crate::api::monitoring::{health_issues, status};
+use crate::api::{ApiDeps, ApiState};
+use crate::bus::BusHealth;
+use crate::ingress::IngressLevels;
+use crate::leader::automation::Automation;
+use crate::leader::distance::Distance;
+use crate::telemetry::measures::Measures;
+use crate::webhooks::{WebhookReading, receivers_digest};
+use nodes_api::health_issues::{ALL, Finding, Seen, Trouble};
+use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
+use openraft::async_runtime::watch::WatchReceiver;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, text};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::{Registry, Unit};
+use std::fmt;
+use std::path::Path;
+
+/// Renders one scrape. Blocking: it accesses the disk.
+///
+/// Each `watch` value is borrowed for one statement only. A longer borrow would block its writer, and the next borrow
+/// of the same value would then deadlock with that writer.
+pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fmt::Error> {
+    let mut page = Page::default();
+    raft(&state.deps, &mut page);
+    fold(&state.deps, counted, &mut page);
+    // Otherwise the scrape could hang with the disk.
+    if hanging_disk(state).is_none() {
+        disk(&state.deps.config.data_directory, &mut page);
+    }
+    let age = state
+        .deps
+        .measures
+        .backup_age_seconds
+        .lock()
+        .map_or(-1, |age| i64::try_from(age).unwrap_or(i64::MAX));
+    page.gauge("backup_age_seconds", "Age of this node's last successful backup; -1 if there is none", age);
+    serving(state, &mut page);
+    webhooks(&state.deps, &mut page);
+    counters(state, &mut page);
+    let (mut registry, mut text) = (measured(&state.deps.measures), String::new());
+    let found = health_issues::all(state, &status::without_troubles(state, counted), counted);
+    present(&found, &mut page, &mut registry);
+    registry.register_collector(Box::new(page));
+    text::encode(&mut text, &registry)?;
+    Ok(text)
+}
+
+fn present(found: &[Finding], page: &mut Page, registry: &mut Registry) {
+    let is_ready = found.iter().all(|finding| finding.trouble.unready.is_none());
+    page.gauge("node_ready", "1 if messages from devices can be committed and answered", is_ready);
+    let of_nodes = ALL.iter().filter(|trouble| trouble.seen != Seen::FromOutside);
+    let each =
+        of_nodes.map(|trouble| (trouble.code, found.iter().any(|finding| finding.trouble == *trouble)));
+    page.gauges("trouble", "1 while this node has the health issue; see docs/troubles.md", "code", each);
+    let advice = Family::<Vec<(Text, Text)>, Gauge>::default();
+    for Trouble { code, severity, next_step, .. } in found.iter().map(|finding| finding.trouble) {
+        advice
+            .get_or_create(&vec![("code", *code), ("severity", severity.as_str()), ("next_step", *next_step)])
+            .set(1);
+    }
+    registry.register(
+        "trouble_advice",
+        "1 for each health issue on this node, labeled with the recommended next step",
+        advice,
+    );
+}
+
+fn measured(measures: &Measures) -> Registry {
+    let mut registry = Registry::with_prefix("muster");
+    let help = "Duration of fdatasync calls";
+    registry.register_with_unit("disk_fsync", help, Unit::Seconds, measures.fsync_seconds.clone());
+    let help = "Bytes written to the log and snapshots since startup";
+    registry.register_with_unit("disk_written", help, Unit::Bytes, measures.written_bytes.clone());
+    let help = "Time taken to apply one log entry";
+    registry.register_with_unit("fold_apply", help, Unit::Seconds, measures.apply_seconds.clone());
+    let help = "Log entries applied since startup";
+    registry.register("fold_entries", help, measures.entries.clone());
+    let help = "Events applied since startup";
+    registry.register("fold_events", help, measures.events.clone());
+    let help = "Batched heartbeats applied since startup";
+    registry.register("fold_heartbeats", help, measures.heartbeats.clone());
+    let help = "Commands issued and completed since startup";
+    registry.register("operations", help, measures.operations.clone());
+    let help = "Time from a heartbeat's arrival at this node to its encrypted verdict";
+    registry.register_with_unit("ingress_verdict", help, Unit::Seconds, measures.verdict_seconds.clone());
+    let help = "Raft terms that began since startup";
+    registry.register("raft_elections", help, measures.elections.clone());
+    let help = "Corrupt log segments found by the last check; 1 if corruption was found only at startup";
+    registry.register("log_damaged", help, measures.damaged_segments.clone());
+    let help = "Segments in this node's archive; 0 if it has no archive";
+    registry.register("archive_segments", help, measures.archived_segments.clone());
+    let help = "Size of this node's archive";
+    registry.register_with_unit("archive", help, Unit::Bytes, measures.archived_bytes.clone());
+    let help = "Index of the last archived entry of this node's log";
+    registry.register("archive_log_index", help, measures.archived_through.clone());
+    let waiting = measures.archive.lock().as_ref().map_or(0, |archive| archive.waiting_segments);
+    let help = "Closed segments that are not archived yet because Raft still needs their entries";
+    registry.register(
+        "archive_waiting_segments",
+        help,
+        ConstGauge::new(i64::try_from(waiting).unwrap_or(i64::MAX)),
+    );
+    let help = "Failed archive writes since startup";
+    registry.register("archive_failures", help, measures.archive_failures.clone());
+    let help = "Snapshots skipped for lack of disk space";
+    registry.register("snapshots_skipped", help, measures.snapshots_skipped.clone());
+    let help = "Times that history fetched from peers did not match a signed checkpoint";
+    registry.register("log_histories_disbelieved", help, measures.histories_disbelieved.clone());
+    registry
+}
+
+fn raft(deps: &ApiDeps, page: &mut Page) {
+    let raft = deps.raft.metrics().borrow_watched().clone();
+    let distance = Distance::measured(&deps.config.raft, &deps.roster, &deps.reports.borrow());
+    let (applied, checkpoint_entries) = deps
+        .projector
+        .read(|fold| (fold.applied(), fold.checkpoints().next_back().map_or(0, |last| last.size)));
+    let leads = raft.current_leader == Some(raft.id);
+    let committed = raft.cluster_committed.map_or(0, |log_id| log_id.index).max(applied);
+    page.gauge("raft_term", "Current Raft term of this node", raft.current_term);
+    page.gauge("raft_leads", "1 if this node is the leader", leads);
+    let help = "Node id of the leader; 0 if unknown";
+    page.gauge("raft_leader_node", help, raft.current_leader.unwrap_or(0));
+    page.gauge("raft_last_index", "Index of the last log entry", raft.last_log_index.unwrap_or(0));
+    page.gauge("raft_committed_index", "Highest log index known to be committed", committed);
+    page.gauge("raft_applied_index", "Highest applied log index", applied);
+    let help = "Entries covered by a received snapshot that have not been fetched from a peer yet";
+    page.gauge("log_missing_entries", help, *deps.missing_history.borrow());
+    let help = "Fetched entries that have not been verified against a signed checkpoint yet";
+    page.gauge("log_unproven_entries", help, *deps.unproven_history.borrow());
+    let help = "Entries covered by the last signed checkpoint";
+    page.gauge("log_checkpoint_entries", help, checkpoint_entries);
+    let help = "1 if the Raft timeouts are long enough for the round-trip time to the furthest voter";
+    page.gauge("raft_timers_fit", help, distance.misfit.is_none());
+    let help = "Round-trip time to the furthest voter; 0 until a voter has responded";
+    page.gauge("raft_round_trip_milliseconds", help, distance.round_trip_ms.unwrap_or(0));
+    let last = raft.last_log_index.unwrap_or(0);
+    let lags = raft.replication.iter().flatten().filter(|(peer, _)| **peer != raft.id);
+    let lags = lags.map(|(peer, matched)| {
+        let matched = matched.map_or(0, |log_id| log_id.index);
+        (peer.to_string(), last.saturating_sub(matched))
+    });
+    page.gauges(
+        "raft_peer_lag_entries",
+        "Replication lag of a peer in entries, reported by the leader",
+        "peer",
+        lags,
+    );
+}
+
+fn fold(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
+    let (counts, breaker, updates_stalled) =
+        deps.projector.read(|fold| (fold.counts(), fold.breaker(), fold.stalled_rollouts()));
+    let automation = deps.automation.now();
+    let legitimacy = counts.legitimacy.iter().map(|(key, count)| (key.to_string(), *count));
+    page.gauges("devices", "Devices", "legitimacy", legitimacy);
+    page.gauge("devices_silent", "Previously seen devices that have missed heartbeats", counted.silent);
+    let help = "Secrets encrypted with keys that are missing from this node's keyring";
+    page.gauge("secrets_without_key", help, counted.lacking.iter().map(|one| one.secrets).sum::<u64>());
+    let licenses = counts.licenses.iter().map(|(key, count)| (format!("{key:?}").to_lowercase(), *count));
+    page.gauges("licenses", "Licenses", "state", licenses);
+    let flags = counts.flags.iter().map(|(key, count)| (key.to_string(), *count));
+    page.gauges("flags_open", "Open flags", "kind", flags);
+    let unsettled = counts.unsettled.iter().map(|(key, count)| (key.to_string(), *count));
+    page.gauges("operations_unsettled", "Commands that are not complete", "kind", unsettled);
+    let help = "1 if this node's state differs from another node's, which stops automation";
+    page.gauge("fold_digest_mismatch", help, matches!(automation, Automation::Stopped { .. }));
+    let runs = matches!(automation, Automation::Running) && !breaker.open;
+    page.gauge("automation_runs", "1 if automation is issuing the commands that policies call for", runs);
+    let help = "1 if the circuit breaker has stopped automation";
+    page.gauge("breaker_open", help, breaker.open);
+    let help = "Devices that automation restricted within the circuit breaker's window";
+    page.gauge("breaker_restricted_devices", help, breaker.restricted);
+    let help = "Maximum number of devices that automation may restrict within the circuit breaker's window";
+    page.gauge("breaker_limit_devices", help, breaker.limit);
+    let help = "Software rollouts that are stalled";
+    page.gauge("updates_stalled", help, updates_stalled);
+}
+
+fn disk(data: &Path, page: &mut Page) {
+    let sizes = [("log", LOG_FOLDER), ("snapshots", SNAPSHOT_FOLDER)];
+    let sizes = sizes.map(|(name, folder)| (name, size_of(&data.join(folder))));
+    page.gauges("disk_used_bytes", "Total size of the files in the data directory", "folder", sizes);
+    // If the directory is gone, the metric is missing.
+    if let Ok(stat) = rustix::fs::statvfs(data) {
+        let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+        page.gauge("disk_free_bytes", "Free disk space available to the data directory", free);
+    }
+}
+
+fn serving(state: &ApiState, page: &mut Page) {
+    let bus = state.deps.bus.borrow().clone();
+    let states = [
+        ("connected", matches!(bus, BusHealth::Connected)),
+        ("disconnected", matches!(bus, BusHealth::Disconnected)),
+        ("refused", matches!(bus, BusHealth::Refused(_))),
+    ];
+    page.gauges("nats_state", "1 for the current state of the NATS connection", "state", states);
+    page.gauge("ingress_joined", "1 if this node is in the NATS queue group", *state.deps.joined.borrow());
+    let under_way = state.places.requests.taken() + state.places.changes.taken();
+    page.gauge("api_requests_under_way", "API requests in progress", under_way);
+    page.gauge("api_watchers", "Clients subscribed to the event stream", state.places.watchers.taken());
+    let IngressLevels { queued_heartbeats, queued_events, p384_running, p384_waiting } =
+        (state.deps.ingress_levels)();
+    let help = "Current value; see docs/metrics.md";
+    page.gauge("ingress_queued_heartbeats", help, queued_heartbeats);
+    page.gauge("ingress_queued_events", help, queued_events);
+    page.gauge("ingress_p384_running", help, p384_running);
+    page.gauge("ingress_p384_waiting", help, p384_waiting);
+}
+
+fn webhooks(deps: &ApiDeps, page: &mut Page) {
+    let help = "Digest of the configured webhook receivers; the same on every node";
+    page.gauge("webhook_receivers_digest", help, receivers_digest(&deps.config.webhooks));
+    let webhooks = (deps.webhooks)();
+    let of = |count: fn(&WebhookReading) -> u64| webhooks.iter().map(move |one| (&one.name, count(one)));
+    let help = "Log entries whose changes are waiting for delivery";
+    page.gauges("webhook_waiting_entries", help, "webhook", of(|one| one.waiting));
+    let now = deps.projector.read(projector::Projector::stamp);
+    let age = |one: &WebhookReading| one.oldest_waiting.map_or(0, |since| now.millis_since(since) / 1_000);
+    let (help, ages) = (
+        "Age of the oldest event that is waiting for delivery",
+        webhooks.iter().map(|one| (&one.name, age(one))),
+    );
+    page.gauges("webhook_oldest_waiting_seconds", help, "webhook", ages);
+    page.counters("webhook_delivered", "Events accepted by the receiver", "webhook", of(|one| one.delivered));
+    page.counters(
+        "webhook_refused",
+        "Events permanently rejected by the receiver",
+        "webhook",
+        of(|one| one.refused),
+    );
+    page.counters("webhook_failed", "Failed delivery attempts", "webhook", of(|one| one.failed));
+    page.counters(
+        "webhook_gaps",
+        "Log ranges whose changes were no longer available and were not delivered",
+        "webhook",
+        of(|one| one.gaps),
+    );
+}
+
+/// Exports rejections as one metric labeled by reason, and every other counter under its own name.
+fn counters(state: &ApiState, page: &mut Page) {
+    let mut refused = Vec::new();
+    for (name, count) in state.counters_by_name() {
+        match name.strip_prefix("ingress_refused_") {
+            Some(reason) => refused.push((reason.to_lowercase(), count)),
+            None => {
+                page.counters(&name, "Total since startup; see docs/metrics.md", UNLABELLED, [("", count)])
+            }
+        }
+    }
+    page.counters("ingress_refused", "Messages rejected since startup", "reason", refused);
+}
+
+/// The label of a metric that has one value.
+const UNLABELLED: &str = "";
+/// A name, a help text or a label.
+type Text = &'static str;
+
+/// The values that are read at a scrape.
+#[derive(Debug, Default)]
+struct Page(Vec<Metric>);
+
+#[derive(Debug)]
+struct Metric {
+    kind: MetricType,
+    name: String,
+    help: Text,
+    label: Text,
+    values: Vec<(String, u64)>,
+}
+
+impl Page {
+    fn gauge(&mut self, name: &str, help: Text, value: impl TryInto<u64>) {
+        self.gauges(name, help, UNLABELLED, [("", value)]);
+    }
+
+    fn gauges(
+        &mut self,
+        name: &str,
+        help: Text,
+        label: Text,
+        values: impl IntoIterator<Item = (impl ToString, impl TryInto<u64>)>,
+    ) {
+        let values =
+            values.into_iter().map(|(key, count)| (key.to_string(), count.try_into().unwrap_or(0))).collect();
+        self.0.push(Metric { kind: MetricType::Gauge, name: name.to_owned(), help, label, values });
+    }
+
+    fn counters(
+        &mut self,
+        name: &str,
+        help: Text,
+        label: Text,
+        values: impl IntoIterator<Item = (impl ToString, u64)>,
+    ) {
+        let values = values.into_iter().map(|(key, count)| (key.to_string(), count)).collect();
+        self.0.push(Metric { kind: MetricType::Counter, name: name.to_owned(), help, label, values });
+    }
+}
+
+impl Collector for Page {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        for Metric { kind, name, help, label, values } in &self.0 {
+            let mut metric = encoder.encode_descriptor(name, help, None, *kind)?;
+            let encode = |count: u64, into: MetricEncoder| match kind {
+                MetricType::Counter => ConstCounter::new(count).encode(into),
+                _ => ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX)).encode(into),
+            };
+            match &values[..] {
+                [(_, count)] if *label == UNLABELLED => encode(*count, metric)?,
+                _ => {
+                    for (key, count) in values {
+                        encode(*count, metric.encode_family(&[(*label, key.as_str())])?)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The total size of the files in a directory, or 0 if it cannot be read.
+fn size_of(folder: &Path) -> u64 {
+    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
+    entries
+        .flatten()
+        .filter_map(|entry| entry.metadata().ok())
+        .filter(|meta| meta.is_file())
+        .map(|meta| meta.len())
+        .sum()
+}

@@ -1,0 +1,4 @@
+//! Endpoints for software updates.
+
+pub(super) mod progress;
+pub(super) mod updates;

@@ -1,0 +1,118 @@
+//! `muster large-change`: bulk changes, which are writes that affect many terminals.
+
+use crate::cli::shared::lists::Consent;
+use crate::cli::shared::options::{Global, Signature};
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::listing::{Listing, pages};
+use control::output::{Column, joined, name_of};
+use events::ids::LogIndex;
+use nodes_api::{LargeChangeDecision, LargeChangeDone, LargeChangePage};
+use nodes_client::confirmation::warnings;
+use projector::view::{LargeChangeStanding, LargeChangeStep, LargeChangeView};
+
+const PATH: &str = "/v1/large-changes";
+
+#[derive(Subcommand)]
+pub(crate) enum LargeChangeCommand {
+    /// List bulk changes, newest first
+    List {
+        /// List only changes that are waiting for a second approver
+        #[arg(long)]
+        waiting: bool,
+    },
+    /// Show which devices a change affects, and who requested, confirmed or undid it
+    Show {
+        /// Number of the change
+        change: LogIndex,
+    },
+    /// Approve and apply a change that another user requested
+    Confirm {
+        #[command(flatten)]
+        decision: DecisionArguments,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Reject a pending change without applying it
+    Reject(DecisionArguments),
+    /// Undo a change, except where a later change has replaced its effect
+    Undo {
+        #[command(flatten)]
+        decision: DecisionArguments,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct DecisionArguments {
+    /// Number of the change
+    change: LogIndex,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<()> {
+    let api = global.api()?;
+    let (verb, DecisionArguments { change, signature: Signature { reason, by } }) = match command {
+        LargeChangeCommand::List { waiting } => {
+            let query = Vec::from_iter(waiting.then(|| ("standing", "waiting".to_owned())));
+            let listing = Listing::new(global.format(), COLUMNS);
+            return listing.print::<LargeChangePage>(&api, PATH, &query, usize::MAX, "bulk change").await;
+        }
+        LargeChangeCommand::Show { change } => {
+            return global.print(&api.get(&format!("{PATH}/{change}")).await?, in_lines);
+        }
+        LargeChangeCommand::Confirm { decision, .. } => ("confirm", decision),
+        LargeChangeCommand::Reject(decision) => ("reject", decision),
+        LargeChangeCommand::Undo { decision, .. } => ("undo", decision),
+    };
+    let decision = LargeChangeDecision { by: Some(by), reason };
+    let done: LargeChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
+    pages::warn(done.warning.as_deref());
+    global.print(&done, |done| {
+        let left_alone = done.left_alone.iter().map(|what| format!("\nleft unchanged: {what}"));
+        in_lines(&done.large_change) + &left_alone.collect::<String>()
+    })
+}
+
+fn in_lines(change: &LargeChangeView) -> String {
+    let LargeChangeView { id, what, impact, .. } = change;
+    let standing = name_of(&change.standing);
+    let step = |name: &str, LargeChangeStep { by, reason, at }: &LargeChangeStep| {
+        format!("{name} at {at} by {by}: {reason}")
+    };
+    let undone = if change.standing == LargeChangeStanding::Undone {
+        "; the change has since been undone"
+    } else {
+        ""
+    };
+    let mut lines = vec![format!("bulk change {id}, {standing}: {what}"), format!("{}{undone}", impact.says)];
+    lines.extend(change.impact_now.iter().map(|now| format!("if it is confirmed now: {}", now.says)));
+    lines.extend(change.changed_since.iter().map(|what| format!("since the request: {what}")));
+    lines.extend(change.steps.iter().map(|step| format!("  {step}")));
+    lines.extend(warnings(impact).iter().map(|warning| format!("  {warning}")));
+    if !impact.devices.is_empty() {
+        lines.push(format!("  first devices: {}", joined(impact.devices.iter().take(3), ", ")));
+    }
+    lines.push(step("requested", &change.asked));
+    lines.extend(change.confirmed.iter().map(|confirmed| step("confirmed", confirmed)));
+    lines.extend(change.ended.iter().map(|ended| step(&standing, ended)));
+    lines.extend(change.rules.clone());
+    lines.extend(change.waits_until.map(|until| {
+        format!("another user must run `muster large-change confirm {id} --reason …` before {until}")
+    }));
+    lines.extend(
+        change.can_be_undone.then(|| format!("to undo it, run `muster large-change undo {id} --reason …`")),
+    );
+    lines.join("\n")
+}
+
+const COLUMNS: &[Column<LargeChangeView>] = &[
+    ("change", |change| change.id.to_string()),
+    ("requested", |change| change.asked.at.to_string()),
+    ("status", |change| name_of(&change.standing)),
+    ("action", |change| change.what.clone()),
+    ("affected", |change| change.impact.total().to_string()),
+    ("reason", |change| format!("{}: {}", change.asked.by, change.asked.reason)),
+];

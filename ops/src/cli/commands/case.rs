@@ -1,0 +1,410 @@
+//! `muster case`: shows why a device was restricted, and records an operator's decision.
+
+use crate::cli::shared::case_text::{human_ask, human_ladder, way_back};
+use crate::cli::shared::lists::{fail_if_refused, send_in_parts};
+use crate::cli::shared::moments::moment;
+use crate::cli::shared::options::{Global, Signature};
+use crate::cli::shared::time_text::{end, until_when};
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::listing::{Listing, pages};
+use control::offline::Moment;
+use control::output::{Column, agrees, counted, joined, or_dash};
+use events::case_number::CaseNumber;
+use events::ids::{DeviceId, LotId};
+use events::time::Timestamp;
+use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use nodes_api::{CaseDetail, CasePage, DecideCases, DecidedCases, DevicePage, Policies};
+use nodes_client::Api;
+use nodes_client::exit::usage;
+use projector::view::FlagSubject;
+use projector::{CaseStanding, CaseView};
+use std::collections::BTreeSet;
+
+/// Cases per request.
+const CASES_AT_ONCE: usize = 1_000;
+
+#[derive(Subcommand)]
+pub(crate) enum CaseCommand {
+    /// List open cases, newest first
+    List(ListArguments),
+    /// Show a case by the number on the terminal's screen
+    ///
+    /// The output shows who is affected, why, until when, and how to restore service.
+    Show {
+        /// Case number, such as 100-072
+        case: CaseNumber,
+    },
+    /// Reverse or uphold cases
+    ///
+    /// `--reverse` reinstates the devices, closes the flags, and suspends automation for these devices for one hour.
+    /// `--uphold` confirms that the response was correct but does not extend it. To restrict a device for longer, use
+    /// `muster device restrict`. Both decisions count in the statistics of the rule that raised the flag.
+    ///
+    /// With filters instead of case numbers, the command selects every undecided case in which a step was taken.
+    /// `muster case list` accepts the same filters.
+    #[command(
+        after_help = "EXAMPLE\n  muster case decide --reverse --kind clone --since 2h --reason 'faulty rule, ticket 4711'"
+    )]
+    Decide(DecideArguments),
+}
+
+#[derive(Args)]
+pub(crate) struct ListArguments {
+    /// Include cases that have ended
+    #[arg(long)]
+    all: bool,
+    /// Only cases with a step that awaits approval
+    #[arg(long)]
+    asks: bool,
+    #[command(flatten)]
+    filter: FilterArguments,
+    /// Only cases for this device
+    #[arg(long, value_name = "DEVICE")]
+    device: Option<DeviceId>,
+    /// Maximum number of results
+    #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
+    limit: usize,
+}
+
+/// Case filters. A case must match all of them.
+#[derive(Args)]
+pub(crate) struct FilterArguments {
+    /// Only cases caused by flags of this kind, such as clone
+    #[arg(long, value_name = "KIND")]
+    kind: Option<FlagKind>,
+    /// Only cases opened by this policy
+    #[arg(long, value_name = "NAME")]
+    policy: Option<String>,
+    /// Only cases for devices in this lot (lot_…)
+    #[arg(long, value_name = "LOT")]
+    lot: Option<LotId>,
+    /// Only cases opened at or after this point: a time, a day, a duration before now (2h), or a log index (4711)
+    #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
+    since: Option<Moment>,
+}
+
+#[derive(Args)]
+pub(crate) struct DecideArguments {
+    /// Case numbers. Alternatively, use --kind, --policy, --lot, --since or --all
+    #[arg(value_name = "CASE", conflicts_with_all = ["kind", "policy", "lot", "since", "all"])]
+    cases: Vec<CaseNumber>,
+    #[command(flatten)]
+    filter: FilterArguments,
+    /// Select every undecided case in which a step was taken
+    #[arg(long, conflicts_with_all = ["kind", "policy", "lot", "since"])]
+    all: bool,
+    /// The response was wrong: reinstate the devices
+    #[arg(long, required_unless_present = "uphold", conflicts_with = "uphold")]
+    reverse: bool,
+    /// The response was correct: leave it in place
+    #[arg(long)]
+    uphold: bool,
+    #[command(flatten)]
+    signature: Signature,
+    /// Do not prompt for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
+    match command {
+        CaseCommand::List(arguments) => list(global, &arguments).await,
+        CaseCommand::Show { case } => {
+            let detail = global.api()?.get(&format!("/v1/cases/{case}")).await?;
+            global.show(&detail, |detail| human_detail(detail, control::times::now()))
+        }
+        CaseCommand::Decide(arguments) => decide(global, arguments).await,
+    }
+}
+
+async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
+    let ListArguments { all, asks, filter, device, limit } = arguments;
+    let conditions = [
+        (!all).then(|| ("open", "true".to_owned())),
+        asks.then(|| ("asks", "true".to_owned())),
+        filter.kind.map(|kind| ("kind", kind.to_string())),
+        device.map(|device| ("device", device.to_string())),
+    ];
+    let query: Vec<_> = conditions.into_iter().flatten().collect();
+    let (listing, api) = (Listing::new(global.format(), COLUMNS), global.api()?);
+    if filter.are_known_to_the_api() {
+        return listing.print::<CasePage>(&api, "/v1/cases", &query, *limit, "case").await;
+    }
+    filter.warn_of_policy(&api).await;
+    let of_lot = filter.devices(&api).await?;
+    let is_wanted = |case: &CaseView| filter.matches(case, of_lot.as_ref());
+    listing.print_those::<CasePage>(&api, "/v1/cases", &query, *limit, "case", is_wanted).await
+}
+
+impl FilterArguments {
+    fn are_known_to_the_api(&self) -> bool {
+        self.policy.is_none() && self.lot.is_none() && self.since.is_none()
+    }
+
+    fn are_none(&self) -> bool {
+        self.kind.is_none() && self.are_known_to_the_api()
+    }
+
+    /// Warns if no active policy has this name. Does nothing if the caller's role cannot read policies.
+    async fn warn_of_policy(&self, api: &Api) {
+        let Some(name) = &self.policy else { return };
+        let Ok(Policies { adopted, .. }) = api.get("/v1/policies").await else { return };
+        let known = adopted.iter().flat_map(|adopted| &adopted.policies).map(|policy| policy.name.as_str());
+        pages::warn(projector::names::unknown("policy", name, known).as_deref());
+    }
+
+    /// The devices of the lot in `--lot`, if it was given.
+    async fn devices(&self, api: &Api) -> Result<Option<BTreeSet<DeviceId>>> {
+        let Some(lot) = self.lot else { return Ok(None) };
+        let devices = pages::all::<DevicePage>(api, "/v1/devices", &[("lot", lot.to_string())]).await?;
+        Ok(Some(devices.into_iter().map(|device| device.device).collect()))
+    }
+
+    fn matches(&self, case: &CaseView, of_lot: Option<&BTreeSet<DeviceId>>) -> bool {
+        let is_of_lot =
+            |devices: &BTreeSet<DeviceId>| case.device.is_some_and(|device| devices.contains(&device));
+        self.kind.is_none_or(|kind| case.kind == kind)
+            && self.policy.as_ref().is_none_or(|policy| case.policy.as_ref() == Some(policy))
+            && self.since.is_none_or(|since| !since.is_after(case.opened, case.opened_at))
+            && of_lot.is_none_or(is_of_lot)
+    }
+
+    /// The open, undecided cases in which a step was taken.
+    async fn undecided(&self, api: &Api) -> Result<Vec<CaseNumber>> {
+        let mut query = vec![("open", "true".to_owned())];
+        query.extend(self.kind.map(|kind| ("kind", kind.to_string())));
+        self.warn_of_policy(api).await;
+        let of_lot = self.devices(api).await?;
+        let cases = pages::all::<CasePage>(api, "/v1/cases", &query).await?;
+        let is_wanted = |case: &&CaseView| {
+            case.step.is_some() && case.decision.is_none() && self.matches(case, of_lot.as_ref())
+        };
+        Ok(cases.iter().filter(is_wanted).map(|case| case.case).collect())
+    }
+}
+
+async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
+    let DecideArguments { mut cases, filter, all, reverse, signature: Signature { reason, by }, yes, .. } =
+        arguments;
+    if cases.is_empty() && !all && filter.are_none() {
+        let why = "no cases selected; specify case numbers, or --kind, --policy, --lot, --since or --all";
+        return Err(usage(why));
+    }
+    let decision = if reverse { Decision::Reversed } else { Decision::Upheld };
+    let api = global.api()?;
+    let by_condition = cases.is_empty();
+    if by_condition {
+        cases = filter.undecided(&api).await?;
+        let count = counted(cases.len(), "case");
+        let question = match decision {
+            Decision::Reversed => format!("Reverse {count} and restore service?"),
+            Decision::Upheld => format!("Uphold {count}?"),
+        };
+        if !cases.is_empty() && !yes && !agrees(&question)? {
+            return global.print(&DecidedCases { cases: Vec::new() }, |_| "nothing was changed".to_owned());
+        }
+    }
+    let mut decided = DecidedCases { cases: Vec::with_capacity(cases.len()) };
+    let send = async |some: &[CaseNumber]| {
+        let request = DecideCases { cases: some.to_vec(), decision, by: by.clone(), reason: reason.clone() };
+        decided.cases.extend(api.post::<_, DecidedCases>("/v1/cases/decide", &request).await?.cases);
+        Ok(())
+    };
+    send_in_parts(global, (cases.len(), "case"), cases.chunks(CASES_AT_ONCE), send).await?;
+    global.print(&decided, |decided| human_decided(decided, decision, by_condition))?;
+    let refused = decided.cases.iter().filter(|case| case.done.is_none()).count();
+    fail_if_refused(refused, cases.len(), "case")
+}
+
+/// One line per case that was given by number. For cases selected by filters, only rejected ones get a line.
+fn human_decided(decided: &DecidedCases, decision: Decision, by_condition: bool) -> String {
+    let said = decided.cases.iter().filter_map(|case| match (&case.done, &case.refused) {
+        (Some(_), _) if by_condition => None,
+        (Some(done), _) if done.duplicate => Some(format!("{} was already {decision}", case.case)),
+        (Some(done), _) => Some(format!("{} {decision} at log index {}", case.case, done.index)),
+        (None, why) => {
+            Some(format!("{} refused: {}", case.case, why.as_deref().unwrap_or("no reason given")))
+        }
+    });
+    let last = decided.cases.iter().filter_map(|case| Some(case.done.as_ref()?.index)).max();
+    let sum = match last {
+        _ if !by_condition => None,
+        None => Some("no matching case is awaiting a decision".to_owned()),
+        Some(last) => {
+            let done = decided.cases.iter().filter(|case| case.done.is_some()).count();
+            Some(format!("{} {decision}, the last at log index {last}", counted(done, "case")))
+        }
+    };
+    sum.into_iter().chain(said).collect::<Vec<_>>().join("\n")
+}
+
+const COLUMNS: &[Column<CaseView>] = &[
+    ("case", |case| case.case.to_string()),
+    ("status", |case| case.standing.as_str().to_owned()),
+    ("step", what),
+    ("until", |case| end(case.until)),
+    ("flag kind", |case| case.kind.to_string()),
+    ("label", |case| or_dash(case.label.as_ref())),
+    ("subject", |case| case.subject.to_string()),
+    ("opened", |case| case.opened_at.to_string()),
+    ("decision", |case| or_dash(case.decision.as_ref().map(|decided| decided.decision))),
+];
+
+/// The step that was taken or that awaits approval.
+fn what(case: &CaseView) -> String {
+    let asked = case.asks.as_ref().filter(|asks| !asks.settled).map(|asks| format!("{}?", asks.kind));
+    asked.unwrap_or_else(|| or_dash(case.step))
+}
+
+/// The facts that support staff need during a call come first.
+fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
+    let case = &detail.case;
+    let mut text = format!("case {}  {}\n", case.case, standing(case, now));
+    let mut say = |head: &str, what: &str| text.push_str(&format!("{head:<14}{what}\n"));
+    say("subject", &about(detail));
+    say("reason", &case.reason);
+    if !case.effect.is_empty() && case.standing != CaseStanding::Ended {
+        say("effect", &case.effect);
+    }
+    way_back(case).iter().for_each(|way| say("remedy", way));
+    if let Some((device, legitimacy)) = held_besides(detail) {
+        say("note", &format!("the device is {legitimacy}: `muster device explain {device}` shows why"));
+    }
+    if case.asks.is_some() {
+        say("approval", &human_ask(case));
+    }
+    if case.standing == CaseStanding::Asks {
+        let number = case.case;
+        say(
+            "next step",
+            &format!("`muster operation approve {number} --reason …`, or `reject` instead of `approve`"),
+        );
+    }
+    if let Some(decided) = &case.decision {
+        say("decision", &format!("{} by {}: {}", decided.decision, decided.by, decided.reason));
+    }
+    let step = case.step.map_or("nothing yet", |step| step.as_str());
+    let policy = case.policy.as_deref().unwrap_or("(built-in default)");
+    say("step", &format!("{step}, since {}, by policy {policy}", case.opened_at));
+    say("flag", &format!("{} {}, log index {}", case.kind, case.flag, joined(&case.evidence, ", ")));
+    detail.ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
+    text.trim_end().to_owned()
+}
+
+fn standing(case: &CaseView, now: Timestamp) -> String {
+    match case.standing {
+        CaseStanding::Ended => format!("ended {}", case.ended_at),
+        CaseStanding::Asks => "awaiting approval".to_owned(),
+        CaseStanding::InForce => format!("in force {}", until_when(case.until, now)),
+    }
+}
+
+/// Details that let support staff confirm that this is the customer's device.
+fn about(detail: &CaseDetail) -> String {
+    let CaseDetail { case, legitimacy, .. } = detail;
+    let subject = match (&case.subject, case.device) {
+        (FlagSubject::Source(_), Some(device)) => format!("the connection of device {device}"),
+        (subject, _) => subject.to_string(),
+    };
+    let parts = [
+        case.label.clone(),
+        Some(subject),
+        legitimacy.map(|legitimacy| legitimacy.to_string()),
+        case.reference.as_ref().map(|reference| format!("reference {reference}")),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// The device and its state, if a command outside of this case restricts or revokes it.
+fn held_besides(detail: &CaseDetail) -> Option<(DeviceId, Legitimacy)> {
+    let CaseDetail { case, legitimacy, .. } = detail;
+    let is_bound =
+        |legitimacy: &Legitimacy| matches!(legitimacy, Legitimacy::Restricted | Legitimacy::Revoked);
+    let is_for_this = case.standing != CaseStanding::Ended
+        && matches!(case.step, Some(OperationKind::Restrict | OperationKind::Revoke));
+    case.device.zip(legitimacy.filter(is_bound)).filter(|_| !is_for_this)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::example_case;
+    use serde_json::json;
+
+    /// Two hours before the example ends.
+    const NOW: Timestamp = Timestamp::from_millis(1_790_079_200_000);
+
+    fn text(changes: serde_json::Value) -> String {
+        let (case, legitimacy) = (example_case(changes), Some(Legitimacy::Restricted));
+        human_detail(&CaseDetail { case, legitimacy, ladders: Vec::new() }, NOW)
+    }
+
+    #[test]
+    fn the_first_lines_tell_support_who_why_until_when_and_what_to_do() {
+        let text = text(json!({}));
+        let device = DeviceId::from_bytes([1; 16]);
+        assert_eq!(
+            text.lines().take(5).collect::<Vec<_>>(),
+            [
+                "case 100-072  in force until 2026-09-22T14:13:20.000Z, 2h 0m from now",
+                &format!("subject       SN 0070-11, device {device}, restricted, reference order 4711"),
+                "reason        Another terminal uses the identity of this one.",
+                "effect        the device takes software updates and does nothing else",
+                "remedy        ask for the proof of purchase, then `muster case decide 100-072 --reverse`",
+            ]
+        );
+    }
+
+    #[test]
+    fn an_ended_case_points_to_what_still_restricts_its_device() {
+        let text = text(json!({ "standing": "ended", "ended_at": 1_790_086_400_000_u64 }));
+        assert!(text.starts_with("case 100-072  ended 2026-09-22T14:13:20.000Z\n"), "{text}");
+        assert!(
+            text.contains("note          the device is restricted: `muster device explain dev_"),
+            "{text}"
+        );
+        assert!(!text.contains("effect") && !text.contains("remedy"), "nothing is in force: {text}");
+    }
+
+    #[test]
+    fn a_case_that_awaits_a_decision_names_the_command_to_decide_it() {
+        let asks = json!({ "kind": "revoke", "needed": 2, "given": [], "until": 0, "settled": false });
+        let changes = json!({ "standing": "asks", "step": null, "effect": "", "way_back": "", "asks": asks });
+        let text = text(changes);
+        assert!(text.contains("next step     `muster operation approve 100-072 --reason …`"), "{text}");
+        assert!(!text.contains("remedy"), "{text}");
+    }
+
+    #[test]
+    fn cases_are_filtered_by_policy_lot_and_time() {
+        let filter = |policy: Option<&str>, since| FilterArguments {
+            kind: Some(FlagKind::Clone),
+            policy: policy.map(ToOwned::to_owned),
+            lot: None,
+            since,
+        };
+        let case = example_case(json!({}));
+        let [of_lot, of_another] = [1, 2].map(|byte| BTreeSet::from([DeviceId::from_bytes([byte; 16])]));
+        let opened = |millis| Some(Moment::Time(Timestamp::from_millis(millis)));
+        assert!(filter(Some("clone"), opened(1_790_000_000_000)).matches(&case, Some(&of_lot)));
+        assert!(!filter(Some("clone"), None).matches(&case, Some(&of_another)));
+        assert!(!filter(Some("other"), None).matches(&case, None));
+        assert!(!filter(None, opened(1_790_000_000_001)).matches(&case, None));
+    }
+
+    #[test]
+    fn a_bulk_decision_prints_only_the_count_and_the_refused_cases() {
+        let case = |number: u32, refused: Option<&str>| {
+            let done = refused.is_none().then_some(json!({ "index": 900, "duplicate": false }));
+            json!({ "case": CaseNumber::of(number), "done": done, "refused": refused })
+        };
+        let cases: Vec<_> =
+            (0..1_200).map(|number| case(number, None)).chain([case(1_200, Some("why"))]).collect();
+        let decided: DecidedCases = serde_json::from_value(json!({ "cases": cases })).unwrap();
+        let text = human_decided(&decided, Decision::Reversed, true);
+        let refused = format!("{} refused: why", CaseNumber::of(1_200));
+        assert_eq!(text, format!("1,200 cases reversed, the last at log index 900\n{refused}"));
+    }
+}

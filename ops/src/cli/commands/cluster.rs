@@ -1,0 +1,421 @@
+//! `muster cluster`: creates the files of a cluster, and shows the state of a running one.
+
+mod backup;
+mod certify;
+pub(super) mod enrol;
+mod fence;
+mod heartbeat_interval;
+mod replace;
+mod restore;
+mod restore_preview;
+mod status;
+mod transfer;
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::durations;
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::cluster::regions::{NatsHost, Regions, round_trip};
+use control::cluster::{
+    ClusterFiles, ClusterPlan, Extension, ExtensionFiles, NatsAccess, NodePlan, RegionAdditions, extend,
+    init, node_configs,
+};
+use control::output::{joined, shell_word};
+use control::times::this_year;
+use events::ids::RegionName;
+use nodes_api::{DeclareRestore, Done, TakeOver};
+use nodes_client::exit::usage;
+use nodes_common::entropy::OsEntropy;
+use std::net::Ipv6Addr;
+use std::path::{Path, PathBuf};
+use std::str::FromStr as _;
+
+/// The default port of a nats-server.
+const NATS_PORT: u16 = 4222;
+
+#[derive(Subcommand)]
+pub(crate) enum ClusterCommand {
+    Init(InitArguments),
+    Extend(ExtendArguments),
+    Backup(backup::BackupArguments),
+    Restore(restore::RestoreArguments),
+    Replace(replace::ReplaceArguments),
+    AdoptArchive(backup::AdoptArchiveArguments),
+    /// Report a restore from backup, so that terminals with newer data are not flagged as clones
+    ///
+    /// The cluster starts a new generation. Terminals learn about it with their next ticket, and resume or
+    /// re-key automatically. For ten minutes, rejected requests do not count as signs of an attack. Run this
+    /// command once, as soon as the cluster has a leader again. You do not need it after
+    /// `muster cluster restore`.
+    Restored,
+    /// Make this cluster the current one, and fence every other cluster with the same ID
+    ///
+    /// Use it on a restored cluster that reports PREDECESSOR_RUNNING, or on the cluster that you want to keep
+    /// after TWO_CLUSTERS. The other cluster stops serving, and keeps its data. See docs/fencing.md.
+    TakeOver(fence::TakeOverArguments),
+    /// Inspect or lift the fence of a cluster that a restore has replaced
+    #[command(subcommand)]
+    Fence(fence::FenceCommand),
+    Certify(certify::CertifyArguments),
+    Enrol(enrol::EnrolArguments),
+    /// Show the status of every node: leader, replication lag, state digests and counts
+    ///
+    /// Exit status 0: a majority agrees on one leader, the nodes' states match, and automation is running.
+    ///
+    /// Exit status 3: no node responds, all nodes reject the credentials, there is no agreed leader, or the
+    /// cluster is fenced.
+    ///
+    /// Exit status 5: state digests differ, automation has stopped, a node is missing keys, an archive mixes
+    /// different histories, a second cluster is serving, or a whole region does not respond.
+    ///
+    /// A single unreachable node, mismatched webhook settings and harmful rules are reported, but do not
+    /// change the exit status.
+    Status,
+    TransferLeader(transfer::TransferArguments),
+    SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
+}
+
+/// Create the files for an additional node, to add a region or replace a lost node
+///
+/// The command creates a certificate, a bootstrap file, and a configuration based on that of an existing
+/// node. It requires `ca.key`, which must not be stored on any node.
+///
+/// Copy `nodes/<n>` and the shared files to the new host, start the node there, and add it to the cluster
+/// with `muster member add nodes/<n>/node.toml --reason …`. The other nodes need no change and no restart.
+#[derive(Args)]
+pub(crate) struct ExtendArguments {
+    /// Directory with the `ca.key`, `ca.pem` and `context.json` from `muster cluster init`
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Host at which peers and operators reach the node, and its region: HOST or HOST@REGION
+    #[arg(long, value_name = "HOST[@REGION]")]
+    host: String,
+    /// Configuration file to use as a template [default: that of the first node in DIR/nodes]
+    #[arg(long, value_name = "FILE")]
+    like: Option<PathBuf>,
+    /// ID of the new member, which must never have been used before [default: the next one]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    node: Option<u64>,
+    /// Peer port [default: same as the other nodes, incremented for nodes on the same host]
+    #[arg(long, value_name = "PORT")]
+    peers_port: Option<u16>,
+    /// API port [default: same as the other nodes, incremented for nodes on the same host]
+    #[arg(long, value_name = "PORT")]
+    api_port: Option<u16>,
+    /// Also create the files for a nats-server in a new region: HOST or HOST@REGION; can be repeated
+    #[arg(long, value_name = "HOST[@REGION]")]
+    nats_host: Vec<String>,
+    /// Round-trip time in milliseconds between a new region and another: REGION:REGION=MS; can be repeated
+    #[arg(long, value_name = "A:B=MS", value_delimiter = ',')]
+    round_trip: Vec<String>,
+    /// Create a non-voting node (`member add --learner`), so that the timeouts of the other nodes do not
+    /// change
+    #[arg(long)]
+    learner: bool,
+}
+
+/// Create the keys, certificates and node configuration files for a new cluster
+///
+/// The command creates the cluster's identity and keyring, a certificate authority, a certificate and a
+/// configuration file for each node, the operator token, and the context file that other commands use. It
+/// does not start anything.
+///
+/// Each node's data directory contains a bootstrap file. The node deletes it on its first start, so that a
+/// node that has lost its data cannot start again with its old ID.
+///
+/// To each host, copy `nodes/<n>`, `keyring.json`, `ca.pem` and, if they exist, `nats-ca.pem` and
+/// `nats.password`. Then run `muster node --config nodes/<n>/node.toml` there. Store `operator.token` (nodes
+/// know only its digest), `ca.key` and a copy of `keyring.json` somewhere other than these hosts.
+#[derive(Args)]
+pub(crate) struct InitArguments {
+    /// Directory for the cluster's files; it must not contain a cluster yet
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Number of nodes on this host; for several hosts, pass --host once per node instead
+    #[arg(long, value_name = "N", default_value_t = 3, conflicts_with = "host")]
+    nodes: u16,
+    /// Host at which peers and operators reach a node, and its region: HOST or HOST@REGION; once per node
+    #[arg(long, value_name = "HOST[@REGION]")]
+    host: Vec<String>,
+    /// Region of the nodes whose --host does not specify one
+    #[arg(long, value_name = "NAME", default_value = "home")]
+    region: RegionName,
+    /// Peer port of the first node; incremented for further nodes on the same host
+    #[arg(long, value_name = "PORT", default_value_t = 7400)]
+    peers_port: u16,
+    /// API port of the first node; incremented for further nodes on the same host
+    #[arg(long, value_name = "PORT", default_value_t = 7500)]
+    api_port: u16,
+    /// NATS servers, version 2.12.7 or newer
+    #[arg(long, value_name = "URL", required_unless_present = "nats_host", value_delimiter = ',')]
+    nats: Vec<String>,
+    /// Also create the files for a nats-server: HOST or HOST@REGION, where HOST can be HOST:PORT; can be
+    /// repeated. The files include gateways between regions, certificates and the nodes' credentials, so no
+    /// other --nats… option is needed
+    #[arg(long, value_name = "HOST[@REGION]", conflicts_with_all = ["nats", "nats_user", "nats_ca"])]
+    nats_host: Vec<String>,
+    /// Name at which terminals reach a region's nats-servers if it differs from their host names, such as
+    /// that of a load balancer: HOST or HOST@REGION, where HOST can be HOST:PORT; can be repeated
+    #[arg(long, value_name = "HOST[@REGION]", requires = "nats_host", conflicts_with = "nats")]
+    nats_name: Vec<String>,
+    /// Round-trip time in milliseconds between two regions, as measured by ping: REGION:REGION=MS; once per
+    /// pair. The longest time between nodes determines the Raft timeouts
+    #[arg(long, value_name = "A:B=MS", value_delimiter = ',')]
+    round_trip: Vec<String>,
+    /// The nodes' NATS user
+    #[arg(long, value_name = "NAME", requires = "nats_password_file")]
+    nats_user: Option<String>,
+    /// File with the password of the nodes' NATS user
+    #[arg(long, value_name = "FILE", requires = "nats_user")]
+    nats_password_file: Option<PathBuf>,
+    /// Certificate authority of the NATS servers (PEM); nodes then use only encrypted connections to them
+    #[arg(long, value_name = "FILE")]
+    nats_ca: Option<PathBuf>,
+    /// Use NATS auth callout (`muster source gate`): the NATS servers ask the nodes who may connect, so
+    /// neither terminals nor nodes need a configured NATS user
+    #[arg(long)]
+    gate: bool,
+    /// Heartbeat interval of the devices, in milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 60_000, value_parser = durations::millis::<u32>)]
+    heartbeat_ms: u32,
+    /// Directory on each node's host, preferably on a separate disk, to which the node archives its log. The
+    /// node removes archived history from its own disk before the disk fills up. Without an archive, a node
+    /// keeps all history until its disk is full
+    #[arg(long, value_name = "DIR")]
+    archive: Option<String>,
+}
+
+pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> {
+    match command {
+        ClusterCommand::Init(arguments) => run_init(global, &arguments),
+        ClusterCommand::Extend(arguments) => run_extend(global, &arguments),
+        ClusterCommand::Backup(arguments) => backup::run_backup(global, &arguments),
+        ClusterCommand::Restore(arguments) => restore::run(global, arguments).await,
+        ClusterCommand::Replace(arguments) => replace::run(global, &arguments),
+        ClusterCommand::AdoptArchive(arguments) => backup::run_adopt_archive(global, &arguments),
+        ClusterCommand::Restored => {
+            let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
+            global.print(&done, |done| format!("a new generation started at log index {}", done.index))
+        }
+        ClusterCommand::TakeOver(arguments) => {
+            fence::take_over(global, TakeOver { force: true, replace: arguments.replace }).await
+        }
+        ClusterCommand::Fence(command) => fence::run(global, command).await,
+        ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
+        ClusterCommand::Enrol(arguments) => enrol::run(global, &arguments),
+        ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
+        ClusterCommand::Status => status::status(global).await,
+        ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
+    }
+}
+
+fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
+    let plan = arguments.plan()?;
+    let ClusterFiles { cluster, context, keyring, public, node_configs: nodes, nats_configs } =
+        init(&arguments.dir, &plan, &OsEntropy, this_year())?;
+    let warnings: Vec<_> = assumed(&plan).into_iter().chain(even(plan.nodes.len())).collect();
+    let mut lines = [vec![format!("Cluster {cluster}")], warnings.clone()].concat();
+    if !nats_configs.is_empty() {
+        lines.push("Start its NATS servers:".to_owned());
+    }
+    for config in &nats_configs {
+        let (folder, name) = (config.parent().unwrap_or(config), config.file_name().unwrap_or_default());
+        lines.push(format!("  cd {} && nats-server --config {}", folder.display(), name.display()));
+    }
+    lines.push("Start its nodes:".to_owned());
+    lines.extend(nodes.iter().map(|config| format!("  muster node --config {}", shell_word(config))));
+    lines.push(format!("Then check its status:\n  muster cluster status --context {}", shell_word(&context)));
+    let (nats_servers, warnings) = (if_any(&nats_configs), if_any(&warnings));
+    global.answer(
+        fields! { cluster, context, public, keyring, nodes, nats_servers, warnings },
+        &lines.join("\n"),
+    )
+}
+
+/// `None` for an empty list, which omits it from the output.
+fn if_any<T>(items: &[T]) -> Option<&[T]> {
+    (!items.is_empty()).then_some(items)
+}
+
+/// A warning if the plan had to assume a round-trip time.
+fn assumed(plan: &ClusterPlan) -> Option<String> {
+    let (round_trip, assumed) =
+        plan.regions.longest(&plan.nodes.iter().map(|node| node.region.clone()).collect());
+    assumed.then(|| {
+        format!(
+            "No --round-trip was given for some pairs of regions: the timeouts assume {round_trip} ms, so \
+             detecting a failed leader may take longer than necessary"
+        )
+    })
+}
+
+/// The warning about an even number of nodes, where the last node adds no fault tolerance.
+fn even(nodes: usize) -> Option<String> {
+    let lost = match nodes.saturating_sub(1) / 2 {
+        0 => "none".to_owned(),
+        lost => lost.to_string(),
+    };
+    (nodes > 0 && nodes.is_multiple_of(2)).then(|| {
+        format!(
+            "A cluster of {nodes} nodes tolerates the loss of {lost}, the same as a cluster of {}: an odd \
+         number of nodes is better",
+            nodes - 1
+        )
+    })
+}
+
+/// The configuration file that serves as the template for new nodes.
+fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
+    let first = || node_configs(dir).into_values().find(|config| config.exists());
+    let none = || {
+        usage(format!(
+            "there is no node in {}; pass --like FILE with the node.toml of an existing node",
+            dir.display()
+        ))
+    };
+    like.map(Path::to_owned).or_else(first).ok_or_else(none)
+}
+
+fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
+    let (host, region) = host_and_region(&arguments.host)?;
+    let like = model_node(&arguments.dir, arguments.like.as_deref())?;
+    let home = region.clone().map_or_else(|| RegionName::from_str("home"), Ok);
+    let home = home.map_err(|error| usage(format!("--host: {error}")))?;
+    let nats_servers = arguments
+        .nats_host
+        .iter()
+        .map(|text| nats_host("--nats-host", text, &home))
+        .collect::<Result<_>>()?;
+    let wanted = Extension {
+        dir: &arguments.dir,
+        like: &like,
+        node: arguments.node,
+        host: &host,
+        region,
+        peers_port: arguments.peers_port,
+        api_port: arguments.api_port,
+        places: RegionAdditions { nats_servers, round_trips: arguments.round_trip.clone() },
+        learner: arguments.learner,
+    };
+    let ExtensionFiles { config, nats_configs, changed, assumed_ms } =
+        extend(&wanted, &OsEntropy, this_year())?;
+    let step = |what: &str, files: &[PathBuf]| match files {
+        [] => String::new(),
+        _ => format!("{what}:\n  {}\n", joined(files.iter().map(|file| file.display()), "\n  ")),
+    };
+    let assumed =
+        |ms| format!("No --round-trip was given for some pairs of regions: the timeouts assume {ms} ms\n");
+    let (file, learner) = (shell_word(&config), if arguments.learner { " --learner" } else { "" });
+    let text = [
+        assumed_ms.map(assumed).unwrap_or_default(),
+        step("First install the new configuration on these nodes, and restart them one at a time", &changed),
+        step("Start its NATS servers, each in its own directory (nats-server --config …)", &nats_configs),
+        format!("Start it:\n  muster node --config {file}\n"),
+        format!("Add it:\n  muster member add {file}{learner} --reason …"),
+    ];
+    let (nats_servers, changed) = (if_any(&nats_configs), if_any(&changed));
+    global
+        .answer(fields! { config, nats_servers, changed, assumed_round_trip_ms: assumed_ms }, &text.concat())
+}
+
+impl InitArguments {
+    fn plan(&self) -> Result<ClusterPlan> {
+        let hosts: Vec<String> = match self.host.as_slice() {
+            [] => vec!["127.0.0.1".to_owned(); usize::from(self.nodes)],
+            named => named.to_vec(),
+        };
+        if hosts.is_empty() || hosts.len() > 9 {
+            return Err(usage(format!("a cluster has 1 to 9 nodes, got {}", hosts.len())));
+        }
+        let mut nodes: Vec<NodePlan> = Vec::new();
+        for (id, text) in (1..).zip(&hosts) {
+            let (host, region) = host_and_region(text)?;
+            let region = region.unwrap_or_else(|| self.region.clone());
+            let same_host =
+                u16::try_from(nodes.iter().filter(|node| node.host == host).count()).unwrap_or(u16::MAX);
+            let port = |first: u16| {
+                first.checked_add(same_host).ok_or_else(|| usage(format!("no port is left above {first}")))
+            };
+            let (peers_port, api_port) = (port(self.peers_port)?, port(self.api_port)?);
+            nodes.push(NodePlan { id, region, host, peers_port, api_port });
+        }
+        let login = match (&self.nats_user, &self.nats_password_file) {
+            (Some(user), Some(file)) => Some((user.clone(), nodes_client::files::read_one_secret(file)?)),
+            _ => None,
+        };
+        let authority = self.nats_ca.as_deref().map(authority_in).transpose()?;
+        let regions = self.regions(&nodes)?;
+        let terminal_nats = match regions.for_terminals().nats_servers.as_slice() {
+            [] => self.nats.clone(),
+            servers => servers.iter().map(NatsHost::url).collect(),
+        };
+        Ok(ClusterPlan {
+            regions,
+            nodes,
+            nats: NatsAccess { urls: self.nats.clone(), login, authority, gate: self.gate },
+            terminal_nats,
+            heartbeat_millis: self.heartbeat_ms,
+            archive: self.archive.clone(),
+        })
+    }
+
+    fn regions(&self, nodes: &[NodePlan]) -> Result<Regions> {
+        let mut regions = Regions::default();
+        nodes.iter().for_each(|node| regions.add(&node.region));
+        for text in &self.nats_host {
+            let server = nats_host("--nats-host", text, &self.region)?;
+            regions.add(&server.region);
+            regions.nats_servers.push(server);
+        }
+        for text in &self.nats_name {
+            let name = nats_host("--nats-name", text, &self.region)?;
+            if !regions.nats_regions().any(|region| *region == name.region) {
+                return Err(usage(format!(
+                    "--nats-name {text}: no --nats-host is in region {}",
+                    name.region
+                )));
+            }
+            regions.nats_names.push(name);
+        }
+        for text in &self.round_trip {
+            let trip = round_trip(text, &regions.order)?;
+            regions.set_round_trip(trip);
+        }
+        Ok(regions)
+    }
+}
+
+/// HOST, HOST@REGION or HOST:PORT@REGION.
+fn nats_host(flag: &str, text: &str, region: &RegionName) -> Result<NatsHost> {
+    let unfit = |why: &str| usage(format!("{flag} {text}: {why}"));
+    let (host, named) = host_and_region(text).map_err(|error| unfit(&error.to_string()))?;
+    let (host, port) =
+        host.rsplit_once(':').map_or((&*host, Ok(NATS_PORT)), |(host, port)| (host, port.parse::<u16>()));
+    let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+    match port {
+        Ok(port @ 1..=62_000) if !host.is_empty() && host.chars().all(is_part) => {
+            Ok(NatsHost { region: named.unwrap_or_else(|| region.clone()), host: host.to_owned(), port })
+        }
+        Ok(_) | Err(_) => {
+            Err(unfit("expected a host name or an IPv4 address, with a port no higher than 62000"))
+        }
+    }
+}
+
+/// HOST or HOST@REGION. An IPv6 address gets brackets, as in URLs.
+fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
+    let (host, region) = text.split_once('@').map_or((text, None), |(host, region)| (host, Some(region)));
+    let region = region.map(str::parse).transpose();
+    let region = region.map_err(|e| usage(format!("--host {text}: {e}")))?;
+    // Host names in certificates have no trailing dot.
+    let host = host.strip_suffix('.').unwrap_or(host);
+    let address = host.trim_start_matches('[').trim_end_matches(']').parse::<Ipv6Addr>();
+    Ok((address.map_or_else(|_| host.to_owned(), |address| format!("[{address}]")), region))
+}
+
+/// Reads a file of CA certificates for the nodes.
+fn authority_in(file: &Path) -> Result<String> {
+    nodes::tls::roots(file).map_err(|unfit| usage(format!("--nats-ca: {unfit}")))?;
+    Ok(nodes_client::files::read_pem(file)?.to_string())
+}

@@ -1,0 +1,299 @@
+//! `muster cluster backup` and `adopt-archive`: commands that work on one node's files, on that node's host.
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::options::Global;
+use crate::cli::shared::progress::Progress;
+use anyhow::{Context as _, Result};
+use clap::Args;
+use control::output::{counted, thousands};
+use events::ids::{ClusterId, LogIndex, NodeId};
+use events::keyring::Keyring;
+use events::log::keys::SegmentKeys;
+use nodes::config::NodeConfig;
+use nodes::node::recorded_members;
+use nodes::node::rehearsal::effective_config;
+use nodes::peers::Roster;
+use nodes_client::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded, usage};
+use nodes_client::stderr::say;
+use nodes_common::clock::{Clock, SystemClock};
+use nodes_common::entropy::OsEntropy;
+use nodes_storage::backup::{
+    self, Backup, BackupError, BackupStore, HistoryIdentity, KeepPolicy, LastBackup, ReportProgress,
+    TakeOptions,
+};
+use nodes_storage::disk::OsDisk;
+use nodes_storage::error::StorageError;
+use nodes_storage::history_record::is_rehearsal;
+use nodes_storage::retention::ArchiveIdentity;
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Back up a running node's data and archive; later runs copy only new data
+///
+/// Run this command on the node's host. Each run creates a complete backup in a new directory under
+/// DIR/node-<n>. Unchanged files are hard links to the previous backup, so you can delete any backup. Each
+/// run also verifies some of the shared files and copies damaged ones again. If a run is interrupted, the
+/// next run resumes it.
+///
+/// The backup is encrypted and does not contain the keyring. The command exits with status 5 if the archive
+/// is not mounted, or if files are missing or damaged, and with status 4 on a fenced node. See docs/backups.md.
+#[derive(Args)]
+pub(crate) struct BackupArguments {
+    /// Node configuration file (TOML)
+    #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
+    config: PathBuf,
+    /// Directory that contains all backups
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Copy every file instead of linking to earlier backups
+    #[arg(long)]
+    full: bool,
+    /// After the backup, delete this node's backups except the newest N and those that --keep-daily retains
+    #[arg(long, value_name = "N")]
+    keep_last: Option<usize>,
+    /// After the backup, keep this node's newest backup of each of the last N days (UTC) that have one. Delete the
+    /// others, unless --keep-last retains them
+    #[arg(long, value_name = "N")]
+    keep_daily: Option<usize>,
+    /// Run this program with the directory of the new backup as its argument. The backup counts as successful
+    /// only if the program succeeds
+    #[arg(long, value_name = "PROGRAM", env = "MUSTER_BACKUP_UPLOAD")]
+    upload: Option<PathBuf>,
+    /// The node raises the health issue BACKUP_OLD if no successful backup follows within this time
+    #[arg(long, value_name = "TIME", default_value = "25h", value_parser = events::span::read)]
+    max_age: Duration,
+}
+
+/// Accept the directory in `retention.archive_directory` as the node's archive, after the original was lost
+/// or replaced
+///
+/// A node writes only to the archive that it recognizes, so that an unmounted disk cannot cause data loss.
+/// This command gives up all history that is missing from the directory, and creates the directory if it does
+/// not exist. You can run it while the node is running.
+#[derive(Args)]
+pub(crate) struct AdoptArchiveArguments {
+    /// Node configuration file (TOML)
+    #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
+    config: PathBuf,
+}
+
+/// The fields that `backup` and `restore` print about a backup.
+#[derive(Serialize)]
+pub(super) struct BackupReport {
+    backup: PathBuf,
+    cluster: ClusterId,
+    node: NodeId,
+    taken_at: String,
+    last_index: LogIndex,
+    bytes: u64,
+    history: HistoryIdentity,
+}
+
+#[derive(Serialize)]
+struct NewBackupReport {
+    #[serde(flatten)]
+    backup: BackupReport,
+    copied_bytes: u64,
+    /// Files that were damaged in earlier backups.
+    replaced: Vec<PathBuf>,
+    not_included: Vec<String>,
+    pruned: Vec<PathBuf>,
+}
+
+pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result<()> {
+    let (config, keyring, keys) = load(&arguments.config)?;
+    let config = effective_config(config);
+    wait_until_active(&config.data_directory)?;
+    let is_rehearsal = is_rehearsal(&OsDisk, &config.data_directory);
+    if is_rehearsal {
+        say("This node is a rehearsal, so its backup is stored separately, and is not uploaded");
+    }
+    // Earlier versions do not recognize the backup of a rehearsal, and do not search this directory.
+    let to = if is_rehearsal { arguments.to.join("rehearsal") } else { arguments.to.clone() };
+    let members = &recorded_members(&Roster::open(&config, Arc::new(OsDisk)));
+    let store = BackupStore::open(&config.storage(), &to).map_err(with_code)?;
+    let now = SystemClock::new().now();
+    let options = TakeOptions {
+        config: &config.storage(),
+        keyring: &keyring,
+        keys: &keys,
+        members,
+        full: arguments.full,
+        now,
+    };
+    let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
+    let program = arguments.upload.as_deref().filter(|_| !is_rehearsal);
+    let upload = program.map_or(Ok(()), |program| upload(program, &new.backup.dir));
+    // Prune even after a failed upload, so that an outage of the remote store does not fill the disk.
+    let pruned = match (arguments.keep_last, arguments.keep_daily) {
+        (None, None) => Ok(Vec::new()),
+        (last, daily) => {
+            store.prune(KeepPolicy { last: last.unwrap_or(0), daily: daily.unwrap_or(0) }, &new.backup)
+        }
+    };
+    upload?;
+    let last = LastBackup { taken_at: now, max_age_seconds: arguments.max_age.as_secs() };
+    if let Err(error) = last.write(&config.data_directory) {
+        say(&format!("The node cannot report the age of this backup: {error}"));
+    }
+    let report = NewBackupReport {
+        backup: BackupReport::of(&new.backup),
+        copied_bytes: new.copied_bytes,
+        replaced: new.replaced,
+        not_included: new.not_included,
+        pruned: pruned.context("the backup is complete, but older ones were not deleted")?,
+    };
+    global.format().print(&report, |report| {
+        let mut lines =
+            vec![report.backup.to_string(), format!("{} bytes were copied", thousands(report.copied_bytes))];
+        let replaced = |file: &PathBuf| {
+            format!(
+                "{} was damaged in an earlier backup, and was copied again; check that disk",
+                file.display()
+            )
+        };
+        lines.extend(report.replaced.iter().map(replaced));
+        lines.extend(report.not_included.iter().map(|what| format!("not included: {what}")));
+        lines.extend(
+            (!report.pruned.is_empty())
+                .then(|| format!("deleted {}", counted(report.pruned.len() as u64, "older backup"))),
+        );
+        lines.join("\n")
+    })
+}
+
+/// The members of a restored cluster record their new generation up to a few seconds apart.
+fn wait_until_active(data: &Path) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(3);
+    while backup::check_active(data).is_err() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    backup::check_active(data).map_err(with_code)
+}
+
+fn upload(program: &Path, backup: &Path) -> Result<()> {
+    let failed = |why: String| {
+        coded(
+            FAILED,
+            format!(
+                "the backup {} is complete, but was not uploaded: {}: {why}",
+                backup.display(),
+                program.display()
+            ),
+        )
+    };
+    // Redirect the program's output to stderr, because stdout is reserved for the report.
+    match Command::new(program).arg(backup).stdout(std::io::stderr()).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(failed(status.to_string())),
+        Err(error) => Err(failed(error.to_string())),
+    }
+}
+
+pub(super) fn run_adopt_archive(global: &Global, arguments: &AdoptArchiveArguments) -> Result<()> {
+    let (config, _, keys) = load(&arguments.config)?;
+    let identity = ArchiveIdentity::of(&config.storage(), Arc::new(OsDisk));
+    let identity =
+        identity.ok_or_else(|| usage(format!("{} has no `[retention]`", arguments.config.display())))?;
+    let lost = identity.replace(&config.storage(), &keys, &OsEntropy)?;
+    let (node, archive, lacks_history) = (config.node, &identity.archive, lost.own > 0 || lost.fetched > 0);
+    let loss = match lacks_history {
+        true => {
+            ". It is missing older history, which this node's new backups will also be missing. Keep its \
+             earlier backups, and back up another node"
+        }
+        false => "",
+    };
+    global.answer(
+        fields! { node, archive, lacks_history },
+        &format!("{} is now the archive of node {node}{loss}", archive.display()),
+    )
+}
+
+pub(super) fn load(path: &Path) -> Result<(NodeConfig, Keyring, SegmentKeys)> {
+    let config = NodeConfig::load(path).map_err(usage)?;
+    let (keyring, keys) = nodes::node::load_keys(&config).map_err(usage)?;
+    Ok((config, keyring, keys))
+}
+
+pub(super) fn with_progress<T>(
+    global: &Global,
+    work: impl FnOnce(ReportProgress<'_>) -> Result<T, BackupError>,
+) -> Result<T> {
+    let mut bar: Option<Progress> = None;
+    let done = work(&mut |done, total| {
+        bar.get_or_insert_with(|| Progress::new(global, false, total)).at(done, String::new);
+    });
+    bar.iter().for_each(Progress::end);
+    done.map_err(with_code)
+}
+
+pub(super) fn with_code(error: BackupError) -> anyhow::Error {
+    let code = match &error {
+        BackupError::Incomplete { .. }
+        | BackupError::DamagedList { .. }
+        | BackupError::Damaged { .. }
+        | BackupError::DamagedArchive { .. }
+        | BackupError::FailedCheck(_)
+        | BackupError::Unreadable { .. }
+        | BackupError::Storage(
+            StorageError::UnknownArchive { .. } | StorageError::IncompleteArchive { .. },
+        ) => CHECK_FAILED,
+        BackupError::Fenced { .. } | BackupError::RestoreWaits => REFUSED,
+        BackupError::NoBackup { .. }
+        | BackupError::SeveralHistories { .. }
+        | BackupError::ReplacedHistory { .. }
+        | BackupError::NoSuchGeneration { .. }
+        | BackupError::DivergedLogs { .. }
+        | BackupError::RivalSources { .. }
+        | BackupError::Rehearsal { .. }
+        | BackupError::NoBackupOfNode { .. }
+        | BackupError::OtherCluster { .. }
+        | BackupError::OtherNode { .. }
+        | BackupError::NotEmpty { .. }
+        | BackupError::NoLog { .. }
+        | BackupError::InsideSource { .. }
+        | BackupError::NoHistory { .. }
+        | BackupError::OldKeyring(_)
+        | BackupError::BeyondEnd { .. }
+        | BackupError::BeforeBeginning
+        | BackupError::NoSnapshot { .. }
+        | BackupError::Storage(StorageError::Key { .. }) => USAGE,
+        BackupError::Busy { .. }
+        | BackupError::ForeignFiles { .. }
+        | BackupError::KeepsChanging
+        | BackupError::Storage(_) => FAILED,
+    };
+    coded(code, error.to_string())
+}
+
+impl BackupReport {
+    pub(super) fn of(backup: &Backup) -> Self {
+        let summary = &backup.summary;
+        BackupReport {
+            backup: backup.dir.clone(),
+            cluster: summary.cluster,
+            node: summary.node,
+            taken_at: summary.taken_at.to_string(),
+            last_index: summary.last_index,
+            bytes: summary.bytes,
+            history: backup.history().clone(),
+        }
+    }
+}
+
+impl std::fmt::Display for BackupReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let BackupReport { backup, taken_at, last_index, bytes, history, .. } = self;
+        write!(
+            f,
+            "backup {}\ntaken at {taken_at}, generation {}, up to log index {last_index}, {} bytes",
+            backup.display(),
+            history.generation,
+            thousands(*bytes)
+        )
+    }
+}

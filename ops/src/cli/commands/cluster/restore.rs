@@ -1,0 +1,334 @@
+//! `muster cluster restore`: checks the preconditions, shows what will be kept and lost, and restores a node's data
+//! directory.
+
+use super::backup::{BackupReport, load, with_code, with_progress};
+use super::restore_preview::{Preview, key_warnings, missing_device_keys};
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::Args;
+use control::offline::Moment;
+use control::times::{TimeRole, now};
+use events::ids::{Generation, NodeId};
+use events::keyring::Keyring;
+use nodes::config::{MemberConfig, NodeConfig};
+use nodes::node::{
+    MissingKeys, RunningLeader, check_before_restore, configured_membership, members_of, missing_keys,
+    recorded_members, rehearsal, roster_of, running_leader,
+};
+use nodes::peers::Roster;
+use nodes_client::exit::{REFUSED, coded, usage};
+use nodes_client::stderr::say;
+use nodes_storage::backup::{
+    self, Backup, BackupCatalog, RestoreNote, RestoreOutcome, RestorePlan, RestoreRequest, RestoreTarget,
+    generation_at,
+};
+use nodes_storage::history_record::RecordedMember;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+/// Restore a node from a backup, for disaster or point-in-time recovery, or verify a backup
+///
+/// With --until, one backup of any node is enough: run the same command for every node of the new cluster,
+/// whose members are those listed in the configuration. Without --until, restore each lost node from its own
+/// backup; the surviving nodes keep their data. Then start all nodes in any order.
+///
+/// The command first prints what will be kept and what will be lost. It never overwrites data. See
+/// docs/recovery.md.
+///
+/// Exit status 2: the backup does not match the node, its history was replaced or is one of several, a file
+/// or key that the node needs is missing, or the data directory is not empty.
+///
+/// Exit status 4: a member is still the leader.
+///
+/// Exit status 5: the backup is truncated or damaged.
+#[derive(Args)]
+pub(crate) struct RestoreArguments {
+    /// Node configuration file (TOML)
+    #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
+    config: PathBuf,
+    /// A backup directory. If it contains several backups, the longest of the current history is used
+    #[arg(long, value_name = "DIR")]
+    from: PathBuf,
+    /// Point-in-time recovery: `latest`, a time or a log index. Entries newer than the backup are also read
+    /// from surviving archives
+    #[arg(long, value_name = "WHEN")]
+    until: Option<String>,
+    /// Another source of newer entries: a data directory, archive or backup of any node; can be repeated
+    #[arg(long, value_name = "DIR", requires = "until")]
+    also: Vec<PathBuf>,
+    /// A member that will not return, so that the node does not wait for it; can be repeated
+    #[arg(long, value_name = "N", value_delimiter = ',')]
+    without: Vec<NodeId>,
+    /// Restore this history, if the backups contain several or a later restore has replaced it
+    #[arg(long, value_name = "N")]
+    generation: Option<Generation>,
+    /// Restore an isolated test copy. It never contacts NATS, the old members or webhook receivers, and its
+    /// backups cannot be used for a recovery
+    #[arg(long, requires = "until")]
+    rehearsal: bool,
+    /// Restore although the keyring lacks a device key, and list the devices that are locked out
+    #[arg(long)]
+    allow_missing_device_keys: bool,
+    /// Run all checks and print what would be kept and lost, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Only verify the whole backup, and that the keyring has its keys; the node can be running
+    #[arg(long, conflicts_with_all = ["without", "dry_run", "also"])]
+    check: bool,
+}
+
+#[derive(Serialize)]
+struct RestoreReport {
+    #[serde(flatten)]
+    backup: BackupReport,
+    #[serde(flatten)]
+    preview: Option<Preview>,
+    missing_keys: MissingKeys,
+}
+
+/// A restore whose backup has been chosen.
+struct Restore<'a> {
+    global: &'a Global,
+    arguments: &'a RestoreArguments,
+    config: NodeConfig,
+    keyring: Keyring,
+    target: RestoreTarget,
+    catalog: &'a BackupCatalog,
+    backup: &'a Backup,
+    notes: Vec<String>,
+}
+
+pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<()> {
+    let (config, keyring, keys) = load(&arguments.config)?;
+    let target = arguments.until.as_deref().map_or(Ok(RestoreTarget::BackupFiles), read_target)?;
+    let node = (target == RestoreTarget::BackupFiles).then_some(config.node);
+    let mut catalog = BackupCatalog::read(&arguments.from, config.cluster, &keys, arguments.rehearsal)
+        .map_err(with_code)?;
+    catalog.require_backup(node).map_err(with_code)?;
+    let mut skipped = catalog.take_skipped();
+    if arguments.check
+        && let Some(error) = skipped.next()
+    {
+        return Err(with_code(error));
+    }
+    let mut notes: Vec<_> = skipped.map(|why| format!("skipped a backup: {why}")).collect();
+    let backup = catalog.choose(node, arguments.generation).map_err(|error| {
+        notes.iter().for_each(|note| say(note));
+        with_code(error)
+    })?;
+    let others = catalog.histories().filter(|it| it.history().generation != backup.history().generation);
+    notes.extend(others.map(|other| format!("not used: {}", other.describe())));
+    let restore =
+        Restore { global, arguments: &arguments, config, keyring, target, catalog: &catalog, backup, notes };
+    if arguments.check { restore.check() } else { restore.run().await }
+}
+
+impl Restore<'_> {
+    fn is_rebuild(&self) -> bool {
+        self.target != RestoreTarget::BackupFiles
+    }
+
+    fn print(&self, preview: Option<Preview>, missing_keys: MissingKeys, text: &str) -> Result<()> {
+        let warnings: String =
+            key_warnings(&missing_keys).iter().map(|it| format!("warning: {it}\n")).collect();
+        let report = RestoreReport { backup: BackupReport::of(self.backup), preview, missing_keys };
+        self.global.format().print(&report, |report| format!("{}\n{warnings}{text}", report.backup))
+    }
+
+    fn check(mut self) -> Result<()> {
+        self.config.retention = None;
+        let (_, missing) = self.plan(RestoreTarget::BackupFiles)?;
+        let notes: String = self.notes.iter().map(|note| format!("note: {note}\n")).collect();
+        self.print(None, missing, &format!("{notes}every file matches what was backed up"))
+    }
+
+    /// Verifies the backup, and that the keyring can decrypt the state at `target`.
+    fn plan(&self, target: RestoreTarget) -> Result<(RestorePlan<'_>, MissingKeys)> {
+        let RestoreArguments { also, generation, allow_missing_device_keys, .. } = self.arguments;
+        with_progress(self.global, |progress| self.backup.check(progress))?;
+        self.backup.check_segment_keys().map_err(with_code)?;
+        let request = RestoreRequest { target, also, keeps_generation: generation.is_some() };
+        let plan = with_progress(self.global, |progress| {
+            RestorePlan::new(self.backup, &self.config.storage(), request, progress)
+        })?;
+        let missing = missing_keys(&plan, &self.keyring)?;
+        match missing_device_keys(&missing).filter(|_| !allow_missing_device_keys) {
+            Some(what) => Err(usage(format!(
+                "{what}. Use a copy of the keyring that has the key, or another backup. To restore everything \
+                 else and list those devices, pass --allow-missing-device-keys"
+            ))),
+            None => Ok((plan, missing)),
+        }
+    }
+
+    async fn run(self) -> Result<()> {
+        let Restore { global, arguments, config, backup, .. } = &self;
+        nodes_client::tls::install_provider();
+        let written = if arguments.rehearsal { rehearsal::isolated(config.clone()) } else { config.clone() };
+        check_before_restore(&written).map_err(|error| {
+            usage(format!("nothing was restored, because the node could not start: {error}"))
+        })?;
+        let roster = roster_of(backup, config);
+        let waiting =
+            RestoreNote::waiting_in(&config.data_directory).filter(|_| !arguments.without.is_empty());
+        let has_new_members =
+            waiting.as_ref().map_or(self.is_rebuild(), |note| note.rebuilt_in_term.is_some());
+        let voters = if has_new_members {
+            config.members.iter().map(|member| member.id).collect()
+        } else {
+            roster.voters()
+        };
+        for node in arguments.without.iter().filter(|node| !voters.contains(node)) {
+            say(&format!("warning: `--without {node}` has no effect, because node {node} is not a voter"));
+        }
+        check_majority(&voters, &arguments.without, has_new_members)?;
+        let predecessors: Vec<_> = self.catalog.histories().map(members_of).collect();
+        let obstacle = match arguments.rehearsal {
+            true => refuse_old_addresses(config, &predecessors),
+            false => refuse_running_cluster(config, &roster, &predecessors).await,
+        };
+        let obstacle = match obstacle {
+            Ok(()) if waiting.is_none() => Backup::check_destination(&config.storage()).map_err(with_code),
+            checked => checked,
+        };
+        let obstacle = match obstacle {
+            Err(error) if !arguments.dry_run => return Err(error),
+            checked => checked.err(),
+        };
+        if let Some(waiting) = waiting.filter(|_| !arguments.dry_run) {
+            let note = RestoreNote { without: arguments.without.clone(), ..waiting };
+            backup::update_note(&config.storage(), &note).map_err(with_code)?;
+            let text = format!(
+                "node {} was already restored; only the list of members that it waits for has changed. Start it",
+                config.node
+            );
+            return self.print(None, MissingKeys::default(), &text);
+        }
+
+        let (plan, missing) = self.plan(self.target)?;
+        if self.is_rebuild() {
+            refuse_removed_ids(&voters, &roster, &plan)?;
+        }
+        let note = self.note(&plan, &voters, predecessors);
+        let preview = Preview::of(&plan, self.target, voters, (&self.keyring, self.notes.clone()));
+        if arguments.dry_run {
+            let obstacle = obstacle
+                .map(|why| format!("\nA real restore would be refused now: {why}"))
+                .unwrap_or_default();
+            let text = format!("{preview}\nNothing was changed{obstacle}");
+            return self.print(Some(preview), missing, &text);
+        }
+        say(&preview.to_string());
+        let membership = configured_membership(config)?;
+        let outcome = with_progress(global, |progress| match self.is_rebuild() {
+            true => backup::rebuild(&plan, &written.storage(), (membership, note), progress),
+            false => backup::restore(backup, &written.storage(), &note, progress),
+        })?;
+        let detail = match outcome {
+            _ if arguments.rehearsal => " for a rehearsal".to_owned(),
+            RestoreOutcome::NoArchive => String::new(),
+            RestoreOutcome::KeptArchive => ", and its archive was left unchanged".to_owned(),
+            RestoreOutcome::MovedArchive(to) => format!(", and its old archive is now {}", to.display()),
+        };
+        let next = match self.is_rebuild() {
+            true if preview.voters.len() == 1 => "Start it",
+            true => "Restore every other member in the same way, then start all nodes",
+            false => "Restore the other lost nodes, then start all nodes",
+        };
+        self.print(Some(preview), missing, &format!("node {} is restored{detail}. {next}", config.node))
+    }
+
+    fn note(
+        &self,
+        plan: &RestorePlan<'_>,
+        voters: &BTreeSet<NodeId>,
+        predecessors: Vec<Vec<RecordedMember>>,
+    ) -> RestoreNote {
+        let (seen, rehearsal) = (&self.catalog.generations | &plan.generations, self.arguments.rehearsal);
+        let former = members_of(self.backup).into_iter().map(|member| member.id);
+        RestoreNote {
+            generation: generation_at(now()).max(seen.last().map_or(0, |highest| highest.saturating_add(1))),
+            without: self.arguments.without.clone(),
+            rebuilt_in_term: None,
+            former_members: former.filter(|id| self.is_rebuild() && !voters.contains(id)).collect(),
+            restored: Some((plan.lineage.clone(), plan.last_index())),
+            seen,
+            predecessors: if rehearsal { Vec::new() } else { predecessors },
+            rehearsal,
+        }
+    }
+}
+
+fn read_target(text: &str) -> Result<RestoreTarget> {
+    if text.trim().eq_ignore_ascii_case("latest") {
+        return Ok(RestoreTarget::Latest);
+    }
+    match Moment::parse(text, now(), TimeRole::Until) {
+        Ok(Moment::Index(index)) => Ok(RestoreTarget::Index(index)),
+        Ok(Moment::Time(time)) => Ok(RestoreTarget::Time(time)),
+        Err(error) => Err(usage(format!("--until: {error}; `latest` is also accepted"))),
+    }
+}
+
+fn check_majority(voters: &BTreeSet<NodeId>, without: &[NodeId], has_new_members: bool) -> Result<()> {
+    let left = voters.iter().filter(|voter| !without.contains(voter)).count();
+    if 2 * left > voters.len() {
+        return Ok(());
+    }
+    let advice = if has_new_members { "" } else { ", and restore each of them with `--until latest`" };
+    Err(usage(format!(
+        "without these members, {left} of {} voters remain, which is too few to elect a leader. Create \
+         the nodes of a new cluster with `muster cluster replace`{advice} (docs/recovery.md)",
+        voters.len()
+    )))
+}
+
+/// Asks the members of every history in the backups, and those of the configuration.
+async fn refuse_running_cluster(
+    config: &NodeConfig,
+    roster: &Roster,
+    predecessors: &[Vec<RecordedMember>],
+) -> Result<()> {
+    let voter = |it: &MemberConfig| RecordedMember { id: it.id, address: it.address.clone(), votes: true };
+    let own = [recorded_members(roster), config.members.iter().map(voter).collect()];
+    let asks = own.iter().chain(predecessors).map(|members| running_leader(config, members));
+    let leaders = futures::future::try_join_all(asks).await?.into_iter().flatten();
+    let Some(RunningLeader { node, address, has_majority }) = leaders.max_by_key(|it| it.has_majority) else {
+        return Ok(());
+    };
+    let why = match has_majority {
+        true => format!(
+            "the cluster is running, and node {node} at {address} is its leader. To restore the whole cluster, \
+             stop all nodes first. To test a recovery, add --rehearsal. To replace one lost node, use `muster \
+             cluster extend`, `muster member add` and `muster member remove`"
+        ),
+        false => format!(
+            "node {node} is still the leader, at {address}. Stop it, restore, and then start all nodes"
+        ),
+    };
+    Err(coded(REFUSED, why))
+}
+
+/// The nodes of a rehearsal contact each other, so none may have the address of a production node.
+fn refuse_old_addresses(config: &NodeConfig, predecessors: &[Vec<RecordedMember>]) -> Result<()> {
+    let is_reused = |old: &&RecordedMember| config.members.iter().any(|member| member.address == old.address);
+    match predecessors.iter().flatten().find(is_reused) {
+        Some(RecordedMember { id, address, .. }) => Err(usage(format!(
+            "a rehearsal must not use {address}, the address of node {id} in the backup. Create nodes with other \
+             hosts or ports with `muster cluster replace`"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn refuse_removed_ids(voters: &BTreeSet<NodeId>, roster: &Roster, plan: &RestorePlan<'_>) -> Result<()> {
+    match voters.iter().find(|voter| roster.was_removed(**voter) || plan.removed_members.contains(voter)) {
+        Some(node) => Err(usage(format!(
+            "`[[members]]` lists node {node}, which was removed from the cluster, and IDs are never \
+             reused. Remove it from the list on every node, or create new nodes with `muster cluster \
+             replace`"
+        ))),
+        None => Ok(()),
+    }
+}

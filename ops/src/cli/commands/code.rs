@@ -1,0 +1,460 @@
+//! `muster code`: activation codes.
+
+mod batches;
+mod reference_file;
+mod sale;
+mod unsent;
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::code_input::{code_or_id, read_code};
+use crate::cli::shared::interrupt::Interrupt;
+use crate::cli::shared::lists::Consent;
+use crate::cli::shared::options::{Global, Signature};
+use crate::cli::shared::{durations, lists, naming};
+use anyhow::{Context as _, Result, bail};
+use clap::{Args, Subcommand};
+use control::exit_code::code_of;
+use control::output::counted;
+use control::times::{self, Unit};
+use control::uploads::register_codes;
+use control::views::sales;
+use events::ids::{CodeBatchId, LicenseId};
+use events::vocabulary::license::Plan;
+use nodes_api::{
+    CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, Status,
+    VoidCode, VoidCodes,
+};
+use nodes_client::Api;
+use nodes_client::confirmation::Confirmation;
+use nodes_client::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, in_words, refusal_of, usage};
+use nodes_client::stderr::say;
+use nodes_common::entropy::{EntropyRng, OsEntropy};
+use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
+use reference_file::ReferenceFile;
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+use unsent::UnsentNote;
+use zeroize::Zeroizing;
+
+#[derive(Subcommand)]
+pub(crate) enum CodeCommand {
+    Issue(IssueArguments),
+    /// List code batches, with counts of issued, used and voided codes
+    Show {
+        /// Only the batches of this reseller
+        #[arg(long, value_name = "NAME")]
+        reseller: Option<String>,
+    },
+    /// List resellers, with counts of issued, used and voided codes
+    Resellers,
+    /// Look up the status of a code
+    ///
+    /// Type the code at the prompt or pass it on standard input. It is not accepted as an argument, which keeps it out
+    /// of the shell history.
+    Find,
+    /// List the codes of an order or batch, with their status
+    ///
+    /// Without --reference or --batch, this is the same as `muster code show`.
+    List {
+        /// Exact order or customer reference
+        #[arg(long, value_name = "TEXT")]
+        reference: Option<String>,
+        /// Batch ID (cba_…)
+        #[arg(long, value_name = "BATCH", conflicts_with = "reference")]
+        batch: Option<CodeBatchId>,
+    },
+    /// Make a voided code valid again
+    ///
+    /// Type the code at the prompt or pass it on standard input. If another code replaced it, that code is voided.
+    Restore {
+        /// Select the code by its ID (lic_…) instead of its text
+        #[arg(long, value_name = "ID")]
+        id: Option<LicenseId>,
+        #[command(flatten)]
+        signature: Signature,
+    },
+    Replace(sale::ReplaceArguments),
+    /// Void the codes of a list, order or batch, so that they cannot be redeemed
+    Void {
+        /// CSV file (mode 0600) with the columns code,reason
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["reference", "id", "batch"])]
+        list: Option<PathBuf>,
+        /// Exact order reference. The order's unused codes are voided, and its licenses end immediately
+        #[arg(long, value_name = "TEXT", conflicts_with = "list", requires = "reason")]
+        reference: Option<String>,
+        /// ID of an unused code (lic_…), as shown by `muster code list`; can be repeated
+        #[arg(long, value_name = "ID", conflicts_with_all = ["list", "reference"], requires = "reason")]
+        id: Vec<LicenseId>,
+        /// All unused codes of this batch (cba_…)
+        #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "reference", "id"], requires = "reason")]
+        batch: Option<CodeBatchId>,
+        /// Reason for voiding the codes, recorded in the log
+        #[arg(long, value_name = "TEXT", conflicts_with = "list")]
+        reason: Option<String>,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Attach customer or order references to codes, so that `muster find` can look them up
+    Reference {
+        /// CSV file (mode 0600) with the columns code,reference. An empty reference erases the existing one
+        #[arg(long, value_name = "FILE")]
+        list: PathBuf,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+/// Issue activation codes and write them to a CSV file
+///
+/// Each code has 100 random bits and a check character. The cluster stores only keyed digests, so the CSV file (mode
+/// 0600) is the only copy of the codes.
+#[derive(Args)]
+pub(crate) struct IssueArguments {
+    /// Number of codes, at most 100,000
+    #[arg(long, value_name = "N", required_unless_present = "resume")]
+    count: Option<usize>,
+    /// Output file for the codes; must not exist
+    #[arg(long, value_name = "FILE", required_unless_present = "resume")]
+    out: Option<PathBuf>,
+    /// Register the codes in this file with their original terms and reference, after an interruption or a restore
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["count", "out"])]
+    resume: Option<PathBuf>,
+    /// The plan that each code grants [default: basic]
+    #[arg(long, value_name = "NAME")]
+    plan: Option<String>,
+    /// An entitlement of the plan; can be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    entitlement: Option<Vec<String>>,
+    /// License term in days from activation; 0 means that the license never expires [default: 365]
+    #[arg(long, value_name = "DAYS", value_parser = durations::span(Unit::Days))]
+    term_days: Option<u64>,
+    /// Lifetime of a license token, in hours [default: 72]
+    #[arg(long, value_name = "HOURS", value_parser = durations::span(Unit::Hours))]
+    lease_hours: Option<u64>,
+    /// Do not warn about a term of 25 years or more
+    #[arg(long)]
+    far_off: bool,
+    /// Issue top-up codes, which extend the existing license of the terminal on which they are entered
+    #[arg(long, conflicts_with = "resume")]
+    top_up: bool,
+    /// Allow the top-up codes to extend only licenses with the same plan
+    #[arg(long, requires = "top_up")]
+    same_plan: bool,
+    /// Reseller that sells the codes [default: direct]
+    #[arg(long, value_name = "NAME")]
+    reseller: Option<String>,
+    /// Customer or order reference; can be changed or erased later. It is also saved in FILE.reference, for --resume
+    #[arg(long, value_name = "TEXT")]
+    reference: Option<String>,
+    /// Start the file with a byte-order mark, so that spreadsheets display characters such as ü correctly
+    #[arg(long, conflicts_with = "resume")]
+    spreadsheet: bool,
+}
+
+impl IssueArguments {
+    /// The sale terms from the flags, with defaults from `usual`.
+    fn sold(&self, usual: &SaleTerms) -> SaleTerms {
+        let SaleTerms { plan, reseller } = usual;
+        SaleTerms {
+            plan: Plan {
+                name: self.plan.clone().unwrap_or_else(|| plan.name.clone()),
+                entitlements: self.entitlement.clone().unwrap_or_else(|| plan.entitlements.clone()),
+                term_seconds: self.term_days.unwrap_or(plan.term_seconds),
+                lease_seconds: self
+                    .lease_hours
+                    .map_or(plan.lease_seconds, |seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
+            },
+            reseller: self.reseller.clone().unwrap_or_else(|| reseller.clone()),
+        }
+    }
+}
+
+/// Describes the license term and the token lifetime of a plan.
+fn term_text(plan: &Plan) -> String {
+    let lease = times::in_words(plan.lease_seconds.into());
+    match plan.term_seconds {
+        0 => format!("licenses do not expire; license tokens last {lease}"),
+        term => {
+            format!("licenses last {} from activation; license tokens last {lease}", times::in_words(term))
+        }
+    }
+}
+
+/// The default terms.
+fn usual() -> SaleTerms {
+    let plan = Plan {
+        name: "basic".to_owned(),
+        entitlements: vec![],
+        term_seconds: 365 * 86_400,
+        lease_seconds: 72 * 3_600,
+    };
+    SaleTerms { plan, reseller: "direct".to_owned() }
+}
+
+pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
+    match command {
+        CodeCommand::Issue(arguments) => issue(global, arguments).await,
+        CodeCommand::Show { reseller } => batches::list(global, reseller).await,
+        CodeCommand::Resellers => batches::resellers(global).await,
+        CodeCommand::Find => find(global).await,
+        CodeCommand::List { reference: Some(reference), .. } => sale::list(global, reference).await,
+        CodeCommand::List { batch: Some(batch), .. } => sale::list_batch(global, batch).await,
+        CodeCommand::List { .. } => batches::list(global, None).await,
+        CodeCommand::Restore { id, signature } => {
+            let done: Done = global.api()?.post("/v1/codes/restore", &code_or_id(id, signature)?).await?;
+            global.print(&done, |done| match done.duplicate {
+                true => "the code is valid; this was already the case, so nothing changed".to_owned(),
+                false => format!("the code is valid again; done at log index {}", done.index),
+            })
+        }
+        CodeCommand::Replace(arguments) => sale::replace(global, arguments).await,
+        CodeCommand::Void { list: Some(list), consent, .. } => void(global, &list, consent).await,
+        CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {
+            sale::void(global, reference, reason, consent).await
+        }
+        CodeCommand::Void { id, batch, reason: Some(reason), consent, .. } => {
+            super::license::change_list::void_codes(global, (id, batch), consent, reason).await
+        }
+        CodeCommand::Void { .. } => {
+            Err(usage("specify --list, or --reason with --reference, --id or --batch"))
+        }
+        CodeCommand::Reference { list, consent } => naming::refer_to_codes(global, &list, consent).await,
+    }
+}
+
+async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
+    for seconds in [arguments.term_days, arguments.lease_hours].into_iter().flatten() {
+        let end = control::times::now().plus_millis(seconds.saturating_mul(1_000));
+        times::plausible(end, control::times::now(), arguments.far_off).map_err(usage)?;
+    }
+    if arguments.top_up && arguments.term_days == Some(0) {
+        return Err(usage(
+            "--term-days must be greater than 0 for top-up codes: it is the time that each code adds",
+        ));
+    }
+    let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);
+    if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())
+        && let Some(unsent) = UnsentNote::read(out)?
+    {
+        bail!("{} already exists: {}", out.display(), unsent.what_to_do);
+    }
+    let (codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
+        (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
+        (None, Some(count), Some(out)) => {
+            let issued = IssuedCodes::issue(arguments.sold(&usual()), count, &mut EntropyRng(&OsEntropy));
+            let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::AnyPlan };
+            let codes = IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
+            // Write the codes to disk before registering them, so that a valid code is never lost.
+            codes.write_csv_for(out, arguments.spreadsheet)?;
+            (codes, out.clone())
+        }
+        _ => return Err(usage("specify --count and --out, or --resume")),
+    };
+    let earlier = UnsentNote::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
+    let was_confirmed = arguments.resume.is_some() && earlier.is_none();
+    let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
+    let needs_reference = was_confirmed && reference.is_none();
+    let saved = if needs_reference { ReferenceFile::read(&file, codes.batch)? } else { None };
+    let what_to_do = how_to_resume(global, &file, reference.as_deref());
+    let unsent = UnsentNote { what_to_do, batch: codes.batch, reference };
+    if arguments.resume.is_none() {
+        unsent.write(&file).context(unsent.what_to_do.clone())?;
+    }
+    let done = match &saved {
+        Some(saved) => interrupt.or_result_of(saved.register(&api, &codes)).await,
+        None => interrupt.or_result_of(register_codes(&api, &codes, unsent.reference.clone())).await,
+    };
+    let done = done.context(unsent.what_to_do)?;
+    if let Some(reference) = unsent.reference {
+        if let Err(error) = (ReferenceFile { batch: codes.batch, reference }).write(&file) {
+            say(&format!(
+                "muster: warning: the reference is registered, but was not saved for --resume: {error:#}"
+            ));
+        }
+    } else if needs_reference && saved.is_none() && !done.duplicate {
+        say(&format!(
+            "muster: warning: found no {} for these codes; if they were sold with a reference, run the command again \
+             with --reference",
+            ReferenceFile::path(&file).display()
+        ));
+    }
+    UnsentNote::remove(&file);
+    warn_of_short_lease(&api, &codes.sold.plan).await;
+    let (batch, count, Done { index, duplicate, .. }) = (codes.batch, codes.codes.len(), done);
+    let adds = codes.top_up.map(|_| {
+        format!("\neach adds {} to the license of its terminal", sales::term_text(&codes.sold.plan))
+    });
+    let valid =
+        format!("valid as of log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
+    let text = format!("{} (batch {batch}) in {}; {valid}", counted(count, "code"), file.display());
+    global.answer(fields! { batch, count, file, index, duplicate }, &text)
+}
+
+/// Only warns, because released versions accept any lease. There is no warning if the caller may not read the cluster
+/// status.
+async fn warn_of_short_lease(api: &Api, plan: &Plan) {
+    let interval = api.get::<Status>("/v1/status").await.ok().and_then(|status| status.heartbeat_ms);
+    let needed_seconds = (2 * u64::from(interval.unwrap_or(0))).div_ceil(1_000);
+    if u64::from(plan.lease_seconds) < needed_seconds {
+        say(&format!(
+            "muster: warning: the lease is shorter than two heartbeat intervals ({}), so tokens may expire before they are renewed; \
+             shorten the interval, or void these codes and issue others with a longer --lease-hours",
+            times::in_words(needed_seconds)
+        ));
+    }
+}
+
+fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> String {
+    let (file, reference) = (file.to_string_lossy(), reference.map(|text| format!("--reference={text}")));
+    let words: Vec<&str> =
+        ["code", "issue", "--resume", &file].into_iter().chain(reference.as_deref()).collect();
+    format!(
+        "the codes in {file} may not be valid yet; send them to the cluster with `{}`",
+        global.command(&words)
+    )
+}
+
+/// Reads the codes of an interrupted `code issue`. The file records their terms, so a flag with a different value is an
+/// error.
+fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
+    let codes = IssuedCodes::read_csv(file)?;
+    if codes.is_reissue() {
+        return Err(usage(format!(
+            "{} is from `muster license reissue` or `muster code replace`, and would create a second license; repeat that command \
+             with the same --out",
+            file.display()
+        )));
+    }
+    if arguments.sold(&codes.sold) == codes.sold {
+        return Ok(codes);
+    }
+    let SaleTerms { plan, reseller } = &codes.sold;
+    Err(usage(format!(
+        "the codes in {} were sold as plan {}, entitlements [{}], for {} seconds, with a lease of {} seconds, by {reseller}; \
+             omit the options that conflict with these terms",
+        file.display(),
+        plan.name,
+        plan.entitlements.join(","),
+        plan.term_seconds,
+        plan.lease_seconds,
+    )))
+}
+
+/// The result for one line of a list.
+#[derive(Serialize)]
+struct VoidResult {
+    line: usize,
+    #[serde(flatten, skip_serializing_if = "Option::is_none")]
+    done: Option<Done>,
+    /// Why the code was not voided.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refused: Option<String>,
+}
+
+impl VoidResult {
+    fn of(line: usize, index: u64, RowDone { duplicate, refused, .. }: RowDone) -> Self {
+        let done = refused.is_none().then_some(Done { index, duplicate, warning: None });
+        VoidResult {
+            line,
+            done,
+            refused: refused.map(|refusal| format!("DECLINED: {}; {}", refusal.message, refusal.what_to_do)),
+        }
+    }
+}
+
+async fn find(global: &Global) -> Result<()> {
+    let code = read_code()?;
+    let found: CodeFound = global.api()?.look_up("/v1/codes/find", &FindCode { code }).await?;
+    global.print(&found, |found| {
+        let CodeFound { fate, batch, plan, reseller, reference, license } = found;
+        let called = reference.as_ref().map(|reference| format!(" as {reference}")).unwrap_or_default();
+        let sold = format!("plan {}, sold by {reseller}{called} in {batch}; {}", plan.name, term_text(plan));
+        match (fate, license) {
+            (CodeFate::Unused, _) => format!("not redeemed yet; {sold}"),
+            (CodeFate::Void, _) => format!("void: it can no longer be redeemed; {sold}"),
+            (CodeFate::Used, Some(license)) => {
+                let (id, device) = (license.license, license.device);
+                format!("redeemed: {id} of {device}, {}; {sold}", license.state.into_str())
+            }
+            (CodeFate::Used, None) => format!("redeemed; {sold}"),
+        }
+    })
+}
+
+/// If the cluster refuses a code, the others are still voided. Every line gets a result.
+async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
+    let api = global.api()?;
+    let orders = read_void_list(list)?;
+    let count = counted(orders.len(), "code");
+    let question = Some(format!("{} lists {count}. Void all of them?", list.display()));
+    let mut results = Vec::with_capacity(orders.len());
+    let mut has_lists = true;
+    let send = async |some: &[VoidOrder]| {
+        let request = |order: &VoidOrder| VoidCode {
+            code: PlainCode(Zeroizing::new(order.code.to_string())),
+            reason: order.reason.clone(),
+        };
+        if has_lists {
+            let codes = some.iter().map(request).collect();
+            match api.post::<_, RowsDone>("/v1/codes/void-many", &VoidCodes { codes }).await {
+                Ok(RowsDone { index, rows }) => {
+                    results.extend(
+                        some.iter().zip(rows).map(|(order, row)| VoidResult::of(order.line, index, row)),
+                    );
+                    return Ok(());
+                }
+                // Fall back to one request per code if the node is older, or to find the malformed lines.
+                Err(error) => match refusal_of(&error) {
+                    Some(RefusalCode::NotFound) => has_lists = false,
+                    Some(RefusalCode::Malformed) => {}
+                    _ if Confirmation::current() == Confirmation::DryRun => return Err(error),
+                    _ => {
+                        let refused = |order: &VoidOrder| VoidResult {
+                            line: order.line,
+                            done: None,
+                            refused: Some(in_words(&error)),
+                        };
+                        results.extend(some.iter().map(refused));
+                        return Err(error);
+                    }
+                },
+            }
+        }
+        for order in some {
+            let done: Result<Done> = api.post("/v1/codes/void", &request(order)).await;
+            let refused = done.as_ref().err().map(in_words);
+            results.push(VoidResult { line: order.line, done: done.as_ref().ok().cloned(), refused });
+            let _ = catch_refusal(done)?;
+        }
+        Ok(())
+    };
+    let sent =
+        consent.send_in_parts(global, question, (orders.len(), "code"), orders.chunks(ROWS_MAX), send).await;
+    let code = sent.as_ref().err().map_or(REFUSED, code_of);
+    if sent.is_err() && results.is_empty() && code != INTERRUPTED {
+        return sent;
+    }
+    let why = if code == INTERRUPTED { "not tried: interrupted" } else { "not tried: no node could answer" };
+    let left = orders.iter().skip(results.len());
+    results.extend(left.map(|order| VoidResult {
+        line: order.line,
+        done: None,
+        refused: Some(why.to_owned()),
+    }));
+    global.print(&results, |results| human_voided(results))?;
+    let left = results.iter().filter(|line| line.refused.is_some()).count();
+    let what_to_do = "correct the refused lines, and run the command again";
+    match left {
+        0 => Ok(()),
+        _ => Err(answered(code, format!("{left} of {} codes are not void; {what_to_do}", results.len()))),
+    }
+}
+
+fn human_voided(results: &[VoidResult]) -> String {
+    let done: Vec<_> = results.iter().filter_map(|line| line.done.as_ref()).collect();
+    let before = done.iter().filter(|done| done.duplicate).count();
+    let refused = results.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));
+    let mut lines = vec![format!("{} codes are void; {before} of them were already void", done.len())];
+    lines.extend(lists::by_reason(refused));
+    lines.join("\n")
+}

@@ -1,0 +1,76 @@
+//! `muster find`: looks up a device, license or source by an identifier that a customer provides.
+
+use super::device::ask_story;
+use crate::cli::shared::device_text::human_present;
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::Args;
+use control::output::{Format, or_dash, table};
+use control::views::search::{found_by, license_text, only_device, search, service_text};
+use nodes_api::{SearchAnswer, SearchResult};
+use nodes_client::Api;
+use nodes_client::exit::{CHECK_FAILED, answered};
+
+/// Look up a device, license or source by any identifier that a customer provides
+///
+/// Accepts a device ID prefix, the label printed on the terminal, an activation code, a customer or order reference, a
+/// NATS user (source), or the case number that a restricted terminal shows. Case, spaces and dashes are ignored.
+///
+/// If exactly one device matches, the command also shows its state, the reason, how long it lasts, and what to do. If
+/// nothing matches, it lists near matches (one or two typos) and exits with status 5.
+#[derive(Args)]
+pub(crate) struct FindArguments {
+    /// Search terms
+    #[arg(value_name = "WORDS", required = true)]
+    words: Vec<String>,
+}
+
+pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()> {
+    let api = global.api()?;
+    let answer = search(&api, &arguments.words.join(" ")).await?;
+    let present = match global.format() {
+        Format::Human => present(&api, &answer).await,
+        Format::Json => None,
+    };
+    global.print(&answer, |answer| human(answer) + &present.unwrap_or_default())?;
+    if !answer.found.is_empty() {
+        return Ok(());
+    }
+    Err(answered(CHECK_FAILED, answer.why.unwrap_or_else(|| "no match found".to_owned())))
+}
+
+/// If exactly one device matched: its state, the reason, and what to do.
+async fn present(api: &Api, answer: &SearchAnswer) -> Option<String> {
+    let device = only_device(answer)?;
+    let story = ask_story(api, device, false).await.ok()?;
+    Some(format!("\n{}history       `muster device explain {device}`\n", human_present(&story)))
+}
+
+fn human(answer: &SearchAnswer) -> String {
+    match (&answer.found[..], &answer.similar[..]) {
+        ([], []) => "nothing found".to_owned(),
+        ([], similar) => format!("nothing found, but these are similar:\n{}", human_table(similar)),
+        (found, _) if answer.more => {
+            format!("{}there are more results; narrow the search\n", human_table(found))
+        }
+        (found, _) => human_table(found),
+    }
+}
+
+fn human_table(found: &[SearchResult]) -> String {
+    table(
+        found,
+        &[
+            ("found by", |found| found_by(found).to_owned()),
+            ("device", |found| or_dash(found.device.as_ref().map(|device| device.device))),
+            ("state", |found| or_dash(found.device.as_ref().map(|device| device.legitimacy))),
+            ("service", |found| {
+                service_text(found.device.as_ref().and_then(|device| device.service.as_ref()))
+            }),
+            ("label", |found| or_dash(found.device.as_ref().and_then(|device| device.label.as_ref()))),
+            ("license", |found| or_dash(found.license.as_ref().map(license_text))),
+            ("reference", |found| or_dash(found.license.as_ref().and_then(|it| it.reference.as_ref()))),
+            ("source", |found| or_dash(found.source.as_ref())),
+        ],
+    )
+}

@@ -1,0 +1,95 @@
+//! `muster flag export`: exports flags for a SIEM.
+
+use super::ListArguments;
+use crate::cli::shared::moments::moment;
+use crate::cli::shared::options::Global;
+use crate::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
+use anyhow::Result;
+use clap::Args;
+use control::offline::Moment;
+use control::output::line;
+use events::ids::{ClusterId, LogIndex};
+use events::vocabulary::shared::FlagKind;
+use nodes_api::{Cursor, FlagPage};
+use nodes_client::Api;
+use nodes_client::unknown_kinds::read_known;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// Flags per request.
+const FLAGS_AT_ONCE: usize = 1_000;
+
+/// Export flags for a SIEM as JSON Lines, in log order
+///
+/// The command writes one object each time a flag is raised, confirmed or closed. Without --all or --since, it exports
+/// only open flags.
+///
+/// `metadata.sequence` in the last line is a log index. To continue without gaps or duplicates, pass that index plus 1
+/// as --since in the next run.
+#[derive(Args)]
+pub(crate) struct ExportArguments {
+    /// Write OCSF Detection Findings
+    #[arg(long, required = true)]
+    ocsf: bool,
+    /// Only changes from this point on, including changes to closed flags: a log index (4711), a time, a day, or a
+    /// duration before now (2h)
+    #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
+    since: Option<Moment>,
+    #[command(flatten)]
+    filter: ListArguments,
+}
+
+pub(super) async fn run(global: &Global, api: &Api, arguments: ExportArguments) -> Result<()> {
+    let ExportArguments { since, mut filter, .. } = arguments;
+    let cluster = global.context()?.cluster;
+    filter.all |= since.is_some();
+    let mut query = filter.query();
+    query.extend(since.map(|since| match since {
+        Moment::Index(index) => ("since_index", index.to_string()),
+        Moment::Time(time) => ("since", time.as_millis().to_string()),
+    }));
+    let told = told(api, cluster, &query).await?;
+    let is_wanted = |told: &&FindingEvent| since.is_none_or(|since| !since.is_after(told.index, told.at));
+    told.iter().filter(is_wanted).try_for_each(|told| line(&told.finding.to_string()))
+}
+
+/// Every change to the flags, in log order.
+async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result<Vec<FindingEvent>> {
+    let (mut told, mut through, mut after) = (Vec::new(), LogIndex::MAX, None);
+    loop {
+        let mut query = query.to_vec();
+        query.push(("limit", FLAGS_AT_ONCE.to_string()));
+        query.extend(after.map(|Cursor(after)| ("after", after)));
+        let mut page: Value = api.get_where("/v1/flags", &query).await?;
+        let unknown = take_unknown_kinds(&mut page);
+        let page: FlagPage = read_known(page.to_string().as_bytes())?;
+        through = page.through.map_or(through, |index| index.min(through));
+        for flag in &page.flags {
+            let right = page.right.get(&flag.id).copied();
+            told.extend(match unknown.get(&flag.id.to_string()) {
+                None => detection_findings(cluster, flag, right),
+                Some(kind) => findings_of_unknown_kind(cluster, flag, right, kind),
+            });
+        }
+        after = page.next;
+        control::listing::pages::warn(page.warning.as_deref());
+        if after.is_none() {
+            break;
+        }
+    }
+    // Only some pages reflect the changes that happened during pagination, so leave those changes to the next run.
+    told.retain(|told| told.index <= through);
+    told.sort_by_key(|told| told.index);
+    Ok(told)
+}
+
+/// Replaces each flag kind that this version does not know with a known one, and returns the original kinds by flag ID.
+/// These flags must not be skipped, because the next run continues after them.
+fn take_unknown_kinds(page: &mut Value) -> BTreeMap<String, String> {
+    let take = |flag: &mut Value| {
+        let kind = flag["kind"].as_str().filter(|kind| kind.parse::<FlagKind>().is_err())?.to_owned();
+        flag["kind"] = FlagKind::Silence.as_str().into();
+        Some((flag["id"].as_str()?.to_owned(), kind))
+    };
+    page.get_mut("flags").and_then(Value::as_array_mut).into_iter().flatten().filter_map(take).collect()
+}

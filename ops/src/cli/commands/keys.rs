@@ -1,0 +1,106 @@
+//! `muster keys`: manages the factory and update keys, and rotates the cluster's keys. `cluster init` creates the
+//! keyring.
+
+mod rotation;
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::Subcommand;
+use control::offline::read_keyring;
+use control::output::shell_word;
+use control::times::now;
+use data_encoding::HEXLOWER;
+use nodes_common::entropy::{EntropyRng, OsEntropy};
+use provisioning::ceremony::{
+    CLUSTER_PUBLIC_FILE, FACTORY_KEY_FILE, FACTORY_PUBLIC_FILE, UPDATE_KEY_FILE, UPDATE_PUBLIC_FILE,
+    cluster_public_text, create_factory_key, create_update_key, load_factory_public,
+};
+use std::path::PathBuf;
+
+#[derive(Subcommand)]
+pub(crate) enum KeysCommand {
+    /// Create the factory key, which signs lots and certifies stations
+    Create {
+        /// The factory's directory (mode 0700); an existing key is never overwritten
+        #[arg(long, value_name = "DIR")]
+        dir: PathBuf,
+    },
+    /// Create the update key, which signs only update offers (`muster update sign`)
+    ///
+    /// Create and keep the key on an offline machine. Terminals pin the public key in their configuration
+    /// (`[update] keys`). The cluster never receives the private key.
+    Update {
+        /// Directory for the key (mode 0700); an existing key is never overwritten
+        #[arg(long, value_name = "DIR")]
+        dir: PathBuf,
+    },
+    /// Show the factory's public key
+    Show {
+        /// The factory's directory
+        #[arg(long, value_name = "DIR")]
+        dir: PathBuf,
+    },
+    /// Key rotation, step 1: add a key that nodes can decrypt with but do not encrypt with yet
+    Stage(rotation::RotateArguments),
+    /// Key rotation, step 2: encrypt new data with the staged key
+    Promote(rotation::RotateArguments),
+    Retire(rotation::RetireArguments),
+    /// Show the keys in the keyring, and how many secrets the cluster still encrypts with each
+    Status(rotation::StatusArguments),
+    /// Export the cluster's public keys from its keyring, for stations and agents
+    Public {
+        /// The cluster's keyring
+        #[arg(long, value_name = "FILE")]
+        keyring: PathBuf,
+        /// Output file
+        #[arg(long, value_name = "FILE", default_value = CLUSTER_PUBLIC_FILE)]
+        out: PathBuf,
+    },
+}
+
+pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
+    match command {
+        KeysCommand::Create { dir } => {
+            let key = create_factory_key(&dir, &mut EntropyRng(&OsEntropy))?;
+            let public_key = HEXLOWER.encode(key.public().as_bytes());
+            let (public_file, secret_file) = (dir.join(FACTORY_PUBLIC_FILE), dir.join(FACTORY_KEY_FILE));
+            let text = format!(
+                "The factory key is in {}. Keep it there, and store a copy in a safe: anyone who has it \
+                 can certify stations.\nNext: muster lot create --factory {} --sku …",
+                secret_file.display(),
+                shell_word(public_file.parent().unwrap_or(&dir))
+            );
+            global.answer(fields! { public_key, public_file, secret_file }, &text)
+        }
+        KeysCommand::Update { dir } => {
+            let key = create_update_key(&dir, &mut EntropyRng(&OsEntropy))?;
+            let public_key = HEXLOWER.encode(key.public().as_bytes());
+            let (public_file, secret_file) = (dir.join(UPDATE_PUBLIC_FILE), dir.join(UPDATE_KEY_FILE));
+            let text = format!(
+                "The update key is in {}. Keep it offline, and store a copy in a safe: anyone who has it \
+                 can install any software on every terminal that pins it.\nPin it in the terminals' \
+                 agent.toml:\n\n[update]\nkeys = [\"{public_key}\"]",
+                secret_file.display()
+            );
+            global.answer(fields! { public_key, public_file, secret_file }, &text)
+        }
+        KeysCommand::Show { dir } => {
+            let public_file = dir.join(FACTORY_PUBLIC_FILE);
+            let public_key = HEXLOWER.encode(load_factory_public(&public_file)?.as_bytes());
+            let text = format!("factory {public_key} ({})", public_file.display());
+            global.answer(fields! { public_key, public_file }, &text)
+        }
+        KeysCommand::Stage(arguments) => rotation::stage(global, &arguments),
+        KeysCommand::Promote(arguments) => rotation::promote(global, &arguments),
+        KeysCommand::Retire(arguments) => rotation::retire(global, &arguments).await,
+        KeysCommand::Status(arguments) => rotation::status(global, &arguments).await,
+        KeysCommand::Public { keyring, out } => {
+            let public = read_keyring(&keyring)?.public();
+            nodes_client::files::write_public(&out, cluster_public_text(&public).as_bytes())?;
+            global.print(&public, |public| {
+                format!("public keys of {} written to {} at {}", public.cluster, out.display(), now())
+            })
+        }
+    }
+}

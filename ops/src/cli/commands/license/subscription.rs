@@ -1,0 +1,158 @@
+//! `muster license change-plan`, `top-up`, `pause` and `undo`.
+
+use super::{change, report, show};
+use crate::cli::shared::code_input::code_or_id;
+use crate::cli::shared::options::{Global, Signature};
+use crate::cli::shared::time_text::when;
+use anyhow::Result;
+use clap::Args;
+use control::times;
+use control::times::now;
+use control::views::sales::{entitlements_text, license_status};
+use events::ids::{LicenseId, LogIndex};
+use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange};
+use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded, usage};
+use projector::view::LicenseState;
+
+/// Change a license's plan and entitlements, immediately or on a date
+///
+/// The end date of the license does not change. To cancel a scheduled change, change to the current plan.
+#[derive(Args)]
+pub(crate) struct PlanArguments {
+    /// License ID (lic_…)
+    license: LicenseId,
+    /// The name of the new plan
+    #[arg(long, value_name = "NAME")]
+    plan: String,
+    /// An entitlement of the plan; can be repeated. Pass "" for none [default: the entitlements of the newest codes
+    /// with this plan]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    entitlement: Option<Vec<String>>,
+    /// First day of the new plan, or an exact time [default: now]
+    #[arg(long, value_name = "TIME")]
+    on: Option<String>,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+/// Extend a license by the term of an unused code
+///
+/// Any unused code works, and it is consumed. The license keeps its plan. Type the code at the prompt or pass it on
+/// standard input, which keeps it out of the shell history.
+#[derive(Args)]
+pub(crate) struct TopUpArguments {
+    /// License ID (lic_…)
+    license: LicenseId,
+    /// Select the code by its ID (lic_…), as shown by `muster code list`, instead of its text
+    #[arg(long, value_name = "ID")]
+    code_id: Option<LicenseId>,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+/// Pause a license until a date
+///
+/// The terminal loses service and regains it automatically when the pause ends. The license is extended by the length
+/// of the pause. `muster license resume` ends the pause early.
+#[derive(Args)]
+pub(crate) struct PauseArguments {
+    /// License ID (lic_…)
+    license: LicenseId,
+    /// When service resumes: a day, a time, or a duration such as 60d
+    #[arg(long, value_name = "TIME")]
+    until: String,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+/// Undo a renewal, top-up, cancellation, refund, pause, suspension or plan change
+#[derive(Args)]
+pub(crate) struct UndoArguments {
+    /// License ID (lic_…)
+    license: LicenseId,
+    /// Log index of the change, as shown by `muster license show`. Always pass it in scripts: without it, each run
+    /// undoes one more change [default: the latest change]
+    #[arg(long, value_name = "INDEX")]
+    change: Option<LogIndex>,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(super) async fn change_plan(global: &Global, api: &Api, arguments: PlanArguments) -> Result<()> {
+    let PlanArguments { license, plan: name, entitlement, on, signature: Signature { reason, by } } =
+        arguments;
+    let starts = on.map(|text| times::start(&text, now(), false)).transpose();
+    let starts = starts.map_err(|why| usage(format!("--on: {why}")))?;
+    let names = |given: Vec<String>| {
+        given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
+    };
+    let request = ChangePlan { name, entitlements: entitlement.map(names), starts, by: Some(by), reason };
+    let done = change(api, license, "plan", &request).await?;
+    let (plan, next) = (&done.license.plan, done.license.next_plan.as_ref());
+    let next = next.map(|next| {
+        format!(
+            "; at {} it changes to {} ({})",
+            next.starts,
+            next.name,
+            entitlements_text(&next.entitlements)
+        )
+    });
+    let what = format!(
+        "{license} has the plan {} ({}){}",
+        plan.name,
+        entitlements_text(&plan.entitlements),
+        next.unwrap_or_default()
+    );
+    report(global, &done, &what)
+}
+
+pub(super) async fn top_up(global: &Global, api: &Api, arguments: TopUpArguments) -> Result<()> {
+    let TopUpArguments { license, code_id, signature } = arguments;
+    let done = change(api, license, "top-up", &code_or_id(code_id, signature)?).await?;
+    report(global, &done, &format!("{license} ends {}", when(done.license.expires)))
+}
+
+pub(super) async fn pause(global: &Global, api: &Api, arguments: PauseArguments) -> Result<()> {
+    let PauseArguments { license, until, signature: Signature { reason, by } } = arguments;
+    let until = times::start(&until, now(), false).map_err(|why| usage(format!("--until: {why}")))?;
+    let done = change(api, license, "pause", &PauseLicense { until, by: Some(by), reason }).await?;
+    report(
+        global,
+        &done,
+        &format!("{license} is paused until {until}, and ends {}", when(done.license.expires)),
+    )
+}
+
+pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -> Result<()> {
+    let UndoArguments { license, change: index, signature: Signature { reason, by } } = arguments;
+    let current = show(api, license).await?;
+    let nothing = || {
+        coded(
+            REFUSED,
+            format!("{license} has no change that can be undone; `muster license show` lists its changes"),
+        )
+    };
+    // If the latest change cannot be undone, the cluster's refusal says why.
+    let latest = current
+        .moves
+        .last()
+        .filter(|_| current.state == LicenseState::Expired)
+        .filter(|last| last.undoes.is_none());
+    let index = index.or(current.undoable).or(latest.map(|last| last.index)).ok_or_else(nothing)?;
+    let done =
+        change(api, license, "undo", &UndoLicenseChange { change: index, by: Some(by), reason }).await?;
+    let undone = current
+        .moves
+        .iter()
+        .find(|moved| moved.index == index)
+        .map(|moved| moved.summary())
+        .unwrap_or_default();
+    let (status, plan, ends) =
+        (license_status(&done.license), &done.license.plan.name, when(done.license.expires));
+    report(
+        global,
+        &done,
+        &format!("undone: {undone}. {license} is {status}, has the plan {plan}, and ends {ends}"),
+    )
+}

@@ -1,0 +1,370 @@
+//! `muster log verify`: checks that logs contain what was committed.
+//!
+//! ```text
+//!   each folder's frames ─▶ checksums, seals, order, batches      each folder's snapshots ─▶ seals, state
+//!   the folders as one history ─▶ equal entries, root at every checkpoint and snapshot (audit.rs)
+//!                              ─▶ with --cluster: the state's digests at the indices that running nodes report
+//! ```
+
+mod folder;
+mod human;
+
+use crate::cli::commands::log::evidence::open_checkpoint;
+use crate::cli::shared::options;
+use crate::cli::shared::options::Global;
+use crate::cli::shared::progress::Progress;
+use anyhow::Result;
+use clap::Args;
+use control::offline::audit::{Audit, ExpectedHead, HeadCheck};
+use control::offline::{Fold, Logs, Moment, Span, open_after_point, open_folders, read_keyring};
+use data_encoding::BASE64;
+use events::ids::{LogIndex, NodeId};
+use events::keyring::Keyring;
+use events::log::checkpoint::Checkpoint;
+use folder::Folder;
+use nodes_api::Status;
+use nodes_client::exit::{CHECK_FAILED, answered, coded};
+use nodes_storage::LOG_FOLDER;
+use nodes_storage::disk::OsDisk;
+use nodes_storage::error::StorageError;
+use nodes_storage::replay_snapshots::OpenPoint;
+use nodes_storage::retention::{MissingSegments, check_archive};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// Verify every frame and entry of a log, and check the log against all signed checkpoints
+///
+/// Each error gives a file and an offset. If someone with the keys altered the log, the error gives the range
+/// of entries that contains the change.
+///
+/// Signed checkpoints can be verified only against the complete history. If retention has removed the start
+/// of the log, pass the archive as an additional --data, or use --since to verify only new entries.
+#[derive(Args)]
+pub(crate) struct VerifyArguments {
+    /// A node's data directory; directories of several nodes in one cluster are verified separately and
+    /// against each other
+    #[arg(long, value_name = "DIR", required = true, num_args = 1..)]
+    data: Vec<PathBuf>,
+    /// The cluster's keyring [default: the keyring in the context]
+    #[arg(long, value_name = "FILE")]
+    keyring: Option<PathBuf>,
+    /// A checkpoint kept outside the log, which the log must match; can be repeated
+    #[arg(long, value_name = "FILE")]
+    checkpoint: Vec<PathBuf>,
+    /// Verify only the entries after this checkpoint, which an earlier run verified. Older segments are not
+    /// read, so they can be in cold storage, but new damage in them is not detected
+    #[arg(long, value_name = "CHECKPOINT")]
+    since: Option<PathBuf>,
+    /// Also replay the log, and compare the state digests with those that the cluster's nodes currently
+    /// report
+    #[arg(long)]
+    cluster: bool,
+    /// Show progress even with --json or when the output is not a TTY
+    #[arg(long)]
+    progress: bool,
+}
+
+#[derive(Serialize)]
+struct VerifyReport {
+    ok: bool,
+    /// With --since: the first entry that was read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checked_from: Option<LogIndex>,
+    /// The first directory.
+    #[serde(flatten)]
+    folder: Folder,
+    /// The other directories.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    others: Vec<Folder>,
+    /// The number of entries in the Merkle tree and its root in base64, as in a checkpoint; none if the history has a
+    /// gap.
+    tree: Option<(u64, String)>,
+    /// The checks of the tree heads from logged checkpoints, checkpoint files and snapshots.
+    heads: Vec<HeadCheck>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    nodes: Vec<NodeComparison>,
+    /// Entries up to this index are archived, and are in none of the given directories.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archived_through: Option<LogIndex>,
+    /// What could not be checked without the archived entries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unchecked: Option<String>,
+    /// The errors that report an archive with segments from two different histories.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    mixed: Vec<String>,
+    /// The first error.
+    fault: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    faults: Vec<String>,
+    /// Errors in snapshots. The log may still be intact.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    snapshot_faults: Vec<String>,
+}
+
+/// A comparison of a running node with the logs.
+#[derive(Serialize)]
+struct NodeComparison {
+    url: String,
+    node: Option<NodeId>,
+    /// The number of indices for which both have a digest.
+    compared: u64,
+    /// The first index at which they differ.
+    differs_at: Option<LogIndex>,
+    why: Option<String>,
+}
+
+pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<()> {
+    let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
+    let mut expected = kept_checkpoints(&arguments, &keyring)?;
+    // Every given checkpoint is compared, so reading begins before the oldest.
+    let verified = arguments.since.as_ref().and(expected.iter().map(|head| head.size).min()).unwrap_or(0);
+    let read = |point: OpenPoint| {
+        let binding = point.binding.clone();
+        let state = if arguments.cluster { point.load(|_, _| true)? } else { None };
+        Ok(Some((binding, state.map(|start| start.state))))
+    };
+    let span = Span { since: Moment::Index(verified), until: Moment::END };
+    let (logs, point) = open_after_point(&arguments.data, &keyring, span, read)?;
+    let (binding, state) = point.unzip();
+    let checked_from = binding.as_ref().map(|binding| binding.tree.size());
+    let (from, hint) = (checked_from.unwrap_or(0), binding.as_ref().and_then(|binding| binding.place));
+    let bytes = logs.bytes_total()?;
+    let mut progress = Progress::new(global, arguments.progress, PASSES * bytes);
+    let mut folders = Vec::new();
+    for data in &arguments.data {
+        let mut folder = Folder { data: data.clone(), ..Folder::default() };
+        for reader in open_folders(data, &keyring)? {
+            let reader = if from > 0 { reader.with_hint(hint).starting_near(from) } else { reader };
+            let bytes = reader.bytes_total()?;
+            folder.read(reader, from, &mut progress);
+            progress.pass_done(bytes);
+        }
+        folder.read_notes(&keyring)?;
+        folder.absent = MissingSegments::at_beginning(&OsDisk, data);
+        folder.archived_through = folder.archived_through.max(folder.absent.as_ref().map(|it| it.through));
+        expected.extend(super::snapshots::heads(
+            &mut folder.snapshot_faults,
+            &mut folder.snapshots,
+            data,
+            &keyring,
+        )?);
+        folders.push(folder);
+    }
+    let statuses = match arguments.cluster {
+        true => global.api()?.get_from_each::<Status>("/v1/status").await,
+        false => Vec::new(),
+    };
+    let sizes = folders.iter().flat_map(|folder| folder.sizes.iter().copied());
+    expected.retain(|head| head.size >= from);
+    let mut audit = Audit::new(keyring.cluster, keyring.checkpoint_key.public(), expected).keeping(sizes);
+    if let Some(binding) = binding {
+        audit = audit.after(binding.tree, verified);
+    }
+    let archived_through = folders.iter().map(|folder| folder.archived_through).min().flatten();
+    let archived_through = archived_through.filter(|through| *through >= from);
+    let history = match archived_through {
+        None => {
+            let fold = match state.flatten() {
+                Some(state) => Fold::new(logs).after(state),
+                None => Fold::new(logs),
+            };
+            read_history(fold, audit, &statuses, &mut progress)?
+        }
+        Some(through) => read_rest(logs.starting_at(through + 1, None)),
+    };
+    let unchecked = archived_through.map(|through| unchecked(through, &folders));
+    progress.end();
+
+    // The per-directory check may already have reported why reading stopped, unless the cause is a difference between
+    // directories.
+    let is_reported = |broken: &String| {
+        folders.iter().flat_map(|folder| &folder.fault_places).any(|place| broken.starts_with(place.as_str()))
+    };
+    let mixed = mixed_archives(&arguments.data);
+    let mut faults = mixed.clone();
+    faults.extend(folders.iter().flat_map(|folder| &folder.faults).filter(|it| !mixed.contains(it)).cloned());
+    faults.extend(history.broken.filter(|broken| !is_reported(broken)));
+    let snapshot_faults: Vec<_> = folders.iter().flat_map(|folder| folder.snapshot_faults.clone()).collect();
+    let folder = folders.remove(0);
+    faults.extend(history.heads.iter().filter(|head| !head.holds && !head.unknown).map(described));
+    faults.extend(history.nodes.iter().filter_map(NodeComparison::fault));
+    // A requested comparison that could not be made must not look like a success.
+    let compares = arguments.cluster || arguments.since.is_some() || !arguments.checkpoint.is_empty();
+    let not_compared = unchecked.clone().filter(|_| compares);
+    let fault = faults.first().or(snapshot_faults.first()).cloned().or(not_compared);
+    let result = VerifyReport {
+        ok: fault.is_none(),
+        checked_from,
+        folder,
+        others: folders,
+        tree: history.tree,
+        heads: history.heads,
+        nodes: history.nodes,
+        archived_through,
+        unchecked,
+        mixed,
+        fault,
+        faults,
+        snapshot_faults,
+    };
+    global.format().print(&result, human::human)?;
+    result.fault.map_or(Ok(()), |why| Err(answered(CHECK_FAILED, why)))
+}
+
+/// Where the oldest entries are, and what could not be checked without them.
+fn unchecked(through: LogIndex, folders: &[Folder]) -> String {
+    let what_to_do = match folders.iter().find_map(|folder| folder.absent.as_ref()) {
+        Some(absent) => format!("{absent}; restore any files that were moved to cold storage"),
+        None => "pass the archive as an additional --data (`node-<id>` in `retention.archive_directory`)"
+            .to_owned(),
+    };
+    format!(
+        "Entries 0 to {through} are archived. Signed checkpoints and digests cannot be verified without \
+         them: {what_to_do}"
+    )
+}
+
+/// The archives that contain two histories, or a history that differs from their node's log.
+fn mixed_archives(data: &[PathBuf]) -> Vec<String> {
+    let mixed = |archive: &PathBuf| {
+        let checked = data.iter().map(|node| check_archive(&OsDisk, archive, &node.join(LOG_FOLDER)));
+        checked.filter_map(Result::err).find(|error| matches!(error, StorageError::MixedArchive { .. }))
+    };
+    data.iter().filter_map(mixed).map(|error| error.to_string()).collect()
+}
+
+/// Each log is read separately, and then as a part of the whole history.
+const PASSES: u64 = 2;
+
+/// Reads checkpoint files, and fails immediately on an invalid signature.
+fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Vec<ExpectedHead>> {
+    let open = |path: &PathBuf| {
+        let from = path.display().to_string();
+        let Checkpoint { cluster, size, root, .. } = open_checkpoint(path, &keyring.checkpoint_key.public())?;
+        match cluster == keyring.cluster {
+            true => Ok(ExpectedHead { from, size, root }),
+            false => Err(coded(CHECK_FAILED, format!("{from} is a checkpoint of cluster {cluster}"))),
+        }
+    };
+    arguments.since.iter().chain(&arguments.checkpoint).map(open).collect()
+}
+
+/// The result of reading all directories as one history.
+struct WholeHistory {
+    tree: Option<(u64, String)>,
+    heads: Vec<HeadCheck>,
+    nodes: Vec<NodeComparison>,
+    /// Why the history could not be read to its end.
+    broken: Option<String>,
+}
+
+/// Reads a history whose beginning is archived: the directories must agree, and nothing else may be missing.
+fn read_rest(mut logs: Logs) -> WholeHistory {
+    let broken = std::iter::from_fn(|| logs.next_entry().transpose()).find_map(Result::err);
+    let broken = broken.map(|error| format!("{error:#}"));
+    WholeHistory { tree: None, heads: Vec::new(), nodes: Vec::new(), broken }
+}
+
+fn read_history(
+    mut fold: Fold,
+    mut audit: Audit,
+    statuses: &[(String, Result<Status>)],
+    progress: &mut Progress,
+) -> Result<WholeHistory> {
+    let mut digests: BTreeMap<LogIndex, String> = BTreeMap::new();
+    let asked = |status: &Result<Status>| {
+        let digests = status.as_ref().map(|status| status.digests.clone()).unwrap_or_default();
+        digests.into_iter().map(|at| (at.index, String::new()))
+    };
+    digests.extend(statuses.iter().flat_map(|(_, status)| asked(status)));
+    let (mut broken, mut next) = (None, audit.tree().size());
+    loop {
+        let entry = match fold.read_up_to(Moment::END) {
+            Ok(Some(entry)) => entry,
+            Ok(None) => break,
+            Err(error) => {
+                broken = Some(format!("{error:#}"));
+                break;
+            }
+        };
+        let index = entry.entry.at.index;
+        if index != next {
+            broken = Some(format!(
+                "the history begins with entry {index}; earlier entries are not in these directories"
+            ));
+            break;
+        }
+        next += 1;
+        progress.read(fold.bytes_passed(), index);
+        if let Err(error) = audit.take(&entry) {
+            broken = Some(format!("{error:#}"));
+            break;
+        }
+        if !statuses.is_empty() {
+            fold.apply(&entry)?;
+            if let Some(digest) = digests.get_mut(&index) {
+                *digest = fold.projector().digest().to_string();
+            }
+        }
+    }
+    let level = fold.projector().level();
+    let tree = audit.tree();
+    Ok(WholeHistory {
+        tree: broken.is_none().then(|| (tree.size(), BASE64.encode(&tree.root()))),
+        heads: audit.checks(),
+        nodes: statuses.iter().map(|(url, status)| compare(url, status, level, &digests)).collect(),
+        broken,
+    })
+}
+
+fn compare(
+    url: &str,
+    status: &Result<Status>,
+    level: u16,
+    digests: &BTreeMap<LogIndex, String>,
+) -> NodeComparison {
+    let url = url.to_owned();
+    let status = match status {
+        Ok(status) => status,
+        Err(error) => {
+            let why = Some(format!("it did not answer: {error:#}"));
+            return NodeComparison { url, node: None, compared: 0, differs_at: None, why };
+        }
+    };
+    let known = |index: LogIndex| digests.get(&index).filter(|digest| !digest.is_empty());
+    let both = status.digests.iter().filter(|at| at.level == level);
+    let both: Vec<_> = both.filter_map(|at| Some((at, known(at.index)?))).collect();
+    let differs = both.iter().find(|(at, own)| at.digest.to_string() != **own);
+    let differs_at = differs.map(|(at, _)| at.index);
+    let why = differs.map(|(at, own)| {
+        format!(
+            "at log index {} its state digest is {}, but replaying the log gives {own}",
+            at.index, at.digest
+        )
+    });
+    NodeComparison { url, node: Some(status.node), compared: both.len() as u64, differs_at, why }
+}
+
+impl NodeComparison {
+    fn fault(&self) -> Option<String> {
+        let why = self.why.as_ref()?;
+        Some(match self.node {
+            Some(node) => format!("node {node} at {}: {why}", self.url),
+            None => format!("the node at {}: {why}", self.url),
+        })
+    }
+}
+
+fn described(head: &HeadCheck) -> String {
+    let HeadCheck { from, size, why, altered_among, .. } = head;
+    let why = why.as_deref().unwrap_or("verification failed");
+    match altered_among {
+        Some((first, last)) => format!(
+            "the checkpoint of {size} entries in {from} does not match the log: {why}. The alteration is \
+             in entries {first} to {last}; to find the exact entry, pass another node's directory as an \
+             additional --data"
+        ),
+        None => format!("the checkpoint of {size} entries in {from} is not valid: {why}"),
+    }
+}

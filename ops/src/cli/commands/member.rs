@@ -1,0 +1,126 @@
+//! `muster member`: lists, adds and removes members of the cluster.
+
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::config::read_node_config;
+use control::output::{Table, or_dash};
+use events::ids::NodeId;
+use nodes_api::{AddMember, Done, MemberStanding, MemberView, RemoveMember, Status};
+use std::path::PathBuf;
+
+#[derive(Subcommand)]
+pub(crate) enum MemberCommand {
+    /// List the cluster members, whether they are voting, joining or leaving, and their replication progress
+    List,
+    /// Add a node to the cluster; it becomes a voter after it has replicated the log
+    ///
+    /// Create the node's files with `muster cluster extend`. You can start the node before or after you add
+    /// it. Until it votes, the other members operate without it. To replace a lost node, run `extend`, start
+    /// and add the new node, and then remove the lost one.
+    Add(AddArguments),
+    /// Permanently remove a member, whether it is running or lost
+    ///
+    /// The member leaves as soon as the other members form a majority without it. If it is still working, it
+    /// stays until a newly added node has replicated the log. After that, the other members ignore it, and
+    /// its ID is never reused. Stop the node when `muster member list` no longer shows it.
+    Remove(RemoveArguments),
+}
+
+#[derive(Args)]
+pub(crate) struct AddArguments {
+    /// The node's `node.toml`, which contains its ID, name, region and address
+    #[arg(value_name = "FILE")]
+    config: PathBuf,
+    /// Add a non-voting member that replicates the log and serves its region
+    #[arg(long)]
+    learner: bool,
+    /// Reason for the change, which is recorded in the log
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+}
+
+#[derive(Args)]
+pub(crate) struct RemoveArguments {
+    /// ID of the member
+    #[arg(value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    node: NodeId,
+    /// Reason for the change, which is recorded in the log
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+}
+
+pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
+    match command {
+        MemberCommand::List => list(global).await,
+        MemberCommand::Add(arguments) => add(global, arguments).await,
+        MemberCommand::Remove(RemoveArguments { node, reason }) => {
+            let remove = RemoveMember { by: None, reason };
+            let done: Done = global.api()?.post(&format!("/v1/members/{node}/remove"), &remove).await?;
+            global.print(&done, |done| match done.duplicate {
+                true => format!("node {node} was already removed at log index {}", done.index),
+                false => format!(
+                    "node {node} will leave as soon as the other members form a majority without it; see \
+                     `muster member list`"
+                ),
+            })
+        }
+    }
+}
+
+async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
+    let AddArguments { config, learner, reason } = arguments;
+    let config = read_node_config(&config)?;
+    let own = config.own_member().clone();
+    let (id, name, region, address) = (own.id, own.name, own.region, own.address);
+    let add = AddMember { id, name, region, address, votes: !learner, by: None, reason };
+    let done: Done = global.api()?.post("/v1/members", &add).await?;
+    global.print(&done, |_| {
+        format!("node {id} will replicate the log as soon as it is running; see `muster member list`")
+    })
+}
+
+async fn list(global: &Global) -> Result<()> {
+    let api = global.api()?;
+    // A removed node that is still running has a stale member list, so use the response of the most up-to-date node.
+    let answers = api.get_from_each::<Status>("/v1/status").await;
+    let furthest =
+        answers.into_iter().filter_map(|(_, answer)| answer.ok()).max_by_key(|status| status.applied);
+    let members = match furthest {
+        Some(status) => status.members,
+        // No node responded. Querying them in sequence produces an error that includes the reasons.
+        None => api.get::<Status>("/v1/status").await?.members,
+    };
+    global.print(&members, |members| {
+        let mut table =
+            Table::with_head(&["id", "name", "region", "standing", "applied", "address", "answers"]);
+        for member in members {
+            table.row(row(member));
+        }
+        table.to_string()
+    })
+}
+
+fn row(member: &MemberView) -> [String; 7] {
+    let standing = match member.standing {
+        Some(MemberStanding::Voter) => "votes",
+        Some(MemberStanding::Learner) => "learner",
+        Some(MemberStanding::Joining) => "joining",
+        Some(MemberStanding::Leaving) => "leaving",
+        None => "",
+    };
+    let answers = match (&member.why, member.reachable) {
+        (_, true) => "yes".to_owned(),
+        (Some(why), false) => format!("no: {why}"),
+        (None, false) => "no".to_owned(),
+    };
+    [
+        member.id.to_string(),
+        member.name.clone(),
+        member.region.clone(),
+        standing.to_owned(),
+        or_dash(member.applied),
+        member.address.clone(),
+        answers,
+    ]
+}

@@ -1,0 +1,34 @@
+//! One module for each top-level command.
+
+pub(super) mod access;
+pub(super) mod authorizer;
+pub(super) mod bulk_change;
+pub(super) mod case;
+pub(super) mod cluster;
+pub(super) mod code;
+pub(super) mod console;
+pub(super) mod dev;
+pub(super) mod device;
+pub(super) mod find;
+pub(super) mod flag;
+pub(super) mod fleet;
+pub(super) mod keys;
+pub(super) mod license;
+pub(super) mod link;
+pub(super) mod log;
+pub(super) mod lot;
+pub(super) mod manifest;
+pub(super) mod manual;
+pub(super) mod member;
+pub(super) mod node;
+pub(super) mod operation;
+pub(super) mod policy;
+pub(super) mod redteam;
+pub(super) mod replay;
+pub(super) mod rollout;
+pub(super) mod rule;
+pub(super) mod simulate;
+pub(super) mod source;
+pub(super) mod station;
+pub(super) mod top;
+pub(super) mod webhook;

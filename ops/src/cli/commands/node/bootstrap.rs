@@ -1,0 +1,111 @@
+//! `muster node birth`: installs a new node's bootstrap file on a volume that only a container can reach.
+//!
+//! The operator pipes the file directly into the volume, and it is stored nowhere else. The orchestrator therefore
+//! cannot bootstrap a node a second time on an empty volume.
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::interrupt::Interrupt;
+use crate::cli::shared::options::Global;
+use anyhow::{Context as _, Result};
+use clap::Args;
+use control::config::read_node_config;
+use control::dirs::create_dir;
+use nodes::config::NodeConfig;
+use nodes_client::exit::{REFUSED, coded, usage};
+use nodes_client::stderr::say;
+use nodes_storage::backup::RESTORING_FILE;
+use nodes_storage::bootstrap::{BIRTH_FILE, BirthFile};
+use nodes_storage::disk::{Disk as _, OsDisk};
+use nodes_storage::{LOG_FOLDER, segment_number_of};
+use provisioning::files::lock_folder;
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// Install a new node's bootstrap file from standard input, or wait until it is installed
+///
+/// Use this command when you cannot copy files into the data directory, for example on a Kubernetes volume.
+/// Delete your own copy of the bootstrap file afterward. A node that has lost its data must never start again
+/// with the same ID, because it could vote twice.
+#[derive(Args)]
+pub(crate) struct BirthArguments {
+    /// Node configuration file (TOML)
+    #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
+    config: PathBuf,
+    /// Write nothing, and exit when the data directory has a bootstrap file or a log. Intended for init
+    /// containers
+    #[arg(long)]
+    wait: bool,
+}
+
+pub(crate) async fn run(global: &Global, arguments: &BirthArguments) -> Result<()> {
+    let config = read_node_config(&arguments.config)?;
+    match arguments.wait {
+        true => Interrupt::watch("nothing was written")?.or_result_of(wait(&config)).await?,
+        false => give(&config)?,
+    }
+    let (node, data) = (config.node, &config.data_directory);
+    global.answer(fields! { node, data }, &format!("node {node} can start on {}", data.display()))
+}
+
+async fn wait(config: &NodeConfig) -> Result<()> {
+    let data = &config.data_directory;
+    if !can_start(data) {
+        say(&format!(
+            "{} has no log and no bootstrap file: waiting.\nIf node {} is new, pass its bootstrap file to \
+             `muster node birth`.\nIf it has run before, its data is lost and it must not start again: \
+             replace it with `muster cluster extend`.",
+            data.display(),
+            config.node
+        ));
+    }
+    while !can_start(data) {
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    // When a container exits, its other processes are killed, so wait until the writing process has exited.
+    lock_folder(data)?;
+    Ok(())
+}
+
+fn give(config: &NodeConfig) -> Result<()> {
+    let (node, data) = (config.node, &config.data_directory);
+    let expected = format!("expected nodes/{node}/data/{BIRTH_FILE} on standard input");
+    if std::io::stdin().is_terminal() {
+        return Err(usage(expected));
+    }
+    let text = fileio::text_file::read_from(std::io::stdin()).context("reading standard input")?;
+    let birth: BirthFile = events::json::read(&text).map_err(|why| usage(format!("{expected}: {why}")))?;
+    if (birth.cluster, birth.node) != (config.cluster, node) {
+        let (cluster, other) = (birth.cluster, birth.node);
+        return Err(usage(format!(
+            "{expected}, for cluster {}; got the file for node {other} of {cluster}",
+            config.cluster
+        )));
+    }
+    create_dir(data)?;
+    // Keep the lock until this process exits.
+    std::mem::forget(lock_folder(data)?);
+    if has_log(data) {
+        let why = format!(
+            "node {node} is already initialized; nothing was written. Delete your copy of its bootstrap file"
+        );
+        return Err(coded(REFUSED, why));
+    }
+    let there = std::fs::read_to_string(data.join(BIRTH_FILE)).unwrap_or_default();
+    if events::json::read::<BirthFile>(&there).is_ok_and(|there| there == birth) {
+        return Ok(());
+    }
+    Ok(birth.write_to(&OsDisk, data)?)
+}
+
+/// A restore writes its marker before the first segment, so check the marker last.
+fn can_start(data: &Path) -> bool {
+    (data.join(BIRTH_FILE).exists() || has_log(data)) && !data.join(RESTORING_FILE).exists()
+}
+
+fn has_log(data: &Path) -> bool {
+    let names = OsDisk.list(&data.join(LOG_FOLDER)).unwrap_or_default();
+    names.iter().any(|name| segment_number_of(Path::new(name)).is_some())
+}

@@ -1,0 +1,249 @@
+//! `muster node`: runs one member of the control plane in the foreground, or checks one on the same machine.
+
+pub(super) mod bootstrap;
+pub(super) mod token;
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::options::Global;
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, Subcommand};
+use control::config::read_node_config;
+use control::output::{joined, name_of};
+use nodes::config::NodeConfig;
+use nodes::node::NodeError;
+use nodes_api::{NotReadyReason, Readiness, TroubleView};
+use nodes_client::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
+use nodes_storage::error::StorageError;
+use reqwest::tls::TlsInfo;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The time limit for a health check. Programs that run this command must wait longer.
+pub const HEALTH_WITHIN: Duration = Duration::from_secs(5);
+
+/// Run a cluster node in the foreground until SIGTERM or Ctrl-C
+///
+/// Create the configuration with `muster cluster init`. On a graceful shutdown, the node transfers
+/// leadership, completes the requests that it has accepted, and exits. Acknowledged data is always on the
+/// disks of a majority, even after a crash.
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct NodeArguments {
+    #[command(flatten)]
+    run: Option<RunArguments>,
+    #[command(subcommand)]
+    ask: Option<NodeCommand>,
+}
+
+#[derive(Args)]
+pub(crate) struct RunArguments {
+    /// Node configuration file (TOML)
+    #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
+    config: PathBuf,
+    /// Validate the configuration and the files that it references, then exit. The archive directory is
+    /// tested by writing an empty file. A failure there is only a warning, because the node can start without
+    /// the archive
+    #[arg(long)]
+    check: bool,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum NodeCommand {
+    /// Check whether the local node is ready to serve terminals and operators
+    ///
+    /// Exits with status 0 if the node is ready, 5 if it is not, and 3 if it does not respond.
+    Health {
+        /// Node configuration file (TOML)
+        #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
+        config: PathBuf,
+        /// Check only liveness, regardless of the state of the cluster. Intended for supervisors that restart
+        /// the node; load balancers should check readiness
+        #[arg(long, conflicts_with = "api")]
+        live: bool,
+        /// Check only whether the operator API is ready, even if NATS is down. Intended for load balancers in
+        /// front of the API
+        #[arg(long)]
+        api: bool,
+    },
+    Birth(bootstrap::BirthArguments),
+    /// Print the OpenAPI 3.1 document of the operator API
+    Openapi,
+    /// Create a bearer token, and its digest for the node configuration
+    Token(token::TokenArguments),
+}
+
+pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()> {
+    match (arguments.ask, arguments.run) {
+        (Some(NodeCommand::Health { config, live, api }), _) => {
+            let check = match (live, api) {
+                (true, _) => ("live", "alive"),
+                (false, true) => ("api", "ready for operators"),
+                (false, false) => ("ready", "ready"),
+            };
+            health(global, &read_node_config(&config)?, check).await
+        }
+        (Some(NodeCommand::Birth(arguments)), _) => bootstrap::run(global, &arguments).await,
+        (Some(NodeCommand::Openapi), _) => {
+            let document = serde_json::to_string_pretty(&nodes::api::openapi::openapi());
+            control::output::line(&document.context("encoding the document")?)
+        }
+        (Some(NodeCommand::Token(arguments)), _) => token::run(global, arguments),
+        (None, Some(RunArguments { config: path, check })) => {
+            nodes_client::tls::install_provider();
+            let config = read_node_config(&path)?;
+            if check {
+                let warnings = nodes::node::check(&config).map_err(usage)?;
+                // These problems do not prevent the node from starting.
+                let but: String = warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
+                let text = format!("{} and the files that it references are valid{but}", path.display());
+                return global.answer(fields! { ok: true, config: path, warnings }, &text);
+            }
+            nodes::node::run(config).await.map_err(with_code)
+        }
+        (None, None) => Err(usage("specify --config FILE or a subcommand: health, birth, openapi, token")),
+    }
+}
+
+/// A failed disk has its own exit code, so that a supervisor does not restart the node in a loop. Other errors may be
+/// gone at the next start: a late mount, a port in use, or damage that a peer can repair.
+fn with_code(error: NodeError) -> anyhow::Error {
+    match &error {
+        NodeError::DiskFailed(_) => coded(DISK_FAILED, error.to_string()),
+        NodeError::Condemned(_) => coded(LOG_DAMAGED, error.to_string()),
+        NodeError::Storage(
+            // Peers could not repair it: there are none, or they do not have this data.
+            StorageError::Corrupt(_) | StorageError::SnapshotBelowFloor { .. },
+        ) => coded(DISK_FAILED, error.to_string()),
+        NodeError::Storage(failed) if failed.is_failed_write() => coded(DISK_FAILED, error.to_string()),
+        _ => anyhow::Error::new(error),
+    }
+}
+
+/// Requests `/health/{path}` on the node's own TLS port. `is` describes a healthy node in the output.
+async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) -> Result<()> {
+    let (healthy, body) = ask(config, path).await.map_err(|error| {
+        coded(UNREACHABLE, format!("the node at {} does not answer: {error:#}", config.api.listen))
+    })?;
+    let ready = serde_json::from_slice::<Readiness>(&body).ok().filter(|_| path != "live");
+    let head = if healthy { format!("the node is {is}") } else { format!("the node is not {is}") };
+    let text = joined([head].into_iter().chain(ready.iter().flat_map(reasons)), "\n");
+    // Supervisors rely on the exit status, so it must be correct even if the message cannot be written.
+    let _ = global.answer(fields! { healthy, ready }, &text);
+    if healthy { Ok(()) } else { Err(answered(CHECK_FAILED, format!("the node is not {is}"))) }
+}
+
+/// One line per health issue. Older nodes report only why they are not ready.
+fn reasons(ready: &Readiness) -> Vec<String> {
+    let reason =
+        |why: &NotReadyReason| format!("  {}: {}; {}", name_of(&why.code), why.message, why.what_to_do);
+    let trouble = |TroubleView { code, what, next_step, not_ready, .. }: &TroubleView| {
+        let reason = not_ready.as_ref().map(name_of).filter(|reason| reason != code);
+        format!("  {}{code}: {what}; {next_step}", reason.map_or_else(String::new, |reason| reason + ": "))
+    };
+    match ready.troubles.is_empty() {
+        true => ready.why_not.iter().map(reason).collect(),
+        false => ready.troubles.iter().map(trouble).collect(),
+    }
+}
+
+/// Skips the usual certificate verification: the certificate may be a wildcard, list only IP addresses, or come from a
+/// CA that this machine does not trust, and restarting the node would fix none of that. The request contains no secret.
+async fn ask(config: &NodeConfig, path: &str) -> Result<(bool, Vec<u8>)> {
+    nodes_client::tls::install_provider();
+    let http = reqwest::Client::builder()
+        .tls_backend_rustls()
+        .tls_danger_accept_invalid_certs(true)
+        .tls_info(true)
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .user_agent(nodes_common::USER_AGENT)
+        .timeout(HEALTH_WITHIN)
+        .build()?;
+    let response = http.get(format!("https://{}/health/{path}", reachable(config.api.listen))).send().await?;
+    let shown = response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate);
+    ensure!(
+        nodes::api::is_same_host(shown.unwrap_or_default(), &config.api.certificate)?,
+        "the server on its port has a certificate that is not valid for {}",
+        config.api.certificate.display()
+    );
+    Ok((response.status().is_success(), response.bytes().await?.to_vec()))
+}
+
+/// A node that listens on all addresses is reachable on the loopback.
+fn reachable(listen: SocketAddr) -> SocketAddr {
+    match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listen.port()),
+        IpAddr::V6(ip) if ip.is_unspecified() => SocketAddr::new(Ipv6Addr::LOCALHOST.into(), listen.port()),
+        _ => listen,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use control::exit_code::code_of;
+    use nodes_client::exit::FAILED;
+    use nodes_storage::error::{Corruption, CorruptionKind};
+    use std::io::{Error, ErrorKind};
+
+    fn io(doing: &'static str, kind: ErrorKind) -> NodeError {
+        let path = PathBuf::from("/var/lib/muster/nodes/1/data/log");
+        NodeError::Storage(StorageError::Io { doing, path, source: Error::from(kind) })
+    }
+
+    fn code(error: NodeError) -> i32 {
+        code_of(&with_code(error))
+    }
+
+    #[test]
+    fn a_missing_mount_or_denied_permission_is_not_a_disk_failure() {
+        for kind in [ErrorKind::NotFound, ErrorKind::PermissionDenied] {
+            for doing in ["opening", "creating", "listing", "syncing"] {
+                assert_eq!(code(io(doing, kind)), FAILED, "{doing}: {kind}");
+            }
+        }
+    }
+
+    #[test]
+    fn failed_writes_and_unrepairable_corruption_wait_for_an_operator() {
+        let path = PathBuf::from("segment-0000000000000001.log");
+        let write =
+            StorageError::Write { path: path.clone(), offset: 0, source: Error::from(ErrorKind::Other) };
+        let corrupt = Corruption { path, offset: 8, what: CorruptionKind::Missing };
+        for error in [
+            NodeError::DiskFailed("a write failed".to_owned()),
+            io("syncing", ErrorKind::Other),
+            NodeError::Storage(write),
+            NodeError::Storage(StorageError::Corrupt(corrupt)),
+        ] {
+            let said = error.to_string();
+            assert_eq!(code(error), DISK_FAILED, "{said}");
+        }
+    }
+
+    #[test]
+    fn the_reason_that_a_node_is_not_ready_uses_the_documented_name() {
+        let why = NotReadyReason {
+            code: nodes_api::NotReadyCode::NoRoom,
+            message: "the disk is nearly full".to_owned(),
+            what_to_do: "make room".to_owned(),
+        };
+        let mut ready = Readiness {
+            ready: false,
+            why_not: vec![why],
+            leader: None,
+            applied: 0,
+            lag_entries: 0,
+            troubles: Vec::new(),
+        };
+        assert_eq!(reasons(&ready), ["  NO_ROOM: the disk is nearly full; make room"]);
+        ready.troubles = vec![nodes_api::health_issues::NATS_UNREACHABLE.because("refused").into()];
+        assert!(reasons(&ready)[0].starts_with("  NO_BUS: NATS_UNREACHABLE: refused; check that"));
+    }
+
+    #[test]
+    fn a_node_is_restarted_if_the_next_start_repairs_its_log() {
+        assert_eq!(code(NodeError::Condemned("a check found damage".to_owned())), LOG_DAMAGED);
+    }
+}

@@ -1,0 +1,338 @@
+//! `muster update`: signs offers, and starts, shows and stops their rollouts.
+
+use crate::cli::shared::answer::fields;
+use crate::cli::shared::lists;
+use crate::cli::shared::options::{Global, Signature};
+use crate::cli::shared::time_text::when;
+use crate::rollouts::phases::percent;
+use crate::rollouts::windows::windows_text;
+use crate::rollouts::{failures, pending, progress, standing, windows};
+use anyhow::{Context as _, Result};
+use clap::{Args, Subcommand};
+use control::output::{Column, counted, joined, shell_word, table};
+use control::times::{self, Unit, in_words, now};
+use events::ids::{LotId, RolloutId};
+use events::time::Timestamp;
+use events::update::{Offer, UpdateScope};
+use events::vocabulary::rollout::UpdateWindow;
+use events::vocabulary::update::RolloutPhase;
+use nodes_api::{SwitchUpdate, UpdateDone, UpdateList};
+use nodes_client::exit::usage;
+use nodes_common::entropy::{Entropy as _, OsEntropy};
+use projector::view::{RolloutStanding, RolloutView};
+use provisioning::armor::{self, Kind};
+use provisioning::ceremony::load_update_key;
+use sha2::{Digest, Sha384};
+use std::io::{ErrorKind, Read as _};
+use std::path::{Path, PathBuf};
+
+mod create;
+mod devices;
+mod plan;
+
+/// The longest validity of an offer, in seconds.
+const VALID_SECONDS_MAX: u64 = 3_650 * 86_400;
+
+#[derive(Subcommand)]
+pub(crate) enum UpdateCommand {
+    Sign(SignArguments),
+    Create(create::CreateArguments),
+    /// List rollouts, or show the phases and results of one
+    Status {
+        /// Rollout ID (rol_…). If omitted, all rollouts are listed, newest first
+        rollout: Option<RolloutId>,
+    },
+    Devices(devices::DevicesArguments),
+    /// Offer the update again to terminals on which it failed
+    ///
+    /// This also works after an abort and needs no new signature. Agents of version 0.1.0 accept a rollout only once,
+    /// so sign the artifact again for them.
+    Retry(SwitchArguments),
+    /// Start the next phase now, regardless of the results of the current phase
+    Push {
+        #[command(flatten)]
+        arguments: SwitchArguments,
+        #[command(flatten)]
+        consent: lists::Consent,
+    },
+    Group(devices::GroupArguments),
+    /// Pause a rollout
+    ///
+    /// The update is not offered until the rollout is resumed. Terminals finish any download in progress, check with
+    /// the cluster before they install, and then wait until the update is offered again.
+    Pause(SwitchArguments),
+    /// Resume a paused rollout and restart its current phase
+    Resume(SwitchArguments),
+    /// Abort a rollout
+    ///
+    /// The update is not offered until the rollout is retried, and installed versions are not rolled back. Terminals
+    /// that are downloading the update check with the cluster before they install, and then stop.
+    ///
+    /// An abort does not stop a terminal that gets no response (three attempts within 30 s), is already running its
+    /// install hook, received the offer from a URL or manually, or runs an old agent that does not check.
+    Abort(SwitchArguments),
+}
+
+/// Sign an update offer for one artifact
+///
+/// Run this command on the machine that has the update key; it needs no network. Then start the rollout with `muster
+/// update create`. The artifact must be identical to the file at the URLs.
+#[derive(Args)]
+#[command(
+    after_help = "EXAMPLE\n  muster update sign --key safe/update.key --artifact box-8.raucb --firmware 8 \\\n    --sku box-4k --kind rauc --url https://updates.example/box-8.raucb --out box-8.offer"
+)]
+pub(crate) struct SignArguments {
+    /// Private update key, created by `muster keys update`
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+    /// The file that the terminals install
+    #[arg(long, value_name = "FILE")]
+    artifact: PathBuf,
+    /// Firmware version, as in the agent's configuration; must be higher than the running version
+    #[arg(long, value_name = "N")]
+    firmware: u32,
+    /// Rollback floor: the lowest version that a terminal accepts after it has booted this one
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    floor: u32,
+    /// Lot that receives the update; can be repeated
+    #[arg(long = "lot", value_name = "LOT", conflicts_with = "sku", required_unless_present = "sku")]
+    lots: Vec<LotId>,
+    /// Target all lots of this SKU instead of listing lots
+    #[arg(long, value_name = "TEXT")]
+    sku: Option<String>,
+    /// Artifact type, which selects the hook of the same name in the agent's `[update.install]`
+    #[arg(long, value_name = "NAME")]
+    kind: String,
+    /// URL of the artifact (http:// or https://). Specify up to four; they are tried in order
+    #[arg(long = "url", value_name = "URL", required = true)]
+    urls: Vec<String>,
+    /// Days until the offer expires, at most 3650. This limits how long an attacker can replay an old offer
+    #[arg(long, value_name = "DAYS", default_value = "90", value_parser = valid_for)]
+    days: u64,
+    /// Where to write the signed offer
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+}
+
+#[derive(Args)]
+pub(crate) struct SwitchArguments {
+    /// Rollout ID (rol_…)
+    rollout: RolloutId,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(crate) async fn run(global: &Global, command: UpdateCommand) -> Result<()> {
+    match command {
+        UpdateCommand::Sign(arguments) => sign(global, arguments),
+        UpdateCommand::Create(arguments) => create::run(global, arguments).await,
+        UpdateCommand::Status { rollout } => status(global, rollout).await,
+        UpdateCommand::Devices(arguments) => devices::devices(global, arguments).await,
+        UpdateCommand::Retry(arguments) => switch(global, arguments, "retry").await,
+        UpdateCommand::Push { arguments, .. } => switch(global, arguments, "push").await,
+        UpdateCommand::Group(arguments) => devices::group(global, arguments).await,
+        UpdateCommand::Pause(arguments) => switch(global, arguments, "pause").await,
+        UpdateCommand::Resume(arguments) => switch(global, arguments, "resume").await,
+        UpdateCommand::Abort(arguments) => switch(global, arguments, "abort").await,
+    }
+}
+
+/// Parses the validity period of an offer into seconds.
+fn valid_for(text: &str) -> Result<u64, String> {
+    let seconds = times::span(text, Unit::Days).map_err(|error| error.to_string())?;
+    match seconds {
+        1..=VALID_SECONDS_MAX => Ok(seconds),
+        _ => Err("expected 1 to 3650 days".to_owned()),
+    }
+}
+
+fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
+    let key = load_update_key(&arguments.key)?;
+    let (size, digest) = measure(&arguments.artifact)?;
+    let mut id = [0; 16];
+    OsEntropy.fill(&mut id);
+    let scope = match arguments.sku {
+        Some(sku) => UpdateScope::Sku(sku),
+        None => UpdateScope::of_lots(arguments.lots),
+    };
+    let offer = Offer {
+        rollout: RolloutId::from_bytes(id),
+        scope,
+        firmware: arguments.firmware,
+        floor: arguments.floor,
+        not_after: now().plus_millis(arguments.days * 1_000),
+        size,
+        digest,
+        kind: arguments.kind,
+        urls: arguments.urls,
+    };
+    let note = format!("firmware {} for {}. Public.", offer.firmware, offer.scope);
+    let (rollout, firmware, not_after) = (offer.rollout, offer.firmware, offer.not_after);
+    let signed = offer.sign(&key).map_err(usage)?;
+    let text = armor::encode_bytes(Kind::UpdateOffer, &note, &signed.encode());
+    nodes_client::files::write_public(&arguments.out, text.as_bytes())?;
+    let sha384 = data_encoding::HEXLOWER.encode(&digest);
+    let text = format!(
+        "{rollout} offers firmware {firmware} ({size} bytes, SHA-384 {sha384:.16}…) for {}, until {not_after}\n\
+         Next: muster update create {} --public-key update.pub --reason …",
+        in_words(arguments.days),
+        shell_word(&arguments.out)
+    );
+    global.answer(fields! { rollout, firmware, size, sha384, file: arguments.out }, &text)
+}
+
+/// Computes the size and SHA-384 digest of the artifact without loading it into memory.
+fn measure(artifact: &Path) -> Result<(u64, [u8; 48])> {
+    let reading = || format!("reading {}", artifact.display());
+    let unread = |error: std::io::Error| usage(format!("{}: {error}", reading()));
+    let mut file = std::fs::File::open(artifact).map_err(unread)?;
+    if file.metadata().map_err(unread)?.is_dir() {
+        return Err(unread(ErrorKind::IsADirectory.into()));
+    }
+    let (mut hash, mut size, mut buffer) = (Sha384::new(), 0, vec![0; 64 * 1024]);
+    loop {
+        match file.read(&mut buffer).with_context(reading)? {
+            0 => return Ok((size, hash.finalize().into())),
+            read => {
+                hash.update(&buffer[..read]);
+                size += read as u64;
+            }
+        }
+    }
+}
+
+async fn switch(global: &Global, arguments: SwitchArguments, verb: &str) -> Result<()> {
+    let SwitchArguments { rollout, signature } = arguments;
+    let body = SwitchUpdate { by: Some(signature.by), reason: signature.reason };
+    let done: UpdateDone = global.api()?.post(&format!("/v1/updates/{rollout}/{verb}"), &body).await?;
+    global.print(&done, |done| {
+        let standing = done.update.as_ref().map_or("unknown here", |update| standing(update.standing));
+        let before = if done.duplicate { " (unchanged)" } else { "" };
+        format!("{rollout} is {standing}{before}, log index {}", done.index)
+    })
+}
+
+async fn status(global: &Global, rollout: Option<RolloutId>) -> Result<()> {
+    let api = global.api()?;
+    match rollout {
+        Some(rollout) => global.show(&api.get(&format!("/v1/updates/{rollout}")).await?, human),
+        None => global.show(&api.get("/v1/updates").await?, human_list),
+    }
+}
+
+fn human_list(list: &UpdateList) -> String {
+    if list.updates.is_empty() {
+        return "no updates; sign one: muster update sign --help".to_owned();
+    }
+    let columns: &[Column<RolloutView>] = &[
+        ("rollout", |view| view.rollout.to_string()),
+        ("firmware", |view| view.firmware.to_string()),
+        ("for", |view| view.scope.to_string()),
+        ("status", |view| progress(view).to_owned()),
+        ("phase", |view| {
+            let stalled = if view.stalled.is_some() { " stalled" } else { "" };
+            format!("{}/{}{stalled}", view.phase, view.rules.phases.len())
+        }),
+        ("offered", |view| view.offered.to_string()),
+        ("installed", |view| view.installed.to_string()),
+        ("failed", |view| failures(view).to_string()),
+    ];
+    let table = table(&list.updates, columns);
+    let left_out =
+        if list.left_out > 0 { format!("{} older rollouts omitted\n", list.left_out) } else { String::new() };
+    let faults = list.updates.iter().filter_map(|view| {
+        let fault = view.cannot_download.first()?;
+        Some(format!(
+            "{}: {} cannot download {}\n",
+            view.rollout,
+            counted(fault.devices, "device"),
+            fault.reason
+        ))
+    });
+    format!("{table}{left_out}{}", faults.collect::<String>())
+}
+
+fn human(view: &RolloutView) -> String {
+    let mut lines = vec![
+        format!("{}  firmware {} for {}", view.rollout, view.firmware, view.scope),
+        format!("status     {}{}", progress(view), waiting(view)),
+        format!(
+            "offer      {} of {} bytes, version floor {}, expires {}",
+            view.kind,
+            view.size,
+            view.floor,
+            when(view.not_after)
+        ),
+        format!("started    {}", when(view.created_at)),
+        // The last operator who started, paused, resumed, retried or pushed the rollout.
+        format!("changed by {}: {}", view.by, view.reason),
+    ];
+    lines.extend(first_phase(view));
+    lines.extend(phase_lines(&view.rules.phases, view.phase));
+    lines.extend(planned(view));
+    lines.push(format!("offered    {}", view.offered));
+    lines.push(format!("installed  {}", view.installed));
+    lines.push(format!("pending    {}", pending(view)));
+    for fault in &view.cannot_download {
+        lines.push(format!("           {} cannot download {}", fault.devices, fault.reason));
+    }
+    lines.extend(view.failed.iter().map(|(code, count)| format!("failed     {count} {code}")));
+    if let Some(end) = &view.end {
+        lines.push(format!("ended      {} by {}: {}", when(end.at), end.by, end.reason));
+    }
+    lines.extend(devices::advice(view));
+    lines.join("\n")
+}
+
+/// `present` is the current phase, counted from 1.
+fn phase_lines(phases: &[RolloutPhase], present: u8) -> impl Iterator<Item = String> {
+    phases.iter().zip(1_usize..).map(move |(phase, number)| {
+        let mark = if number == usize::from(present) { "->" } else { "  " };
+        let (part, lasts) = (percent(phase.permille) + "%", in_words(phase.seconds.into()));
+        format!("phase   {mark} {number}: {part} of the terminals for {lasts}")
+    })
+}
+
+/// When a rollout begins, and when terminals install it.
+fn time_lines(not_before: Timestamp, windows: &[UpdateWindow], utc_offset: Option<i16>) -> Vec<String> {
+    let mut lines = Vec::new();
+    if not_before > Timestamp::ZERO {
+        lines.push(format!("begins     {not_before}"));
+    }
+    if !windows.is_empty() {
+        lines.push(format!("installs   {}, {}", windows_text(windows), windows::OWN_TIME));
+    }
+    if let Some(minutes) = utc_offset {
+        let (sign, offset) = (if minutes < 0 { '-' } else { '+' }, windows::clock(minutes.unsigned_abs()));
+        lines.push(format!("offset     UTC{sign}{offset} for agents that do not support install windows"));
+    }
+    lines
+}
+
+fn first_phase(view: &RolloutView) -> Option<String> {
+    let first = view.plan.as_ref()?.first.as_ref()?;
+    let mark = if view.phase == 0 { "->" } else { "  " };
+    let group = first.group.as_ref().map_or_else(String::new, |group| format!(" of group {group}"));
+    let devices = counted(first.devices.len(), "chosen device");
+    Some(format!("first   {mark} {devices}{group} for {}", in_words(first.seconds.into())))
+}
+
+fn planned(view: &RolloutView) -> Vec<String> {
+    let Some(plan) = &view.plan else { return Vec::new() };
+    let mut lines = time_lines(plan.not_before, &plan.windows, plan.utc_offset_minutes);
+    if view.attempt > 1 {
+        lines.push(format!("attempt    {}", view.attempt));
+    }
+    if !view.without.is_empty() {
+        lines.push(format!("excludes   {}, which another rollout covers", joined(&view.without, ", ")));
+    }
+    lines
+}
+
+fn waiting(view: &RolloutView) -> &'static str {
+    if view.awaits_results && view.standing == RolloutStanding::Running {
+        ": the phase's time is over, but too few terminals run the new version yet"
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,402 @@
+//! `muster scenario`: detection rules in files, which can be tested on history before they are adopted.
+
+mod adopt;
+mod tuning;
+
+use crate::cli::shared::adoption::set_of;
+use crate::cli::shared::options::{Global, Signature};
+use crate::cli::shared::value_parsers;
+use crate::scenarios;
+use adopt::AdoptionArguments;
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::dirs::create_dir;
+use control::output::{Table, counted, or_dash};
+use control::times;
+use nodes_api::{AllowSubject, Done, ScenarioStanding, ScenariosInForce};
+use nodes_client::exit::{CHECK_FAILED, answered, usage};
+use nodes_client::files::write_public;
+use projector::scenario::{CaseResult, SHIPPED, Scenario, ScenarioSet, shipped};
+use projector::view::{FlagSubject, FlagView};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+#[derive(Subcommand)]
+pub(crate) enum ScenarioCommand {
+    /// List the active scenarios and built-in protocol checks, with statistics
+    ///
+    /// For each one, the list shows how many flags it raised, how many licensed devices it affects, and how often
+    /// operators confirmed its flags.
+    List,
+    /// Print scenarios as TOML: the active ones, those in a file or directory, or the defaults
+    Show {
+        /// Print only this scenario
+        #[arg(value_parser = value_parsers::lower_case)]
+        name: Option<String>,
+        #[command(flatten)]
+        from: ScenarioSource,
+    },
+    /// Validate a file or directory of scenarios
+    Check {
+        /// A .toml file, or a directory of .toml files
+        path: PathBuf,
+    },
+    /// Run the test cases of scenarios
+    ///
+    /// Test cases are in NAME.cases.toml, next to the scenario. They specify what it must and must not detect.
+    Test {
+        /// A .toml file, or a directory of .toml files [default: the scenarios shipped with this version]
+        path: Option<PathBuf>,
+    },
+    /// Copy the default scenarios and their test cases to a directory, for editing
+    Copy {
+        /// Target directory; existing files are not overwritten
+        dir: PathBuf,
+    },
+    /// Replace the active scenarios on all nodes
+    ///
+    /// The command first shows what would change, and a node back-tests new scenarios against its entire log to show
+    /// which flags they would have raised. A node declines this test for a large fleet. In that case, pass --data to
+    /// test against log files, or --blind to skip the test. Experimental scenarios can be adopted without a test.
+    Adopt(AdoptArguments),
+    /// Add scenarios to the active set, replacing any with the same name
+    ///
+    /// A new scenario is back-tested first, as with `adopt`. No test is needed for a scenario that becomes
+    /// experimental or less sensitive.
+    Add(AddArguments),
+    /// Remove scenarios from the active set; needs no back-test
+    Remove(RemoveArguments),
+    /// Temporarily exempt a subject from all scenarios
+    Allow(AllowArguments),
+}
+
+#[derive(Args)]
+pub(crate) struct ScenarioSource {
+    /// A .toml file, or a directory of .toml files
+    #[arg(long, value_name = "PATH", conflicts_with = "shipped")]
+    from: Option<PathBuf>,
+    /// Use the scenarios shipped with this version
+    #[arg(long)]
+    shipped: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct AdoptArguments {
+    /// A .toml file, or a directory of .toml files
+    #[arg(required_unless_present = "shipped", conflicts_with = "shipped")]
+    path: Option<PathBuf>,
+    /// Use the scenarios shipped with this version
+    #[arg(long)]
+    shipped: bool,
+    #[command(flatten)]
+    how: AdoptionArguments,
+}
+
+#[derive(Args)]
+pub(crate) struct AddArguments {
+    #[command(flatten)]
+    source: AdoptArguments,
+    /// Keep the active scenarios that you have edited, and replace only unmodified defaults of any release
+    #[arg(long)]
+    keep_tuned: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct RemoveArguments {
+    /// Scenario names
+    #[arg(required = true, value_name = "NAME", value_parser = value_parsers::lower_case)]
+    names: Vec<String>,
+    #[command(flatten)]
+    how: AdoptionArguments,
+}
+
+#[derive(Args)]
+pub(crate) struct AllowArguments {
+    /// Subject, as shown in a flag: `source eu.shop-7`, `address adr_…`, `reseller corner-shop`
+    subject: FlagSubject,
+    /// Duration of the exemption, such as 8h or 30d
+    #[arg(long = "for", value_name = "TIME", value_parser = times::lasting, required_unless_present = "end")]
+    lasts: Option<Duration>,
+    /// End the exemption now
+    #[arg(long, conflicts_with = "lasts")]
+    end: bool,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()> {
+    match command {
+        ScenarioCommand::List => global.print(&in_force(global).await?, human_list),
+        ScenarioCommand::Show { name, from } => show(global, name.as_deref(), &from).await,
+        ScenarioCommand::Check { path } => {
+            let set = scenarios::read(&path)?;
+            global.print(&set, |set| match set.len() {
+                1 => "1 scenario, valid".to_owned(),
+                some => format!("{some} scenarios, all valid"),
+            })
+        }
+        ScenarioCommand::Test { path } => test(global, path.as_deref()),
+        ScenarioCommand::Copy { dir } => copy(global, &dir),
+        ScenarioCommand::Adopt(AdoptArguments { path, how, .. }) => {
+            let set = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
+            adopt::adopt(global, &how, |_| Ok(set.clone())).await
+        }
+        ScenarioCommand::Add(AddArguments { source: AdoptArguments { path, how, .. }, keep_tuned }) => {
+            let more = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
+            let add = |set: ScenarioSet| {
+                let kept = if keep_tuned { tuning::tuned(&set) } else { Vec::new() };
+                let combined = set.with(&more.without(&kept));
+                adopt::report_kept(&combined, &more);
+                // Parse the combined set again, because the limits apply to the whole set.
+                ScenarioSet::read_adopted(&combined.text())
+                    .map_err(|error| usage(format!("combined with the active scenarios: {}", error.what)))
+            };
+            adopt::adopt(global, &how, add).await
+        }
+        ScenarioCommand::Remove(RemoveArguments { names, how }) => {
+            let remove = |set: ScenarioSet| match names.iter().find(|name| set.get(name).is_none()) {
+                Some(name) => Err(unknown(name, &set)),
+                None => Ok(set.without(&names)),
+            };
+            adopt::adopt(global, &how, remove).await
+        }
+        ScenarioCommand::Allow(arguments) => allow(global, arguments).await,
+    }
+}
+
+async fn in_force(global: &Global) -> Result<ScenariosInForce> {
+    global.api()?.get("/v1/scenarios").await
+}
+
+fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
+    let known: Vec<_> = known.iter().map(|scenario| scenario.name.as_str()).collect();
+    usage(format!("there is no scenario `{name}`; available scenarios: {}", known.join(", ")))
+}
+
+async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Result<()> {
+    let set = match (&from.from, from.shipped) {
+        (Some(path), _) => scenarios::read(path)?,
+        (None, true) => shipped(),
+        (None, false) => set_of(&in_force(global).await?)?,
+    };
+    let wanted: Vec<&Scenario> = set.iter().filter(|one| name.is_none_or(|name| one.name == name)).collect();
+    if let Some(name) = name.filter(|_| wanted.is_empty()) {
+        return Err(unknown(name, &set));
+    }
+    global.print(&wanted, |wanted| {
+        if wanted.is_empty() {
+            return "no scenarios are adopted; `muster scenario adopt --shipped` adopts the defaults".into();
+        }
+        wanted.iter().map(|scenario| scenario.text()).collect::<Vec<_>>().join("\n")
+    })
+}
+
+#[derive(Serialize)]
+struct TestReport {
+    ok: bool,
+    cases: Vec<Case>,
+    /// Scenarios that no test case triggers.
+    not_shown: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Case {
+    file: PathBuf,
+    #[serde(flatten)]
+    tried: CaseResult,
+}
+
+fn test(global: &Global, path: Option<&Path>) -> Result<()> {
+    let path = path.map(scenarios::beside);
+    let (set, files) = match &path {
+        Some(path) => (scenarios::read(path)?, scenarios::cases(path)?),
+        None => (shipped(), scenarios::shipped_cases()?),
+    };
+    let mut tested = TestReport { ok: true, cases: Vec::new(), not_shown: Vec::new() };
+    for (file, cases) in files {
+        for case in cases {
+            let wrong = |why| usage(format!("{}: case `{}`: {why}", file.display(), case.name));
+            let tried = case.run(&set).map_err(wrong)?;
+            tested.ok &= tried.passed;
+            tested.cases.push(Case { file: file.clone(), tried });
+        }
+    }
+    let raised: BTreeSet<_> = tested.cases.iter().flat_map(|case| &case.tried.flags).filter_map(by).collect();
+    let silent = set.iter().map(|scenario| &scenario.name).filter(|name| !raised.contains(name.as_str()));
+    let not_shown = silent.cloned().collect();
+    tested.not_shown = not_shown;
+    global.print(&tested, |tested| {
+        let line = |case: &Case| {
+            let CaseResult { name, passed, why, .. } = &case.tried;
+            let (mark, why) =
+                if *passed { ("ok    ", String::new()) } else { ("FAIL  ", format!(": {why}")) };
+            format!("{mark} {}: {name}{why}\n", case.file.display())
+        };
+        let lines: String = tested.cases.iter().map(line).collect();
+        let not_shown = match tested.not_shown.is_empty() {
+            true => String::new(),
+            false if tested.cases.is_empty() => {
+                "; the cases for a file NAME.toml go in NAME.cases.toml".to_owned()
+            }
+            false => format!("; no case triggers {}", tested.not_shown.join(", ")),
+        };
+        let failed = tested.cases.iter().filter(|case| !case.tried.passed).count();
+        format!("{lines}{}, {failed} failed{not_shown}", counted(tested.cases.len(), "case"))
+    })?;
+    if tested.ok { Ok(()) } else { Err(answered(CHECK_FAILED, "some cases failed")) }
+}
+
+/// The scenario that raised a flag.
+fn by(flag: &FlagView) -> Option<&str> {
+    flag.found.as_ref().map(|found| found.scenario.as_str())
+}
+
+fn copy(global: &Global, dir: &Path) -> Result<()> {
+    create_dir(dir)?;
+    let mut written = Vec::new();
+    for file in SHIPPED {
+        for (ending, text) in [("toml", file.text), ("cases.toml", file.cases)] {
+            let path = dir.join(format!("{}.{ending}", file.name));
+            if !path.exists() {
+                write_public(&path, text.as_bytes())?;
+                written.push(path);
+            }
+        }
+    }
+    global.print(&written, |written| format!("{} files written to {}", written.len(), dir.display()))
+}
+
+async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
+    let AllowArguments { subject, lasts, signature: Signature { reason, by }, .. } = arguments;
+    let millis = lasts.map(|lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX / 2));
+    let until = millis.map(|millis| control::times::now().plus_millis(millis));
+    let asked = AllowSubject { subject: subject.to_string(), until, by, reason };
+    let done: Done = global.api()?.post("/v1/allowances", &asked).await?;
+    control::listing::pages::warn(done.warning.as_deref());
+    global.print(&done, |done| match until {
+        Some(until) => {
+            format!("{subject} is exempt from all scenarios until {until} (log index {})", done.index)
+        }
+        None if done.duplicate => {
+            format!("{subject} was not exempt; nothing changed. `muster scenario list` shows the exemptions")
+        }
+        None => format!("{subject} is no longer exempt (log index {})", done.index),
+    })
+}
+
+fn human_list(said: &ScenariosInForce) -> String {
+    let mut text = match &said.adopted {
+        None => "no scenarios are adopted: replays and refused codes are counted by the built-in rules. `muster scenario adopt \
+                 --shipped` adopts the defaults.\n"
+            .to_owned(),
+        Some(adopted) => format!(
+            "{} scenarios active as of log index {} ({}), {}: {}\n",
+            said.scenarios.len(),
+            adopted.index,
+            adopted.at,
+            adopted.by,
+            adopted.reason
+        ),
+    };
+    let mut table = Table::with_head(&[
+        "scenario",
+        "version",
+        "status",
+        "raises",
+        "flags",
+        "per day",
+        "last",
+        "open",
+        "devices",
+        "confirmed",
+        "false positives",
+        "precision",
+        "policy",
+    ]);
+    for scenario in &said.scenarios {
+        let version = scenario.version.to_string();
+        table.row(standing([&scenario.name, &version, scenario.status.as_str()], scenario));
+    }
+    for proof in &said.proven {
+        table.row(standing(["(protocol)", "-", "proven"], proof));
+    }
+    text.push_str(&table.to_string());
+    if said.scenarios.iter().chain(&said.proven).any(|standing| standing.open > 0) {
+        text.push_str(
+            "`muster flag list --scenario NAME` or `--kind KIND` lists the flags; review them with `muster flag \
+             confirm` or `clear`\n",
+        );
+    }
+    for allowed in &said.allowed {
+        let line = format!(
+            "exempt: {} until {}, {}: {}\n",
+            allowed.subject, allowed.until, allowed.by, allowed.reason
+        );
+        text.push_str(&line);
+    }
+    text
+}
+
+/// One row of `scenario list`.
+fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> [String; 13] {
+    let devices = match (standing.devices, standing.licensed) {
+        (0, _) => "-".to_owned(),
+        (devices, licensed) => format!("{devices}, {licensed} licensed"),
+    };
+    [
+        name.to_owned(),
+        version.to_owned(),
+        status.to_owned(),
+        standing.raises.to_string(),
+        standing.raised.to_string(),
+        format!("{:.1}", standing.raised_per_day),
+        or_dash(standing.last),
+        standing.open.to_string(),
+        devices,
+        standing.confirmed.to_string(),
+        standing.cleared.to_string(),
+        standing.precision.map_or_else(|| "-".to_owned(), |part| format!("{:.0} %", part * 100.0)),
+        if standing.answered_by.is_empty() { "-".to_owned() } else { standing.answered_by.join(", ") },
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use events::vocabulary::shared::FlagKind;
+    use projector::scenario::Status;
+
+    #[test]
+    fn the_list_shows_false_positives_of_proven_clones_even_without_scenarios() {
+        let clones = ScenarioStanding {
+            name: "clone".into(),
+            version: 1,
+            status: Status::Stable,
+            raises: FlagKind::Clone,
+            says: String::new(),
+            raised: 12,
+            raised_per_day: 0.4,
+            last: None,
+            open: 2,
+            devices: 2,
+            licensed: 1,
+            confirmed: 7,
+            cleared: 3,
+            answered_by: vec!["clone".into()],
+            precision: Some(0.7),
+        };
+        let said = ScenariosInForce {
+            adopted: None,
+            scenarios: Vec::new(),
+            proven: vec![clones],
+            allowed: Vec::new(),
+        };
+        let text = human_list(&said);
+        let line = text.lines().find(|line| line.starts_with("(protocol)")).unwrap();
+        let cells: Vec<_> = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
+        assert_eq!(cells[2..4], ["proven", "clone"], "{text}");
+        assert_eq!(cells[8..], ["2, 1 licensed", "7", "3", "70 %", "clone"], "{text}");
+    }
+}

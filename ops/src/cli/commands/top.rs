@@ -1,0 +1,28 @@
+//! `muster top`: an overview of the fleet.
+
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::Args;
+use control::output::Format;
+use control::views::overview::OverviewReader;
+use std::time::Duration;
+
+/// The interval between the two samples from which the heartbeat rate is computed.
+const BETWEEN_READINGS: Duration = Duration::from_millis(1_100);
+
+/// Show a live overview of the fleet
+///
+/// The overview shows devices, heartbeats, flags, silent regions, nodes, and how to resolve health issues.
+/// With --json, the command prints one sample and exits.
+#[derive(Args)]
+pub(crate) struct TopArguments {}
+
+pub(crate) async fn run(global: &Global, _: TopArguments) -> Result<()> {
+    let mut reader = OverviewReader::new(global.api()?.for_pages());
+    if global.format() == Format::Human {
+        return control::top::run(reader).await;
+    }
+    reader.read().await?;
+    tokio::time::sleep(BETWEEN_READINGS).await;
+    global.print(&reader.read().await?, |_| String::new())
+}

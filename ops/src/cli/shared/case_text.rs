@@ -1,0 +1,53 @@
+//! Formats cases and escalation steps for the commands that print them.
+
+use super::time_text::until_when;
+use events::time::Timestamp;
+use projector::{AskView, CaseStanding, CaseView, LadderView};
+
+/// A one-line summary of a case for a device's description, followed by how to restore service.
+pub(crate) fn human_case(case: &CaseView, now: Timestamp) -> String {
+    let step = case.step.map_or("awaiting approval", |step| step.as_str());
+    let until = match case.standing {
+        CaseStanding::Ended => format!("ended {}", case.ended_at),
+        CaseStanding::Asks | CaseStanding::InForce => until_when(case.until, now),
+    };
+    let way_back = way_back(case).map_or_else(String::new, |way| format!("  remedy      {way}\n"));
+    format!("case          {}: {step} {until}. {}\n{way_back}", case.case, case.reason)
+}
+
+/// How to restore service before the case ends, with a command to copy. `None` if the case restricts nothing.
+pub(crate) fn way_back(case: &CaseView) -> Option<String> {
+    let decide = format!("muster case decide {}", case.case);
+    let is_taken = case.standing != CaseStanding::Ended && !case.way_back.is_empty();
+    is_taken.then(|| case.way_back.replace("muster case decide", &decide))
+}
+
+/// The state of a case's approval request, and who has responded.
+pub(crate) fn human_ask(case: &CaseView) -> String {
+    let Some(AskView { kind, needed, given, until, settled }) = &case.asks else {
+        return "no approval is required".to_owned();
+    };
+    let who: Vec<_> = given.iter().map(|given| given.by.as_str()).collect();
+    let who = if who.is_empty() { String::new() } else { format!(" ({})", who.join("; ")) };
+    match (*settled, given.len() >= usize::from(*needed)) {
+        (_, true) => format!("`{kind}` was approved{who}"),
+        (true, false) => format!("`{kind}` was not approved{who}"),
+        (false, false) => {
+            format!("`{kind}` has {} of {needed} approvals{who}; the request expires {until}", given.len())
+        }
+    }
+}
+
+/// A device's position in the escalation steps of one policy.
+pub(crate) fn human_ladder(ladder: &LadderView) -> String {
+    let LadderView { policy, kind, flag, now, next, steps, .. } = ladder;
+    let steps: Vec<_> = steps
+        .iter()
+        .map(|step| if step.is_here { format!("[{}]", step.kind) } else { step.kind.to_string() })
+        .collect();
+    format!(
+        "policy        {policy}, triggered by {kind} flag {flag}; steps: {}\n  now         {now}\n  next        \
+         {next}\n",
+        steps.join(" → ")
+    )
+}

@@ -1,0 +1,140 @@
+//! Shared behavior of commands that take a list: the confirmation prompt, progress reporting and signal handling.
+
+use super::interrupt::Interrupt;
+use super::options::Global;
+use super::progress::Progress;
+use anyhow::{Context as _, Result};
+use clap::Args;
+use control::exit_code::code_of;
+use control::output::{agrees, counted, joined, lines_in_words, thousands};
+use events::ids::FlagId;
+use events::time::Timestamp;
+use nodes_api::RefusedStep;
+use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
+use provisioning::table::{self, Row};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
+use std::path::Path;
+
+/// A list with more rows than this counts as large, and may need confirmation.
+pub(crate) const ROWS_UNASKED_MAX: usize = 100;
+/// The number of concurrent requests. By default, a node accepts 16 per caller.
+pub(crate) const REQUESTS_AT_ONCE: usize = 8;
+/// From this many rows on, progress is shown even without a TTY.
+const LONG_ROWS: usize = 1_000;
+
+#[derive(Args, Clone, Copy)]
+pub(crate) struct Consent {
+    /// Confirm a bulk or harmful change. Without a TTY there is no prompt, and only a bulk change with a personal
+    /// token needs this flag
+    #[arg(long)]
+    yes: bool,
+    /// Show which devices would be affected, and change nothing
+    #[arg(long = "dry-run", conflicts_with = "yes")]
+    impact_only: bool,
+}
+
+impl Consent {
+    /// Fails unless the user confirms at the prompt. With `--json` there is never a prompt, even on a TTY.
+    pub(crate) fn ask(self, global: &Global, question: &str) -> Result<()> {
+        let is_program = global.json && !std::io::stdout().is_terminal();
+        match self.yes || self.impact_only || is_program || agrees(question)? {
+            true => Ok(()),
+            false => Err(coded(FAILED, "nothing was changed")),
+        }
+    }
+}
+
+// Options shared by `device list` and `license list`.
+#[derive(Args)]
+pub(crate) struct Changed {
+    /// List only what has changed since this time, such as yesterday or 2h
+    #[arg(long, value_name = "TIME", value_parser = changed_since)]
+    changed_since: Option<Timestamp>,
+    /// Reverse the sort order
+    #[arg(long)]
+    descending: bool,
+}
+
+fn changed_since(text: &str) -> Result<Timestamp, control::times::TimeError> {
+    control::times::time(text, control::times::now(), control::times::TimeRole::Since)
+}
+
+impl Changed {
+    pub(crate) fn conditions(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let since = self.changed_since.map(|since| ("changed_since", since.as_millis().to_string()));
+        since.into_iter().chain(self.descending.then(|| ("descending", "true".to_owned())))
+    }
+}
+
+pub(crate) fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
+    let rows = table::read(&nodes_client::files::read_list(list)?, columns);
+    rows.map_err(|error| usage(format!("{}: {error}", list.display())))
+}
+
+/// Sends a list of `rows` items of the kind `noun` in sequential parts, and shows the progress. Stops at the first
+/// error or signal. `send` must be idempotent, so that the user can run the command again.
+pub(crate) async fn send_in_parts<'a, T: 'a>(
+    global: &Global,
+    (rows, noun): (usize, &str),
+    parts: impl Iterator<Item = &'a [T]>,
+    mut send: impl AsyncFnMut(&'a [T]) -> Result<()>,
+) -> Result<()> {
+    let interrupt = Interrupt::watch(
+        "part of the list may have been applied; running the command again does not apply it twice",
+    )?;
+    let mut progress = Progress::counting(global, !global.json && rows >= LONG_ROWS, rows as u64);
+    let mut done = 0;
+    let sent = async {
+        for part in parts {
+            progress.at(done as u64, || format!("done, {} of {} rows", thousands(done), thousands(rows)));
+            interrupt.check()?;
+            send(part).await?;
+            done += part.len();
+        }
+        Ok(())
+    };
+    let sent = sent.await;
+    progress.end();
+    let again = "run the same command again: nothing is applied twice";
+    match sent {
+        Err(error) if done == 0 && code_of(&error) == REFUSED => Err(error),
+        sent => sent.with_context(|| format!("{} of {} done; {again}", thousands(done), counted(rows, noun))),
+    }
+}
+
+/// Returns an error if any rows were refused. The caller has already printed which ones.
+pub(crate) fn fail_if_refused(refused: usize, rows: usize, noun: &str) -> Result<()> {
+    match refused {
+        0 => Ok(()),
+        _ => Err(answered(REFUSED, format!("{} of {} refused", thousands(refused), counted(rows, noun)))),
+    }
+}
+
+/// The flags that a command processed, and those that the cluster rejected, with the reason.
+#[derive(Default, Serialize)]
+pub(crate) struct FlagResults {
+    pub done: Vec<FlagId>,
+    pub refused: Vec<RefusedStep>,
+}
+
+impl FlagResults {
+    /// Prints the line `summary` and one for each refusal, or `nothing` if there were no flags.
+    pub(crate) fn finish(&self, global: &Global, noun: &str, summary: String, nothing: &str) -> Result<()> {
+        let rows = self.done.len() + self.refused.len();
+        let refused = self.refused.iter().map(|RefusedStep { flag, why }| format!("\n{flag} refused: {why}"));
+        global
+            .print(self, |_| if rows == 0 { nothing.to_owned() } else { summary + &joined(refused, "") })?;
+        fail_if_refused(self.refused.len(), rows, noun)
+    }
+}
+
+/// Groups rejected lines by reason for display: `lines 2-501: …`.
+pub(crate) fn by_reason<'a>(refused: impl Iterator<Item = (usize, &'a str)>) -> Vec<String> {
+    let mut lines = BTreeMap::<&str, Vec<usize>>::new();
+    refused.for_each(|(line, why)| lines.entry(why).or_default().push(line));
+    let mut reasons: Vec<_> = lines.into_iter().map(|(why, lines)| (lines, why)).collect();
+    reasons.sort();
+    reasons.iter().map(|(lines, why)| format!("{}: {why}", lines_in_words(lines))).collect()
+}

@@ -1,0 +1,50 @@
+//! Reads and validates the scenario and policy files given on the command line.
+
+use crate::scenarios::{self, at};
+use anyhow::Result;
+use nodes_client::exit::usage;
+use nodes_client::files::read_toml;
+use projector::policy::{self, FindingType, Policy, PolicyTargets};
+use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, shipped};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The argument that selects this version's default rules instead of a file.
+const SHIPPED: &str = "shipped";
+
+pub(crate) fn scenarios_at(path: &Path) -> Result<ScenarioSet> {
+    if path == Path::new(SHIPPED) && !path.exists() { Ok(shipped()) } else { scenarios::read(path) }
+}
+
+pub(crate) fn policies_at(path: &Path) -> Result<String> {
+    if path == Path::new(SHIPPED) && !path.exists() {
+        return Ok(policy::SHIPPED.to_owned());
+    }
+    read_policies(path).map(|(text, _)| text)
+}
+
+/// Reads a policy file, and reports every error that a node would reject, with file name and line.
+pub(crate) fn read_policies(file: &Path) -> Result<(String, Vec<Policy>)> {
+    let text = read_toml(file)?;
+    let policies = policy::read(&text).map_err(|error| at(file, &error))?;
+    match policies.is_empty() {
+        true => Err(usage(format!("{} has no policy ([policy.NAME])", file.display()))),
+        false => Ok((text.to_string(), policies)),
+    }
+}
+
+/// Like [`refuse_idle_among`], for the scenarios that a back-test evaluated.
+pub(crate) fn refuse_idle_in(tested: &BackTestReport, file: &Path, text: &str) -> Result<()> {
+    let finds = |hits: &ScenarioHits| FindingType { kind: hits.raises, about: hits.group_by };
+    let scenarios = tested.scenarios.iter().map(|hits| (hits.scenario.clone(), finds(hits))).collect();
+    refuse_idle_among(scenarios, file, text)
+}
+
+/// Rejects policies that can never match a flag of these scenarios. The error names the file and line.
+pub(crate) fn refuse_idle_among(
+    scenarios: BTreeMap<String, FindingType>,
+    file: &Path,
+    text: &str,
+) -> Result<()> {
+    PolicyTargets { scenarios, lots: None }.check(text).map_err(|error| at(file, &error))
+}

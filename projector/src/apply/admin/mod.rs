@@ -1,0 +1,6 @@
+//! The cluster itself: creation, members, keys and restores.
+
+pub(super) mod authorizer_keys;
+pub(super) mod cluster;
+pub(super) mod members;
+pub(super) mod restore;

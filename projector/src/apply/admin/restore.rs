@@ -1,0 +1,111 @@
+//! Records what a restore from a backup has lost: a period of time, and the activations in it.
+
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::projector::Projector;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::vocabulary::LostPeriod;
+use events::ids::{Epoch, Slot};
+use events::time::Timestamp;
+use events::vocabulary::ActivationLost;
+
+/// A working cluster writes an entry every second, so a gap of this length means that it was down.
+const PAUSE_MILLIS: u64 = 3_000;
+/// A restore is logged within this time after the nodes restart, even if it is logged manually.
+const DECLARED_WITHIN_MILLIS: u64 = 60 * 60_000;
+const PERIODS_KEPT: usize = 4;
+/// More leases than a terminal gets in a month.
+const LEASES_SKIPPED: u32 = 100;
+/// Each token costs a resume and a signature, so a million terminals get theirs within 33 minutes.
+const RENEWALS_APART_MILLIS: u64 = 2;
+
+impl Step<'_> {
+    /// `last_entry` is the time of the entry before this one.
+    pub(crate) fn note_pause(&mut self, last_entry: Timestamp) {
+        if self.now.millis_since(last_entry) >= PAUSE_MILLIS
+            && self.state.has_level(features::RESTORE_RECOVERY)
+        {
+            self.state.additions.restores.last_pause =
+                LostPeriod { recovery_point: last_entry, until: self.now };
+        }
+    }
+
+    /// The leader writes a few entries before it logs the restore, so the restored log ended at the start of the most
+    /// recent gap.
+    pub(crate) fn note_lost_period(&mut self) {
+        if !self.state.has_level(features::RESTORE_RECOVERY) {
+            return;
+        }
+        let (now, restores) = (self.now, &mut self.state.additions.restores);
+        let pause = std::mem::take(&mut restores.last_pause);
+        // The gap is unknown if the log was below feature level 12 at the time.
+        if now.millis_since(pause.until) <= DECLARED_WITHIN_MILLIS {
+            restores.periods.push(LostPeriod { until: now, ..pause });
+            restores.periods.drain(..restores.periods.len().saturating_sub(PERIODS_KEPT));
+        }
+        self.renew_all_tokens();
+    }
+
+    /// During the lost period, a terminal may have deleted its license token, or received one with a lease counter that
+    /// the restored log does not know. Each terminal therefore gets a new token, with a counter that it has not seen.
+    fn renew_all_tokens(&mut self) {
+        // Two restores from one backup skip different numbers.
+        let skipped = LEASES_SKIPPED + self.state.generation % LEASES_SKIPPED;
+        let mut due = self.now;
+        for at in 0..u32::try_from(self.state.licenses.len()).unwrap_or(u32::MAX) {
+            let Some(license) = self.state.licenses.get_mut(at) else { continue };
+            license.leases = license.leases.saturating_add(skipped);
+            let slot = license.slot;
+            if let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.is_licensed()) {
+                row.lease_due = row.lease_due.min(due);
+                due = due.plus_millis(RENEWALS_APART_MILLIS);
+            }
+        }
+    }
+
+    pub(crate) fn activation_lost(&mut self, event: &ActivationLost) -> Outcome {
+        let Some(slot) =
+            self.state.slot_of(&event.device).filter(|_| self.state.has_level(features::RESTORE_RECOVERY))
+        else {
+            return Outcome::Declined(Decline::Malformed);
+        };
+        if !self.state.may_have_lost_activation(slot)
+            || !self.state.additions.restores.lost_activations.insert(slot)
+        {
+            return Outcome::Duplicate;
+        }
+        self.device_changed(slot);
+        Outcome::Accepted
+    }
+
+    /// Called when the device gets a license.
+    pub(crate) fn forget_lost_activation(&mut self, slot: Slot) {
+        self.state.additions.restores.lost_activations.remove(&slot);
+    }
+}
+
+impl WorkingState {
+    fn may_have_lost_activation(&self, slot: Slot) -> bool {
+        self.restored_at().is_some() && self.license_at(slot).is_none()
+    }
+}
+
+impl Projector {
+    /// Whether a refused re-key that claims this epoch should be logged as [`ActivationLost`]. That happens once per
+    /// device.
+    #[must_use]
+    pub fn is_new_lost_activation(&self, slot: Slot, epoch_claimed: Epoch) -> bool {
+        let state = &self.state;
+        state.has_level(features::RESTORE_RECOVERY)
+            && state.may_have_lost_activation(slot)
+            && state.rows.get(slot).is_some_and(|row| epoch_claimed >= row.next_epoch)
+            && !state.has_lost_activation(slot)
+    }
+
+    /// The periods that the most recent restores lost, oldest first.
+    #[must_use]
+    pub fn lost_periods(&self) -> &[LostPeriod] {
+        &self.state.additions.restores.periods
+    }
+}

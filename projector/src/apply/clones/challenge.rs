@@ -1,0 +1,258 @@
+//! Tracks challenges: what each terminal that uses an identity must prove, and what it has proven. `contest` evaluates
+//! the results.
+
+use crate::apply::decide::POLICY;
+use crate::apply::enforcement::operation::clipped;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::device::Record;
+use crate::state::device_history::HistoryEvent;
+use crate::state::holder::{Challenge, ChallengeResult, HEARD_ENOUGH, Proof};
+use crate::state::session::Session;
+use crate::state::timers::Timer;
+use crate::vocabulary::DirectiveView;
+use events::ids::{Epoch, Slot};
+use events::time::Timestamp;
+use events::vocabulary::operation::{Cause, Settlement};
+use events::vocabulary::shared::{DirectiveId, Factor, Factors, Legitimacy, OperationKind};
+use events::vocabulary::{AbilitiesSeen, ChallengeOrdered, DeviceActivated, OperationOrdered};
+
+/// After a gap in the log of this length, in milliseconds, a terminal's deadline for answering starts over.
+const OUTAGE_MILLIS: u64 = 3 * 3_600_000;
+/// A clone flag within this time after the last one counts as a repetition, in milliseconds.
+const REPEATED_WITHIN_MILLIS: u64 = 30 * 24 * 3_600_000;
+
+impl WorkingState {
+    /// Whether any terminal with this identity supports challenges.
+    pub(crate) fn can_answer_challenge(&self, slot: Slot) -> bool {
+        let tried = || self.trial.as_ref().is_some_and(|trial| trial.answers.contains(&slot));
+        let answers = |record: &Record| record.sessions().any(Session::answers_challenges);
+        self.records.get(slot).is_some_and(answers) || tried()
+    }
+
+    /// The factors of the challenge that a flag triggers.
+    pub(crate) fn factors_asked(&self, slot: Slot, cause: &Cause) -> Factors {
+        let Cause::Flag(flag) = cause else { return Factors::NONE };
+        let Some(device) = self.device_at(slot) else {
+            return Factors::NONE;
+        };
+        let rung = self.wanting(&device, OperationKind::Challenge, *flag).and_then(|key| self.rung_of(&key));
+        let names = rung.map(|rung| rung.factors.as_slice()).unwrap_or_default();
+        let named = |factor: &Factor| names.iter().any(|name| name == factor.as_str());
+        Factor::ALL.iter().copied().filter(named).collect()
+    }
+
+    /// The clone flag that caused this command, if the previous clone flag was recently closed because only one
+    /// terminal answered. A copy that alternates with its original passes every other challenge, so only the activation
+    /// code can identify the owner.
+    fn repeated_clone(&self, slot: Slot, order: u32) -> Option<u32> {
+        let at = self.open_clone(slot).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
+        let flag = self.flags.get(at).filter(|flag| {
+            self.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag.id))
+        })?;
+        let earlier = self.index.flags_of.get(&flag.subject)?.iter().rev().filter(|earlier| **earlier != at);
+        let (last, earlier) = earlier
+            .filter_map(|at| Some((*at, self.flags.get(*at)?)))
+            .find(|(_, earlier)| earlier.kind == flag.kind)?;
+        let closed = earlier.cleared.as_ref().filter(|closed| closed.by == POLICY)?;
+        let had_no_step = self.case_of_flag(last).is_none_or(|(_, case)| case.step.is_none());
+        (had_no_step && self.stamp.millis_since(closed.stamp) < REPEATED_WITHIN_MILLIS).then_some(at)
+    }
+
+    fn policy_on(&self, flag: u32) -> Option<String> {
+        let subject = self.subject_of(flag)?;
+        self.climbs_of(&subject).find(|(_, climb)| climb.flag == flag).map(|(key, _)| key.1.clone())
+    }
+
+    /// What the terminal with this epoch must prove now. An agent that cannot answer challenges gets none.
+    pub(crate) fn asks(&self, slot: Slot, epoch: Epoch) -> Factors {
+        let Some(record) = self.records.get(slot) else { return Factors::NONE };
+        let incidents = &record.incidents;
+        let (session, proof) =
+            match self.holder_of(slot, epoch).and_then(|at| incidents.contest.holders.get(at)) {
+                Some(holder) => (&holder.session, &holder.proof),
+                None => (&record.session, &incidents.contest.proof),
+            };
+        if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE }
+    }
+
+    /// If a challenge cannot decide between several terminals, each is also asked for the activation code.
+    pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
+        match self.has_level(features::CODE_CHALLENGES)
+            && self.is_left_to_people(slot)
+            && self.is_contested(slot)
+        {
+            true => Proof {
+                asked: proof.asked.and(Factors::CODE),
+                proven: proof.proven.without(Factors::CODE),
+                ..*proof
+            },
+            false => *proof,
+        }
+    }
+}
+
+/// Whether the terminal in the row is the only one that continues the session opened by the license's code. A copy of
+/// its flash would continue that session too.
+fn brought_code(record: &Record) -> bool {
+    let coded = record.incidents.contest.coded;
+    record.session.has_branch(coded) && record.sessions().filter(|other| other.has_branch(coded)).count() == 1
+}
+
+impl Step<'_> {
+    /// Precedes the resume or the activation to which it belongs.
+    pub(crate) fn abilities_seen(&mut self, event: AbilitiesSeen) -> Outcome {
+        if self.state.slot_of(&event.device).is_none() {
+            return Outcome::Declined(Decline::UnknownDevice);
+        }
+        self.seen = Some(event);
+        Outcome::Accepted
+    }
+
+    /// Applies a challenge that an operator requested.
+    pub(crate) fn challenge_ordered(&mut self, ordinal: u16, event: ChallengeOrdered) -> Outcome {
+        let ChallengeOrdered { device, factors, expires, by, reason } = event;
+        let Some(slot) = self.state.slot_of(&device) else {
+            return Outcome::Declined(Decline::UnknownDevice);
+        };
+        let factors: Factors = factors.into_iter().collect();
+        if factors.is_empty() || expires <= self.now {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        let standing = self.state.legitimacy_at(slot);
+        if matches!(standing, Some(Legitimacy::Revoked | Legitimacy::Retired)) {
+            return Outcome::Declined(Decline::NotApplicable);
+        }
+        if !self.state.has_policies() || !self.state.can_answer_challenge(slot) {
+            return Outcome::Declined(Decline::NoAnswer);
+        }
+        let cause = clipped(Cause::Operator { name: by, reason });
+        let (kind, id) = (
+            OperationKind::Challenge,
+            DirectiveId { generation: self.state.generation, index: self.index, ordinal },
+        );
+        let order = OperationOrdered { kind, device, cause, expires };
+        if self.was_ordered(&order) {
+            return Outcome::Duplicate;
+        }
+        let at = self.record_order(slot, DirectiveView { id, kind, expires }, &order);
+        self.challenge(slot, at, factors, expires);
+        Outcome::Ordered { directive: None }
+    }
+
+    /// Challenges every terminal with this identity. Once the license's code has decided ownership, only the code is
+    /// requested.
+    pub(crate) fn challenge(&mut self, slot: Slot, order: u32, factors: Factors, until: Timestamp) {
+        let (now, since) = (self.now, self.index);
+        self.end_challenge(slot, Settlement::Expired);
+        let repeated = self.state.repeated_clone(slot, order);
+        if let Some(flag) = repeated.filter(|flag| self.state.case_of_flag(*flag).is_none()) {
+            let policy = self.state.policy_on(flag);
+            self.add_case(flag, policy, None, Timestamp::ZERO, None);
+        }
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let factors =
+            if record.incidents.contest.coded != 0 || repeated.is_some() { Factors::CODE } else { factors };
+        let within_ms = until.millis_since(now);
+        let judged = ChallengeResult::NotYet;
+        record.incidents.contest.challenge =
+            Some(Challenge { order, factors, asked_at: now, since, within_ms, judged });
+        self.require_proof(slot, factors);
+        self.ask_anew_for_usage(slot, order, factors);
+        self.for_others(slot, |step| step.require_proof(slot, factors));
+        self.forget_forks(slot);
+        self.suspect(slot);
+        self.suspect_until(slot, until.plus_millis(self.state.settings.suspicion_ms));
+        self.state.timers.set(until, Timer::DirectiveExpires, slot);
+    }
+
+    pub(crate) fn require_proof(&mut self, slot: Slot, factors: Factors) {
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let proven = if brought_code(record) { Factors::CODE } else { Factors::NONE };
+        record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
+    }
+
+    /// A terminal that is restricted because others use its identity can always present the code. An earlier activation
+    /// with the code does not count as proof.
+    pub(crate) fn ask_for_code(&mut self, slot: Slot) {
+        if let Some(record) = self.state.records.get_mut(slot) {
+            let proof = &mut record.incidents.contest.proof;
+            proof.asked = proof.asked.and(Factors::CODE);
+            proof.proven = proof.proven.without(Factors::CODE);
+        }
+    }
+
+    /// Counts heartbeats whose verdicts contain the challenge. The next heartbeat shows that the terminal received it.
+    pub(crate) fn count_asked(&mut self, slot: Slot) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let (proof, challenge) = (record.incidents.contest.proof, record.incidents.contest.challenge);
+        let Some(challenge) = challenge.filter(|_| !proof.missing().is_empty()) else { return };
+        if proof.told_at > Timestamp::ZERO || !record.session.answers_challenges() {
+            return;
+        }
+        let now = self.now;
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let proof = &mut record.incidents.contest.proof;
+        proof.heard += 1;
+        if proof.heard >= HEARD_ENOUGH {
+            proof.told_at = now;
+            self.state.timers.set(now.plus_millis(challenge.within_ms), Timer::DirectiveExpires, slot);
+        }
+    }
+
+    /// A terminal whose deadline expired while the cluster was down has not failed the challenge. It is challenged
+    /// again.
+    pub(crate) fn ask_again_after_outage(&mut self, slot: Slot) {
+        let before = self.state.round.last_entry;
+        if !self.state.has_level(features::CHALLENGE_AFTER_OUTAGE)
+            || self.now.millis_since(before) < OUTAGE_MILLIS
+        {
+            return;
+        }
+        let Some(asked) =
+            self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)
+        else {
+            return;
+        };
+        let ask_again = |step: &mut Self| {
+            let Some(record) = step.state.records.get_mut(slot) else { return };
+            let proof = &mut record.incidents.contest.proof;
+            if proof.told_at.plus_millis(asked.within_ms) > before {
+                (proof.heard, proof.told_at) = (0, Timestamp::ZERO);
+            }
+        };
+        ask_again(self);
+        self.for_others(slot, ask_again);
+    }
+
+    /// Records what a granted activation proves for the terminal in the device's row.
+    pub(crate) fn prove(&mut self, slot: Slot, event: &DeviceActivated, signed_ticket: bool) {
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let since = record.incidents.contest.challenge.map_or(0, |challenge| challenge.since);
+        if record.incidents.contest.proof.asked.is_empty() && event.code.is_none() {
+            return;
+        }
+        // The node verified pre-shared key and signature, and compared the hardware.
+        let hardware = event.mismatched.is_empty().then_some(Factor::Hardware);
+        let signature = (signed_ticket && event.ticket_applied >= since).then_some(Factor::Signature);
+        let code = event.code.map(|_| Factor::Code);
+        let shown: Factors = [Some(Factor::Otp), hardware, signature, code].into_iter().flatten().collect();
+        let proof = &mut record.incidents.contest.proof;
+        proof.proven = proof.proven.and(shown);
+        let factors = shown.without(shown.without(proof.asked));
+        if !factors.is_empty() {
+            self.add_history(slot, HistoryEvent::Proved { epoch: event.epoch, factors });
+        }
+    }
+
+    /// Completes the challenge command. Missing proofs are still requested.
+    pub(crate) fn end_challenge(&mut self, slot: Slot, settlement: Settlement) {
+        if let Some(asked) =
+            self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)
+        {
+            self.settle_operation(slot, asked.order, settlement);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Determines whether several terminals still use one identity.
+
+use super::holder::HolderPlace;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::state::holder::Proof;
+use crate::state::row::Row;
+use crate::state::session::Session;
+use events::ids::Slot;
+use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
+
+/// One of the terminals with an identity.
+#[derive(Clone, Copy)]
+pub(crate) struct Claimant<'a> {
+    pub place: HolderPlace,
+    pub row: &'a Row,
+    pub session: &'a Session,
+    pub proof: &'a Proof,
+}
+
+impl Claimant<'_> {
+    /// The last time both terminals were active in overlapping sessions. Each agent start begins a new session, so one
+    /// terminal that switches between two software versions never overlaps with itself.
+    pub(crate) fn heard_with(&self, other: &Claimant<'_>) -> Option<Timestamp> {
+        let began = self.session.current.as_ref()?.granted_at.max(other.session.current.as_ref()?.granted_at);
+        Some(self.row.last_heard.min(other.row.last_heard)).filter(|heard| *heard > began)
+    }
+}
+
+impl WorkingState {
+    /// All terminals with this identity, starting with the one in the device's row.
+    pub(crate) fn claimants(&self, slot: Slot) -> Vec<Claimant<'_>> {
+        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else {
+            return Vec::new();
+        };
+        let contest = &record.incidents.contest;
+        let own =
+            Claimant { place: HolderPlace::Device, row, session: &record.session, proof: &contest.proof };
+        let others = contest.holders.iter().enumerate().map(|(at, holder)| Claimant {
+            place: HolderPlace::Beside(at),
+            row: &holder.row,
+            session: &holder.session,
+            proof: &holder.proof,
+        });
+        std::iter::once(own).chain(others).collect()
+    }
+
+    /// The last time two terminals with this identity were active concurrently.
+    pub(crate) fn heard_together(&self, slot: Slot) -> Option<Timestamp> {
+        let all = self.claimants(slot);
+        let pairs =
+            all.iter().enumerate().flat_map(|(at, one)| all[..at].iter().map(move |other| (one, other)));
+        pairs.filter_map(|(one, other)| one.heard_with(other)).max()
+    }
+}
+
+impl Step<'_> {
+    /// Handles a heartbeat that arrived as an event, as all heartbeats of a second terminal do. The clone flag counts
+    /// as ongoing while the copy is active.
+    pub(crate) fn watch_clone(&mut self, slot: Slot) {
+        let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
+        let Some(record) = self.state.records.get(slot) else { return };
+        let others = &record.incidents.contest.holders;
+        if others.is_empty() && !is_suspect {
+            return;
+        }
+        let Some(flag) = self.state.open_clone(slot) else { return };
+        let seen = match self.state.is_settled(slot) {
+            true => others.iter().map(|other| other.row.last_heard).max(),
+            false => self.state.heard_together(slot),
+        };
+        self.see_again(flag, seen.unwrap_or_default());
+        self.review_challenge(slot, flag);
+    }
+}

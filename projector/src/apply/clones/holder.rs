@@ -1,0 +1,254 @@
+//! Tracks several terminals that use one identity. While a `clone` flag is open, each has its own session and
+//! legitimacy, so that none takes the session from another, and each can be challenged.
+//!
+//! ```text
+//!   one session ─ forked, flag `clone` open ─▶ one terminal in the device's row, the others in `holders`
+//!                                                 │ the flag is closed
+//!            the losers are removed ◀──── settled ┴ not settled ──▶ one session again, until the next fork
+//! ```
+//!
+//! This applies only after policies were adopted. Before that, two terminals take one session from each other, as at
+//! older feature levels.
+
+use super::ownership::is_bound;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::holder::{ChallengeResult, HOLDERS_KEPT, Holder, Proof};
+use crate::state::index::Index;
+use crate::state::row::{Row, marks};
+use crate::state::session::{Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Session, SupersededEpoch};
+use crate::state::window::Window;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{BootId, Epoch, Slot};
+use events::limits::PENDING_SUCCESSORS_MAX;
+use events::vocabulary::shared::{Factors, FlagKind, Legitimacy};
+
+/// Where the state stores a terminal that uses a device's identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HolderPlace {
+    /// In the device's row.
+    Device,
+    Beside(usize),
+    /// The terminal is not tracked yet.
+    Unknown,
+}
+
+impl WorkingState {
+    /// Whether several terminals are known to use this identity, and its owner is not decided yet.
+    pub(crate) fn is_contested(&self, slot: Slot) -> bool {
+        let subject = || self.records.get(slot).map(|record| FlagSubject::Device(record.factory.device));
+        self.has_policies()
+            && subject().is_some_and(|subject| self.open_flag(FlagKind::Clone, &subject).is_some())
+    }
+
+    /// Finds the terminal that requests a re-key. Only the terminal knows its agent's random boot ID, so that ID
+    /// identifies the terminal that was granted an epoch with it.
+    pub(crate) fn place_of(&self, slot: Slot, boot: &BootId) -> HolderPlace {
+        let Some(record) = self.records.get(slot) else { return HolderPlace::Device };
+        let beside = || record.incidents.contest.holders.iter().position(|holder| holder.session.is_of(boot));
+        if record.session.current.is_none() || record.session.is_of(boot) {
+            return HolderPlace::Device;
+        }
+        match beside() {
+            Some(at) => HolderPlace::Beside(at),
+            None if self.is_contested(slot) => HolderPlace::Unknown,
+            None => HolderPlace::Device,
+        }
+    }
+
+    /// Swaps the terminal at this index with the one in the device's row. A second call swaps them back.
+    pub(crate) fn exchange(&mut self, slot: Slot, at: usize) {
+        let Some((row, record)) = self.stored.device_mut(slot) else { return };
+        let before = row.legitimacy;
+        record.exchange(row, at);
+        Index::recount(&mut self.index.legitimacy, Some(before), row.legitimacy);
+    }
+}
+
+impl Step<'_> {
+    /// Runs `act` with the terminal of this epoch in the device's row.
+    pub(crate) fn on_behalf<T>(&mut self, slot: Slot, epoch: Epoch, act: impl FnOnce(&mut Self) -> T) -> T {
+        match self.state.holder_of(slot, epoch) {
+            Some(at) => self.in_place_of(slot, at, act),
+            None => act(self),
+        }
+    }
+
+    pub(crate) fn in_place_of<T>(&mut self, slot: Slot, at: usize, act: impl FnOnce(&mut Self) -> T) -> T {
+        self.state.exchange(slot, at);
+        let before = std::mem::replace(&mut self.beside, true);
+        let result = act(self);
+        self.beside = before;
+        self.state.exchange(slot, at);
+        result
+    }
+
+    /// Runs `act` for every other terminal with this identity.
+    pub(crate) fn for_others(&mut self, slot: Slot, mut act: impl FnMut(&mut Self)) {
+        let others = self.state.records.get(slot).map_or(0, |record| record.incidents.contest.holders.len());
+        (0..others).for_each(|at| self.in_place_of(slot, at, &mut act));
+    }
+
+    /// Gives a terminal its own session when it resumes from an epoch that another terminal continued. Returns `None`
+    /// if there is no room.
+    pub(crate) fn part(&mut self, slot: Slot, from: Epoch) -> Option<usize> {
+        let record = self.state.records.get_mut(slot)?;
+        let at = record.session.superseded.iter().position(|old| old.link.epoch == from)?;
+        let SupersededEpoch { link, window, generation, .. } = record.session.superseded.remove(at);
+        record.session.evicted.retain(|evicted| evicted.parent != from);
+        let is_his = |link: &Link| link.parent == from;
+        let asked: Vec<Link> = record.session.pending.iter().filter(|link| is_his(link)).cloned().collect();
+        record.session.pending.retain(|link| !is_his(link));
+        let row = Row {
+            epoch: link.epoch,
+            window,
+            generation,
+            source: link.source,
+            firmware: link.firmware,
+            boot_count: link.boot_count,
+            last_heard: link.granted_at,
+            ..self.state.rows.get(slot)?.clone()
+        };
+        let session = Session { current: Some(link), pending: asked.into(), ..Session::default() };
+        // The clone flag is already open, so the recorded forks are no longer needed.
+        self.forget_forks(slot);
+        self.add_holder(slot, row, session)
+    }
+
+    /// While several terminals are known, pending epochs of different agent starts belong to different terminals.
+    pub(crate) fn part_pending(&mut self, slot: Slot, links: Vec<Link>) {
+        for link in links {
+            let Some(row) = self.state.rows.get(slot) else { return };
+            let row = Row { epoch: 0, window: Window::default(), last_heard: link.granted_at, ..row.clone() };
+            let session = Session { pending: vec![link].into(), ..Session::default() };
+            self.add_holder(slot, row, session);
+        }
+    }
+
+    /// Reserves an entry for a terminal that requests its first session.
+    pub(crate) fn add_unknown(&mut self, slot: Slot) -> Option<usize> {
+        let row = self.state.rows.get(slot)?;
+        let row = Row { epoch: 0, window: Window::default(), last_heard: self.now, ..row.clone() };
+        self.add_holder(slot, row, Session::default())
+    }
+
+    /// Tracks another terminal. If the list is full, drops the terminal that has been silent longest.
+    fn add_holder(&mut self, slot: Slot, row: Row, session: Session) -> Option<usize> {
+        let record = self.state.records.get_mut(slot)?;
+        let (bound, throttled) = (record.incidents.bound_by, record.incidents.throttle.is_some());
+        let contest = &mut *record.incidents.contest;
+        let lost = contest.holders.iter().find(|holder| is_bound(holder));
+        let settled = contest.challenge.filter(|challenge| challenge.judged == ChallengeResult::ForOne);
+        let (legitimacy, bound_by) = match (settled, lost) {
+            (Some(_), Some(lost)) => (lost.row.legitimacy, lost.bound_by),
+            (Some(_), None) => (Legitimacy::Suspect, None),
+            (None, _) if matches!(row.legitimacy, Legitimacy::Restricted | Legitimacy::Revoked) => {
+                (row.legitimacy, bound)
+            }
+            (None, _) => (Legitimacy::Suspect, None),
+        };
+        let asked = contest.challenge.map_or(Factors::NONE, |challenge| challenge.factors);
+        let asked = if legitimacy == Legitimacy::Restricted { asked.and(Factors::CODE) } else { asked };
+        let mut row = Row { legitimacy, ..row };
+        row.set(marks::FORKED | marks::DIRECTED | marks::SILENT, false);
+        row.set(marks::THROTTLED, throttled);
+        let holder = Holder {
+            row,
+            session,
+            numbers: record.numbers.clone(),
+            held: Default::default(),
+            directives: Default::default(),
+            bound_by,
+            proof: Proof::asks(asked),
+        };
+        let holders = &mut contest.holders;
+        if holders.len() < HOLDERS_KEPT {
+            holders.push(holder);
+            return Some(holders.len() - 1);
+        }
+        if self.beside {
+            return None;
+        }
+        let silent = (0..holders.len()).min_by_key(|&at| holders[at].row.last_heard)?;
+        holders[silent] = holder;
+        Some(silent)
+    }
+
+    pub(crate) fn remove_holder(&mut self, slot: Slot, at: usize) {
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.contest.holders.remove(at);
+        }
+    }
+
+    /// Permanently moves this terminal into the device's row.
+    pub(crate) fn give_place_to(&mut self, slot: Slot, at: usize) {
+        self.device_changed(slot);
+        self.state.exchange(slot, at);
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            record.keep_directives(row, at);
+        }
+    }
+
+    /// Ends the contest when its flag is closed. Terminals that lost are removed; all others share one session again.
+    pub(crate) fn end_contest(&mut self, slot: Slot) {
+        if let Some(trial) = &mut self.state.trial {
+            trial.settled.remove(&slot);
+        }
+        let Some(record) = self.state.records.get(slot) else { return };
+        let contest = &record.incidents.contest;
+        if contest.holders.is_empty() && contest.challenge.is_none() && contest.proof == Proof::NONE {
+            return;
+        }
+        let (now, generation) = (self.index, self.state.generation);
+        let recovers_owner = self.state.has_level(features::OWNER_RECOVERY);
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let contest = &mut *record.incidents.contest;
+        let settled = contest.challenge.take().is_some_and(|asked| asked.judged == ChallengeResult::ForOne);
+        contest.proof = Proof::NONE;
+        let others = std::mem::take(&mut contest.holders);
+        let coded = contest.coded;
+        let is_decided_by_code = recovers_owner && record.session.has_branch(coded);
+        let has_lost = |holder: &Holder| {
+            (settled && is_bound(holder)) || (is_decided_by_code && !holder.session.has_branch(coded))
+        };
+        for holder in others.iter().filter(|holder| !has_lost(holder)) {
+            if let Some(link) = holder.session.current.clone()
+                && has_room(&mut record.session, recovers_owner)
+            {
+                let window = holder.row.window;
+                record.session.superseded.push(SupersededEpoch {
+                    link,
+                    window,
+                    at: now,
+                    generation,
+                    confirmed: true,
+                });
+            }
+            // Epochs that were granted just now may be used with the next message.
+            let pending = &mut record.session.pending;
+            let places = PENDING_SUCCESSORS_MAX.saturating_sub(pending.len());
+            holder.session.pending.iter().rev().take(places).for_each(|link| pending.push(link.clone()));
+        }
+        let (is_free, subject) =
+            (record.incidents.bound_by.is_none(), FlagSubject::Device(record.factory.device));
+        if is_free {
+            // Any restriction applied to another terminal, which has now been removed or shares the session, so its
+            // cases end.
+            self.state.bound_for(&subject).into_iter().for_each(|flag| self.end_case(flag));
+        }
+    }
+}
+
+/// Whether one more epoch of another terminal can be kept. An unused epoch is evicted first. Failing that, the oldest
+/// is evicted if `evicts` is set, because a running terminal has priority.
+fn has_room(session: &mut Session, evicts: bool) -> bool {
+    let places = SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT;
+    if session.superseded.len() == places {
+        session.drop_unused();
+    }
+    if evicts && session.superseded.len() == places {
+        session.drop_oldest();
+    }
+    session.superseded.len() < places
+}

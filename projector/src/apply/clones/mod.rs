@@ -1,0 +1,7 @@
+//! Identities that several terminals use, and the challenges that find the owner.
+
+pub(super) mod challenge;
+pub(crate) mod claimants;
+pub(super) mod holder;
+pub(super) mod ownership;
+pub(super) mod usage_challenge;

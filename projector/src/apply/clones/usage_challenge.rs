@@ -1,0 +1,137 @@
+//! Challenges for flags that come from usage reports. The copies behind such a flag never contact the cluster, so these
+//! challenges differ from those of a proven clone:
+//!
+//! - The activation code must be typed again, even if it opened the current session.
+//! - Silence counts as failure, because somebody is using the identity.
+//! - A late answer still ends the restriction that followed.
+//! - Any answer supersedes the license token that the copies hold.
+
+use crate::apply::decide::POLICY;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::rules::signal::SignalKind;
+use crate::state::escalation::Phase;
+use crate::state::holder::{Challenge, Proof};
+use crate::state::timers::Timer;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::Slot;
+use events::vocabulary::operation::{Cause, Settlement};
+use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};
+
+/// After a pause of the log of this length, in milliseconds, the cluster was down and no terminal could answer.
+const OUTAGE_MILLIS: u64 = 5 * 60_000;
+
+impl WorkingState {
+    /// The usage flag that caused this command.
+    pub(crate) fn usage_flag_of(&self, order: u32) -> Option<u32> {
+        let Cause::Flag(id) = &self.operations.get(order)?.cause else { return None };
+        let at = *self.index.flags.get(id)?;
+        self.flags.get(at)?.is_about_usage().then_some(at)
+    }
+
+    /// The device's open usage flags that an answer to a challenge resolves, according to their policies.
+    pub(crate) fn answerable_usage_flags(&self, slot: Slot) -> Vec<u32> {
+        let Some(subject) = self.device_at(slot).map(FlagSubject::Device) else { return Vec::new() };
+        let challenges = |name: &str| {
+            self.policy(name).is_some_and(|policy| {
+                !policy.simulate && policy.ladder.iter().any(|step| step.kind == OperationKind::Challenge)
+            })
+        };
+        let running =
+            self.climbs_of(&subject).filter(|(key, climb)| climb.phase != Phase::Over && challenges(&key.1));
+        let is_open = |at: &u32| {
+            self.flags.get(*at).is_some_and(|flag| flag.cleared.is_none() && flag.is_about_usage())
+        };
+        running.map(|(_, climb)| climb.flag).filter(is_open).collect()
+    }
+
+    /// Whether the activation code has ended this epoch: it was superseded when the owner typed the code.
+    pub(crate) fn is_ended_by_code(&self, slot: Slot, epoch: u32) -> bool {
+        let coded = self.records.get(slot).map_or(0, |record| record.incidents.contest.coded);
+        let has_floor = self.license_at(slot).is_some_and(|license| license.floor.to_continue > 0);
+        epoch < coded && has_floor && !self.is_contested(slot)
+    }
+}
+
+impl Step<'_> {
+    /// Handles a newly issued challenge. For a usage flag, the terminal's earlier proofs do not count.
+    pub(crate) fn ask_anew_for_usage(&mut self, slot: Slot, order: u32, factors: Factors) {
+        if self.state.usage_flag_of(order).is_some()
+            && let Some(record) = self.state.records.get_mut(slot)
+        {
+            record.incidents.contest.proof = Proof::asks(factors);
+        }
+    }
+
+    /// Whether a challenge that no terminal received counts as failed. After a cluster outage, the wait starts over.
+    pub(crate) fn fails_by_silence(&mut self, slot: Slot, asked: &Challenge) -> bool {
+        if self.state.usage_flag_of(asked.order).is_none() {
+            return false;
+        }
+        let round = self.state.round;
+        let was_down = self.now.millis_since(round.last_entry) >= OUTAGE_MILLIS;
+        let since = if was_down { self.now } else { round.listens_since.max(asked.asked_at) };
+        let until = since.plus_millis(asked.within_ms);
+        if self.now < until {
+            self.state.timers.set(until, Timer::DirectiveExpires, slot);
+        }
+        self.now >= until
+    }
+
+    /// Runs after an activation was granted and evaluated. `flags` are the answerable usage flags from before it.
+    /// `typed_code` is true if it presented the code of the device's existing license.
+    pub(crate) fn resolve_usage_flags(&mut self, slot: Slot, flags: &[u32], typed_code: bool) {
+        if typed_code {
+            self.supersede_now(slot);
+        }
+        if typed_code && !flags.is_empty() {
+            self.require_code_from_now(slot);
+        }
+        let Some(record) = self.state.records.get(slot).filter(|_| !flags.is_empty()) else { return };
+        let contest = &record.incidents.contest;
+        let (proof, order) = (contest.proof, contest.challenge.map(|challenge| challenge.order));
+        let answered =
+            order.filter(|_| proof.is_complete()).and_then(|order| self.state.usage_flag_of(order));
+        for &flag in flags {
+            if self.state.is_open(flag) && (typed_code || answered == Some(flag)) {
+                self.accept_late_answer(slot, flag, if typed_code { Factors::CODE } else { proof.asked });
+            }
+        }
+    }
+
+    fn accept_late_answer(&mut self, slot: Slot, flag: u32, factors: Factors) {
+        let Some((id, subject)) = self.state.flags.get(flag).map(|flag| (flag.id, flag.subject.clone()))
+        else {
+            return;
+        };
+        let bound_by = self.state.records.get(slot).and_then(|record| record.incidents.bound_by);
+        let is_restricted = self.state.legitimacy_at(slot) == Some(Legitimacy::Restricted)
+            && bound_by.and_then(|order| self.state.usage_flag_of(order)) == Some(flag);
+        self.signal_challenge(slot, SignalKind::ChallengePassed, factors);
+        self.note_challenge(&subject, true);
+        self.forget_climbs(&subject, Some(flag));
+        self.give_back_for(slot, id);
+        self.end_case(flag);
+        self.clear_flag(flag, POLICY, "the terminal proved what it was asked for");
+        if is_restricted {
+            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
+            self.unbind(slot);
+            self.supersede_now(slot);
+        } else {
+            self.supersede_when_renewed(slot);
+        }
+    }
+
+    /// A flag was closed. If it is the usage flag that the device is challenged for, the challenge ends with it.
+    pub(crate) fn end_usage_challenge(&mut self, slot: Slot, flag: u32) {
+        let asked = self.state.challenge_at(slot).and_then(|asked| self.state.usage_flag_of(asked.order));
+        if asked != Some(flag) || self.state.open_clone(slot).is_some() {
+            return;
+        }
+        self.end_challenge(slot, Settlement::Expired);
+        self.end_contest(slot);
+        if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {
+            self.set_legitimacy(slot, self.normal_legitimacy(slot));
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! Raises, confirms and closes flags. Detectors raise them, and operators clear them.
+
+use crate::apply::changes::Change;
+use crate::apply::effects::Notice;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::state::device_history::HistoryEvent;
+use crate::state::flag::{Flag, Review, ScenarioMatch};
+use crate::text::clip;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{FlagId, LogIndex, Slot};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
+use sha2::{Digest, Sha256};
+
+/// Log indices that a flag lists as its evidence.
+const EVIDENCE_KEPT: usize = 16;
+
+impl WorkingState {
+    /// The device that automation restricts for this flag, if its owner could lift the restriction with the code or
+    /// another challenge answer. Closing the flag ends the challenge, so the restriction must end too.
+    fn restricted_until_answer(&self, at: u32) -> Option<Slot> {
+        let flag = self.flags.get(at).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
+        let slot = self.slot_of_subject(&flag.subject)?;
+        let order = self.operations.get(self.records.get(slot)?.incidents.bound_by?)?;
+        let is_answerable = flag.kind == FlagKind::Clone || self.answerable_usage_flags(slot).contains(&at);
+        let is_restricted = self.legitimacy_at(slot) == Some(Legitimacy::Restricted);
+        (is_answerable && is_restricted && order.cause == Cause::Flag(flag.id)).then_some(slot)
+    }
+}
+
+impl Step<'_> {
+    /// Raises a flag, or adds to the open one of the same kind and subject. True if it was raised.
+    pub(crate) fn raise(
+        &mut self,
+        kind: FlagKind,
+        subject: FlagSubject,
+        evidence: &[LogIndex],
+        count: u64,
+    ) -> bool {
+        self.raise_found(kind, subject, evidence, count, None)
+    }
+
+    /// Like [`Step::raise`], with a scenario's match. An experimental scenario's flag is raised again when a stable
+    /// scenario, or the protocol, detects the same thing.
+    pub(crate) fn raise_found(
+        &mut self,
+        kind: FlagKind,
+        subject: FlagSubject,
+        evidence: &[LogIndex],
+        count: u64,
+        found: Option<ScenarioMatch>,
+    ) -> bool {
+        if found.is_none() {
+            self.note_proof(kind, &subject, evidence, count);
+        }
+        let found = found.map(Box::new);
+        let open = self.state.index.open_flags.get(&(kind, subject.clone())).copied();
+        if let Some(flag) = open.and_then(|at| self.state.flags.get_mut(at)) {
+            flag.count = flag.count.saturating_add(count);
+            add_evidence(flag, evidence);
+            // An open flag about heartbeats must not exempt a device from the rules about service usage.
+            let is_usage = |found: &ScenarioMatch| found.is_about_usage() && !found.reports_only;
+            let takes_over = found.as_deref().is_some_and(is_usage) && !flag.is_about_usage();
+            let counts_now =
+                takes_over || flag.reports_only() && found.as_ref().is_none_or(|found| !found.reports_only);
+            // Evidence that only an experimental scenario sees triggers no step for a stable scenario's flag.
+            let is_seen = flag.reports_only() || found.as_ref().is_none_or(|found| !found.reports_only);
+            if counts_now {
+                flag.found = found;
+            }
+            if let Some(at) = open.filter(|_| is_seen) {
+                self.see_again(at, self.now);
+            }
+            if let Some(at) = open.filter(|_| counts_now) {
+                self.react(at);
+            }
+            return counts_now;
+        }
+        let number = self.state.flags.len();
+        let first = evidence.first().copied().unwrap_or(self.index);
+        let mut flag = Flag {
+            id: flag_id(kind, &subject, first, number),
+            kind,
+            subject,
+            raised: self.index,
+            raised_at: self.now,
+            seen_again: Timestamp::ZERO,
+            evidence: Vec::new(),
+            count,
+            cleared: None,
+            confirmed: None,
+            found,
+            origin: None,
+        };
+        add_evidence(&mut flag, evidence);
+        flag.origin = self.state.origin_to_keep(&flag);
+        if let Some(slot) = self.state.slot_of_subject(&flag.subject) {
+            self.add_history(slot, HistoryEvent::Flagged { kind, flag: flag.id });
+        }
+        self.state.charts.count_flag(kind);
+        let at = self.state.flags.push(flag.clone());
+        self.state.index.add_flag(at, flag.id, &flag.subject);
+        self.state.index.open_flag(kind, &flag.subject, at);
+        let (id, subject, evidence) = (flag.id, flag.subject.clone(), flag.evidence.clone());
+        let signal = Signal { subject: Some(subject.clone()), ..Signal::new(SignalKind::Flag) };
+        self.signal(signal.with(Detail::Flag(kind)));
+        self.changed(Change::FlagRaised { flag: id, kind, subject, evidence });
+        self.notice(Notice::FlagRaised(Box::new(flag)));
+        self.react(at);
+        true
+    }
+
+    pub(crate) fn flag_cleared(&mut self, event: &FlagCleared) -> Outcome {
+        let Some(at) = self.state.index.flags.get(&event.flag).copied() else {
+            return Outcome::Declined(Decline::UnknownFlag);
+        };
+        if self.state.flags.get(at).is_none_or(|flag| flag.cleared.is_some()) {
+            return Outcome::Duplicate;
+        }
+        let restricted = self.state.restricted_until_answer(at);
+        self.close_finding(at, &event.by, &event.reason);
+        if self.state.has_level(features::OWNER_RECOVERY)
+            && self.state.case_of_flag(at).is_some_and(|(_, case)| case.step.is_none())
+        {
+            self.end_case(at);
+        }
+        if let Some(slot) = restricted {
+            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
+            self.give_back_for(slot, event.flag);
+            self.end_case(at);
+            self.unbind(slot);
+        }
+        Outcome::Accepted
+    }
+
+    /// Closes a flag for an operator: it causes no further steps, its approval request ends, and its subject gets a
+    /// cool-down.
+    pub(crate) fn close_finding(&mut self, at: u32, by: &str, reason: &str) {
+        let Some(subject) = self.state.subject_of(at) else { return };
+        self.forget_climbs(&subject, Some(at));
+        self.end_ask(at);
+        self.clear_flag(at, by, reason);
+        self.leave_alone(&subject);
+    }
+
+    /// Records the first confirmation, even if somebody has closed the flag as a false positive. The decision on its
+    /// case is unchanged.
+    pub(crate) fn flag_confirmed(&mut self, event: &FlagConfirmed) -> Outcome {
+        let Some(at) = self.state.index.flags.get(&event.flag).copied() else {
+            return Outcome::Declined(Decline::UnknownFlag);
+        };
+        if self.state.decided(at) == Some(Decision::Reversed) {
+            return Outcome::Declined(Decline::CaseWasDecided);
+        }
+        if self.confirm_flag(at, &event.by, &event.reason) { Outcome::Accepted } else { Outcome::Duplicate }
+    }
+
+    /// The flag is treated as unconfirmed again. The decision on its case is unchanged.
+    pub(crate) fn confirmation_withdrawn(&mut self, event: &ConfirmationWithdrawn) -> Outcome {
+        let Some(flag) =
+            self.state.index.flags.get(&event.flag).copied().and_then(|at| self.state.flags.get_mut(at))
+        else {
+            return Outcome::Declined(Decline::UnknownFlag);
+        };
+        if flag.confirmed.take().is_some() { Outcome::Accepted } else { Outcome::Duplicate }
+    }
+
+    /// Returns true if this is the first confirmation.
+    pub(crate) fn confirm_flag(&mut self, at: u32, by: &str, reason: &str) -> bool {
+        let (index, stamp) = (self.index, self.now);
+        let Some(flag) = self.state.flags.get_mut(at).filter(|flag| flag.confirmed.is_none()) else {
+            return false;
+        };
+        flag.confirmed = Some(Box::new(Review { index, stamp, by: clip(by), reason: clip(reason) }));
+        true
+    }
+
+    /// Closes a flag. What was counted so far does not count again.
+    pub(crate) fn clear_flag(&mut self, at: u32, by: &str, reason: &str) {
+        let Some(flag) = self.state.flags.get_mut(at) else { return };
+        flag.cleared =
+            Some(Review { index: self.index, stamp: self.now, by: clip(by), reason: clip(reason) });
+        let (id, kind, subject) = (flag.id, flag.kind, flag.subject.clone());
+        self.state.buckets.empty(kind, &subject);
+        self.empty_scenarios(kind, &subject);
+        if let Some(slot) = self.state.slot_of_subject(&subject) {
+            self.add_history(slot, HistoryEvent::FlagCleared { kind, flag: id });
+            if kind == FlagKind::Clone {
+                self.end_contest(slot);
+                self.forget_forks(slot);
+                self.let_suspicion_end(slot);
+            }
+            self.end_usage_challenge(slot, at);
+        }
+        self.state.index.close_flag(kind, &subject);
+        self.note_cleared(kind, &subject, by);
+        self.changed(Change::FlagCleared { flag: id, kind, subject, by: clip(by) });
+    }
+
+    /// Called when a device has no open flags left. It stays suspect for a day.
+    fn let_suspicion_end(&mut self, slot: Slot) {
+        if self.state.rows.get(slot).is_none_or(|row| row.legitimacy != Legitimacy::Suspect) {
+            return;
+        }
+        let until = self.now.plus_millis(self.state.settings.suspicion_ms);
+        self.suspect_until(slot, until);
+    }
+}
+
+fn add_evidence(flag: &mut Flag, evidence: &[LogIndex]) {
+    for index in evidence {
+        if flag.evidence.len() < EVIDENCE_KEPT && !flag.evidence.contains(index) {
+            flag.evidence.push(*index);
+        }
+    }
+}
+
+/// The ID includes the number of earlier flags, so that two flags with the same first evidence get different IDs.
+fn flag_id(kind: FlagKind, subject: &FlagSubject, first: LogIndex, number: usize) -> FlagId {
+    let mut hash = Sha256::new();
+    hash.update(b"muster flag v1\0");
+    hash.update([kind as u8]);
+    hash.update(first.to_le_bytes());
+    hash.update((number as u64).to_le_bytes());
+    hash.update(subject.to_string());
+    let digest: [u8; 32] = hash.finalize().into();
+    let mut id = [0; FlagId::BYTES];
+    id.copy_from_slice(&digest[..FlagId::BYTES]);
+    FlagId::from_bytes(id)
+}

@@ -1,0 +1,37 @@
+//! Learns the addresses from which each device uses the service.
+
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::service_addresses::AddressUpdate;
+use events::ids::Slot;
+use events::limits::USAGE_ENTRIES_MAX;
+use events::vocabulary::ServiceAddressesSeen;
+use events::vocabulary::authorizer::AddressSeen;
+
+impl WorkingState {
+    /// What this session changes. Only the token that the terminal currently holds counts.
+    pub(crate) fn address_update(&self, slot: Slot, seen: &AddressSeen) -> Option<AddressUpdate> {
+        let (_, issued) = self.held_lease(slot).filter(|(held, _)| *held == seen.lease)?;
+        let known = &self.records.get(slot)?.incidents.service_addresses;
+        known.update_for(*seen.address.as_bytes(), issued, self.stamp)
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn service_addresses_seen(&mut self, event: &ServiceAddressesSeen) -> Outcome {
+        if event.entries.len() > USAGE_ENTRIES_MAX || !self.state.has_level(features::SERVICE_ADDRESSES) {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        for seen in &event.entries {
+            if let Some(slot) = self.state.slot_of(&seen.device)
+                && let Some(update) = self.state.address_update(slot, seen)
+                && let Some(record) = self.state.records.get_mut(slot)
+            {
+                record.incidents.service_addresses.apply(&update);
+            }
+        }
+        Outcome::Accepted
+    }
+}

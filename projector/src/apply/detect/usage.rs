@@ -1,0 +1,130 @@
+//! Usage reports of authorizers. The reports of all authorizers about one device are joined into at most one signal for
+//! each kind and window, so that a rule means the same for any number of authorizers.
+
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::rules::signal::{Detail, SharingReason, Signal, SignalKind};
+use crate::state::networks::Network;
+use crate::state::usage::UsageRecord;
+use events::ids::Slot;
+use events::limits::{USAGE_ENTRIES_MAX, USAGE_WINDOW_SECONDS_MAX};
+use events::time::{MINUTE_MILLIS, Timestamp};
+use events::vocabulary::UsageReported;
+use events::vocabulary::authorizer::{UsageEntry, UsageKind};
+
+/// The shortest time between two signals of one kind about one device, in milliseconds.
+fn signal_gap(entry: &UsageEntry, window_seconds: u32) -> u64 {
+    // A little less than a window, because reports do not arrive exactly on time.
+    let window = u64::from(window_seconds) * 750;
+    match entry.kind {
+        UsageKind::RateLimited | UsageKind::TooManySessions | UsageKind::ManyNetworks => window,
+        UsageKind::WithoutHeartbeats if entry.elsewhere => 5 * window,
+        UsageKind::WithoutHeartbeats => 60 * MINUTE_MILLIS,
+        UsageKind::OutdatedToken => 10 * MINUTE_MILLIS,
+        UsageKind::CrowdedAddress => 8 * 60 * MINUTE_MILLIS,
+    }
+}
+
+impl WorkingState {
+    /// Whether this entry would give a signal now.
+    pub(crate) fn is_signal_due(&self, slot: Slot, entry: &UsageEntry, window_seconds: u32) -> bool {
+        let mut known = self.records.get(slot).into_iter().flat_map(|record| record.incidents.usage.iter());
+        known.find(|usage| usage.kind == entry.kind).is_none_or(|usage| {
+            self.stamp.millis_since(usage.signalled_at) >= signal_gap(entry, window_seconds)
+        })
+    }
+
+    /// The latest lease that the device is known to hold, and when it was granted, provided that only one terminal uses
+    /// the identity.
+    pub(crate) fn held_lease(&self, slot: Slot) -> Option<(u32, Timestamp)> {
+        let record = self.records.get(slot).filter(|_| !self.is_contested(slot))?;
+        (record.license.is_some() && record.held.license == record.license)
+            .then_some((record.held.lease, record.held.given))
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn usage_reported(&mut self, event: &UsageReported) -> Outcome {
+        let is_bounded = event.entries.len() <= USAGE_ENTRIES_MAX
+            && (1..=USAGE_WINDOW_SECONDS_MAX).contains(&event.window_seconds);
+        if !is_bounded || !self.state.has_level(features::AUTHORIZERS) {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        for entry in &event.entries {
+            if let Some(slot) = self.state.slot_of(&entry.device) {
+                self.take_usage(slot, entry, event.window_seconds);
+            }
+        }
+        Outcome::Accepted
+    }
+
+    fn take_usage(&mut self, slot: Slot, entry: &UsageEntry, window_seconds: u32) {
+        let Some(floor) = self.state.license_at(slot).map(|license| license.floor) else { return };
+        // The owner must not be blamed if copies use a token that is now rejected.
+        if entry.kind != UsageKind::OutdatedToken && entry.lease < floor.to_continue {
+            return;
+        }
+        let Some(amount) = self.join_usage(slot, entry, window_seconds) else { return };
+        self.recover_lease_counter(slot, entry.lease);
+        let (kind, reason) = match entry.kind {
+            UsageKind::RateLimited => (SignalKind::ServiceRateLimited, None),
+            UsageKind::TooManySessions => (SignalKind::ServiceShared, Some(SharingReason::Sessions)),
+            UsageKind::ManyNetworks => (SignalKind::ServiceShared, Some(SharingReason::Networks)),
+            UsageKind::WithoutHeartbeats => (SignalKind::ServiceWithoutHeartbeats, None),
+            UsageKind::OutdatedToken => {
+                if let Some((held, _)) = self.state.held_lease(slot).filter(|(held, _)| entry.lease < *held) {
+                    self.change_floor(slot, |floor| floor.to_open = floor.to_open.max(held));
+                }
+                (SignalKind::ServiceOutdatedToken, None)
+            }
+            UsageKind::CrowdedAddress => {
+                // A real terminal fetches the new token with its next heartbeat. A copy that sends none cannot.
+                if !self.state.is_contested(slot) {
+                    self.supersede_when_renewed(slot);
+                }
+                (SignalKind::ServiceCrowdedAddress, None)
+            }
+        };
+        self.signal(Signal {
+            amount: Some(amount),
+            address: Some(entry.address).filter(|address| *address.as_bytes() != Network::default()),
+            elsewhere: entry.elsewhere,
+            detail: reason.map(Detail::Sharing),
+            ..Signal::of_device(kind, entry.device)
+        });
+    }
+
+    /// Adds the entry to the device's record. Returns the amount of a signal, if one is due.
+    fn join_usage(&mut self, slot: Slot, entry: &UsageEntry, window_seconds: u32) -> Option<u32> {
+        let (now, is_due) = (self.now, self.state.is_signal_due(slot, entry, window_seconds));
+        let usage = &mut self.state.records.get_mut(slot)?.incidents.usage;
+        if usage.iter().all(|known| known.kind != entry.kind) {
+            let (kind, never) = (entry.kind, Timestamp::ZERO);
+            usage.push(UsageRecord {
+                kind,
+                reports: 0,
+                last: never,
+                amount: 0,
+                signalled_at: never,
+                pending: 0,
+            });
+        }
+        let usage = usage.iter_mut().find(|known| known.kind == entry.kind)?;
+        let is_recent = now.millis_since(usage.last) < 2_000 * u64::from(window_seconds);
+        let before = if is_recent { usage.pending } else { 0 };
+        usage.pending = match entry.kind {
+            // Each authorizer sees only some of the requests.
+            UsageKind::RateLimited | UsageKind::TooManySessions => {
+                before.saturating_add(entry.amount.saturating_mul(60).div_ceil(window_seconds))
+            }
+            _ => before.max(entry.amount),
+        };
+        (usage.reports, usage.last) = (usage.reports.saturating_add(1), now);
+        is_due.then(|| {
+            (usage.amount, usage.signalled_at) = (std::mem::take(&mut usage.pending), now);
+            usage.amount
+        })
+    }
+}

@@ -1,0 +1,189 @@
+//! Binds devices to hardware keys. Nodes verify the signatures. The projector checks again that a grant had one,
+//! because a node may not have applied the binding yet.
+//!
+//! A copy of a bound terminal's memory can still send heartbeats in the current epoch. Heartbeats of a bound device
+//! therefore never prove a clone, and never cause automation to restrict it.
+
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::device_history::HistoryEvent;
+use crate::state::hardware_key::KeyRecord;
+use crate::state::row::marks;
+use crate::state::session::{Link, Origin};
+use events::identity::hardware_key::HardwareKey;
+use events::ids::{BootId, DeviceId, Slot};
+use events::vocabulary::challenge::extensions::{SIGNED_IN_HARDWARE, is_logged};
+use events::vocabulary::shared::FlagKind;
+use events::vocabulary::{
+    BindingChangeUndone, HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused,
+    HardwareKeyUnbound,
+};
+
+/// While the original sends heartbeats, a refused copy is logged at most this often, in milliseconds.
+const REFUSALS_APART_MILLIS: u64 = 60_000;
+
+impl WorkingState {
+    /// Whether an operator may bind the device to this key: it signed the device's latest request, and no copy is
+    /// known, or the activation code has decided against the copies.
+    pub(crate) fn may_bind(&self, slot: Slot, key: Option<HardwareKey>) -> Result<(), Decline> {
+        let (row, record) = self.rows.get(slot).zip(self.records.get(slot)).ok_or(Decline::UnknownDevice)?;
+        let known = self.key_record(slot).ok_or(Decline::NoProvenKey)?;
+        let latest = record.session.pending.last().or(record.session.current.as_ref());
+        // After the owner's activation, only a later resume shows that the recorded key is the owner's.
+        let is_owner = record.session.has_branch(record.incidents.contest.coded)
+            && self.is_decided_for_one(slot)
+            && latest.is_some_and(|link| matches!(link.origin, Origin::Resume(_)));
+        if row.has(marks::FORKED) || (self.open_clone(slot).is_some() && !is_owner) {
+            Err(Decline::MayBeCloned)
+        } else if key != Some(known.key) {
+            Err(Decline::OtherHardwareKey)
+        } else {
+            latest.is_none_or(Link::is_signed_in_hardware).then_some(()).ok_or(Decline::NoProvenKey)
+        }
+    }
+
+    /// Whether logging a refusal for this device would give support new information.
+    pub(crate) fn is_key_refusal_news(&self, slot: Slot) -> bool {
+        let known = self.key_record(slot).filter(|known| known.is_bound).zip(self.rows.get(slot));
+        known.is_some_and(|(known, row)| {
+            known.refused.is_none_or(|(_, at)| {
+                row.last_heard > at && self.stamp.millis_since(at) >= REFUSALS_APART_MILLIS
+            })
+        })
+    }
+
+    /// Whether this flag is about a bound device, and a copy of its session keys could have caused it.
+    pub(crate) fn may_be_framed(&self, flag: u32) -> bool {
+        use FlagKind::{Flood, ImpossibleTravel, Replay, Rollback, Silence, Tamper, Zombie};
+        self.flags.get(flag).is_some_and(|flag| {
+            matches!(flag.kind, Flood | ImpossibleTravel | Replay | Rollback | Silence | Tamper | Zombie)
+                && !flag.is_about_usage()
+                && self.slot_of_subject(&flag.subject).is_some_and(|slot| self.bound_key(slot).is_some())
+        })
+    }
+}
+
+impl Step<'_> {
+    /// Takes effect only together with the device's import, so that importing a manifest again does not revert an
+    /// unbinding.
+    pub(crate) fn hardware_key_provisioned(&mut self, event: &HardwareKeyProvisioned) -> Outcome {
+        self.with_device(&event.device, |step, slot| {
+            if step.state.records.get(slot).is_none_or(|record| record.factory.imported != step.index) {
+                return Outcome::Duplicate;
+            }
+            step.set_binding(slot, event.key, true)
+        })
+    }
+
+    pub(crate) fn hardware_key_proven(&mut self, event: HardwareKeyProven) -> Outcome {
+        self.with_device(&{ event.device }, |step, _| {
+            step.proven_key = Some(event);
+            Outcome::Accepted
+        })
+    }
+
+    pub(crate) fn hardware_key_refused(&mut self, event: &HardwareKeyRefused) -> Outcome {
+        self.with_device(&event.device, |step, slot| {
+            if !step.state.is_key_refusal_news(slot) {
+                return Outcome::Duplicate;
+            }
+            let refusal = (event.cause, step.now);
+            if step.key_record_mut(slot).is_some_and(|known| known.refused.replace(refusal).is_none()) {
+                step.add_history(slot, HistoryEvent::KeyRefused { cause: event.cause });
+            }
+            Outcome::Accepted
+        })
+    }
+
+    pub(crate) fn hardware_key_bound(&mut self, event: &HardwareKeyBound) -> Outcome {
+        self.with_device(&event.device, |step, slot| {
+            match (step.state.may_bind(slot, event.key), event.key) {
+                _ if event.key.is_some() && step.state.bound_key(slot) == event.key => Outcome::Duplicate,
+                (Ok(()), Some(key)) => step.set_binding(slot, key, true),
+                (refused, _) => Outcome::Declined(refused.err().unwrap_or(Decline::NoProvenKey)),
+            }
+        })
+    }
+
+    pub(crate) fn hardware_key_unbound(&mut self, event: &HardwareKeyUnbound) -> Outcome {
+        self.with_device(&event.device, |step, slot| match step.state.bound_key(slot) {
+            Some(key) => step.set_binding(slot, key, false),
+            None => Outcome::Duplicate,
+        })
+    }
+
+    /// Binding again needs no new proof: the key was bound before, and no other has signed since.
+    pub(crate) fn binding_change_undone(&mut self, event: &BindingChangeUndone) -> Outcome {
+        self.with_device(&event.device, |step, slot| {
+            let since = step.now;
+            let Some(known) = step.key_record_mut(slot).filter(|known| known.changes[0] == event.change)
+            else {
+                return Outcome::Duplicate;
+            };
+            let ([_, first, second, third], is_bound) = (known.changes, !known.is_bound);
+            *known =
+                KeyRecord { is_bound, since, changes: [first, second, third, 0], refused: None, ..*known };
+            step.add_history(slot, HistoryEvent::KeyBound { is_bound });
+            Outcome::Accepted
+        })
+    }
+
+    /// Whether the device is bound, and this request was not signed with its key.
+    pub(crate) fn lacks_hardware_key(&self, slot: Slot, boot: &BootId, abilities: u8) -> bool {
+        self.state.bound_key(slot).is_some_and(|bound| {
+            !is_logged(abilities, SIGNED_IN_HARDWARE)
+                || self.key_of(slot, boot).is_some_and(|key| key != bound)
+        })
+    }
+
+    /// Records the key that signed a granted request.
+    pub(crate) fn note_hardware_key(&mut self, slot: Slot, link: &Link) {
+        let has_lost = self.beside && self.state.is_decided_for_one(slot);
+        if !link.is_signed_in_hardware() || has_lost {
+            return;
+        }
+        let known = self.state.key_record(slot).copied();
+        match self.key_of(slot, &link.boot) {
+            Some(key) if known.is_none_or(|known| known.key != key) => self.set_key(slot, key, false),
+            _ if known.is_some_and(|known| known.refused.is_some()) => {
+                self.key_record_mut(slot).into_iter().for_each(|known| known.refused = None);
+            }
+            _ => {}
+        }
+    }
+
+    /// The key that signed this request, if it differs from the one that the proposing node knew.
+    fn key_of(&self, slot: Slot, boot: &BootId) -> Option<HardwareKey> {
+        let proven = self.proven_key.as_ref().filter(|proven| proven.boot == *boot)?;
+        (self.state.device_at(slot) == Some(proven.device)).then_some(proven.key)
+    }
+
+    fn set_binding(&mut self, slot: Slot, key: HardwareKey, is_bound: bool) -> Outcome {
+        self.set_key(slot, key, is_bound);
+        self.add_history(slot, HistoryEvent::KeyBound { is_bound });
+        Outcome::Accepted
+    }
+
+    fn set_key(&mut self, slot: Slot, key: HardwareKey, is_bound: bool) {
+        let [first, second, third, _] = self.state.key_record(slot).map_or([0; 4], |known| known.changes);
+        let changes = [self.index, first, second, third];
+        let known = KeyRecord { key, is_bound, since: self.now, changes, refused: None };
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.hardware_key = Some(Box::new(known));
+        }
+    }
+
+    fn key_record_mut(&mut self, slot: Slot) -> Option<&mut KeyRecord> {
+        self.state.records.get_mut(slot)?.incidents.hardware_key.as_deref_mut()
+    }
+
+    fn with_device(&mut self, device: &DeviceId, apply: impl FnOnce(&mut Self, Slot) -> Outcome) -> Outcome {
+        match self.state.slot_of(device) {
+            _ if !self.state.has_level(features::HARDWARE_KEYS) => Outcome::Declined(Decline::Unsupported),
+            Some(slot) => apply(self, slot),
+            None => Outcome::Declined(Decline::UnknownDevice),
+        }
+    }
+}

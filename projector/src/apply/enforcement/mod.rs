@@ -1,0 +1,8 @@
+//! Policies, cases, commands and bans. `decide` chooses the automated ones.
+
+pub(super) mod approval;
+pub(super) mod ban;
+pub(super) mod case;
+pub(super) mod cool_down;
+pub(super) mod operation;
+pub(super) mod reaction;

@@ -1,0 +1,392 @@
+//! The lifecycle of commands (operations): a policy or an operator issues one with the same event, the device executes
+//! it, and the projector marks it complete (settled).
+
+use crate::apply::changes::Change;
+use crate::apply::decide;
+use crate::apply::effects::{Effect, Notice};
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::features;
+use crate::state::command::{Order, OrderResult};
+use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
+use crate::state::device_history::HistoryEvent;
+use crate::state::license::License;
+use crate::state::row::marks;
+use crate::state::timers::Timer;
+use crate::text::clip;
+use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::{DirectiveView, LicenseState};
+use events::ids::Slot;
+use events::time::Timestamp;
+use events::vocabulary::operation::{Cause, Settlement};
+use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::{OperationOrdered, OperationSettled};
+
+/// For this long after a device executed a re-key directive, in milliseconds, a further re-key still counts as
+/// requested. Power may fail before the new secret is on flash.
+const REKEY_GRACE_MILLIS: u64 = 600_000;
+
+impl Step<'_> {
+    /// Allows one command per cause, kind and device. `ordinal` is its position in the batch, and part of its ID.
+    pub(crate) fn operation_ordered(&mut self, ordinal: u16, event: OperationOrdered) -> Outcome {
+        let Some(slot) = self.state.slot_of(&event.device) else {
+            return Outcome::Declined(Decline::UnknownDevice);
+        };
+        let mut event = OperationOrdered { cause: clipped(event.cause), ..event };
+        if self.was_ordered(&event) {
+            return Outcome::Duplicate;
+        }
+        if event.expires > Timestamp::ZERO && event.expires <= self.now {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        if let Err(decline) = self.carry_out_check(slot, &event) {
+            return Outcome::Declined(decline);
+        }
+        let by_policy = match event.cause {
+            Cause::Flag(flag) => match decide::admit(self, slot, event.kind, flag) {
+                Ok(admitted) => admitted.by_policy,
+                Err(decline) => return Outcome::Declined(decline),
+            },
+            Cause::Operator { .. } => None,
+        };
+        if let Some((_, expires)) = &by_policy {
+            event.expires = *expires;
+        }
+        let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
+        let directive = DirectiveView { id, kind: event.kind, expires: event.expires };
+        let at = self.record_order(slot, directive, &event);
+        self.carry_out(slot, at, id, &event);
+        self.keep_case(&event, by_policy);
+        self.direct(slot, at, directive)
+    }
+
+    /// A flag never causes the same command twice. An operator may repeat a command once the first is complete. A
+    /// temporary and a permanent command count as different, except before policies were adopted.
+    pub(crate) fn was_ordered(&self, event: &OperationOrdered) -> bool {
+        match event.cause {
+            Cause::Flag(flag) => {
+                self.state.index.ordered_for.contains(&(flag, event.kind))
+                    && self.state.wanting(&event.device, event.kind, flag).is_none()
+            }
+            Cause::Operator { .. } => {
+                let tells_ends_apart = self.state.has_policies();
+                let ends = |at: Timestamp| tells_ends_apart && at > Timestamp::ZERO;
+                let same = |operation: &Order| {
+                    operation.directive.kind == event.kind
+                        && operation.cause == event.cause
+                        && ends(operation.directive.expires) == ends(event.expires)
+                };
+                let orders = self.state.index.operations_of.get(&event.device).into_iter().flatten().rev();
+                let unsettled = orders.filter(|at| self.state.index.unsettled.contains(at));
+                unsettled.filter_map(|&at| self.state.operations.get(at)).any(same)
+            }
+        }
+    }
+
+    /// Whether the device's state allows the operation.
+    fn carry_out_check(&self, slot: Slot, event: &OperationOrdered) -> Result<(), Decline> {
+        let legitimacy = self.state.legitimacy_at(slot).ok_or(Decline::UnknownDevice)?;
+        let by_person = matches!(event.cause, Cause::Operator { .. });
+        let allowed = match event.kind {
+            OperationKind::Restrict => match legitimacy {
+                Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect => true,
+                Legitimacy::Restricted => by_person && self.will_be_unbound(slot),
+                Legitimacy::Revoked | Legitimacy::Retired => false,
+            },
+            // These commands are permanent.
+            OperationKind::Revoke | OperationKind::Reinstate if event.expires > Timestamp::ZERO => {
+                return Err(Decline::Malformed);
+            }
+            OperationKind::Revoke => !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired),
+            OperationKind::Reinstate if self.state.theft(slot).is_some() => {
+                return Err(Decline::DeviceStolen);
+            }
+            OperationKind::Reinstate => {
+                let bound =
+                    matches!(legitimacy, Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked);
+                bound
+                    || self.state.license_at(slot).is_some_and(License::is_withheld)
+                    || self.state.others_are_bound(slot)
+            }
+            OperationKind::SuspendLicense => {
+                let held_by =
+                    self.state.records.get(slot).and_then(|record| record.incidents.license_held_by);
+                self.license_is(slot, LicenseState::Active) || by_person && held_by.is_some()
+            }
+            OperationKind::Rekey | OperationKind::Notify => legitimacy != Legitimacy::Retired,
+            // This was declined before policies were first adopted.
+            OperationKind::Throttle if self.state.has_policies() => {
+                !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+            }
+            // An operator must name the factors, which needs a separate event.
+            OperationKind::Challenge
+                if self.state.has_policies() && matches!(event.cause, Cause::Flag(_)) =>
+            {
+                !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+            }
+            OperationKind::Challenge
+            | OperationKind::Throttle
+            | OperationKind::BanSource
+            | OperationKind::OfferUpdate => return Err(Decline::Unsupported),
+        };
+        allowed.then_some(()).ok_or(Decline::NotApplicable)
+    }
+
+    /// Whether a restriction ends automatically, so that an operator's command can replace it. Before policies were
+    /// first adopted, such a command was declined.
+    fn will_be_unbound(&self, slot: Slot) -> bool {
+        let bound_by = self.state.records.get(slot).and_then(|record| record.incidents.bound_by);
+        let order = bound_by.and_then(|at| self.state.operations.get(at));
+        self.state.has_policies() && order.is_some_and(|order| order.directive.expires > Timestamp::ZERO)
+    }
+
+    fn license_is(&self, slot: Slot, state: LicenseState) -> bool {
+        self.state.license_at(slot).is_some_and(|license| license.state == state)
+    }
+
+    pub(crate) fn record_order(
+        &mut self,
+        slot: Slot,
+        directive: DirectiveView,
+        event: &OperationOrdered,
+    ) -> u32 {
+        let by_person = matches!(event.cause, Cause::Operator { .. });
+        let operation = Order {
+            directive,
+            device: event.device,
+            cause: event.cause.clone(),
+            ordered_at: self.now,
+            settled: None,
+        };
+        let at = self.state.operations.push(operation.clone());
+        self.state.index.add_operation(at, &operation);
+        self.add_history(slot, HistoryEvent::Ordered { kind: directive.kind, by_person });
+        self.changed(Change::OperationOrdered { device: event.device, directive, by_person });
+        at
+    }
+
+    /// Applies a command's effect in the cluster. The device follows when it executes the directive.
+    fn carry_out(&mut self, slot: Slot, at: u32, order: DirectiveId, event: &OperationOrdered) {
+        match event.kind {
+            OperationKind::Restrict => self.bind(slot, at, Legitimacy::Restricted, event),
+            OperationKind::Revoke => self.bind(slot, at, Legitimacy::Revoked, event),
+            OperationKind::Reinstate => self.reinstate(slot, &event.cause),
+            OperationKind::SuspendLicense => {
+                if let Some(license) = self.state.records.get(slot).and_then(|record| record.license) {
+                    self.set_license_state(license, LicenseState::Suspended);
+                }
+                self.hold_license(slot, at, &event.cause);
+            }
+            OperationKind::Notify => self.notify(order, event),
+            OperationKind::Throttle => self.throttle(slot, at, &event.cause),
+            OperationKind::Challenge => {
+                let factors = self.state.factors_asked(slot, &event.cause);
+                self.challenge(slot, at, factors, event.expires);
+            }
+            OperationKind::Rekey | OperationKind::BanSource | OperationKind::OfferUpdate => {}
+        }
+    }
+
+    fn notify(&mut self, order: DirectiveId, event: &OperationOrdered) {
+        let device = event.device;
+        let (by, reason) = match &event.cause {
+            Cause::Operator { name, reason } => (name.clone(), reason.clone()),
+            Cause::Flag(flag) => (decide::POLICY.to_owned(), flag.to_string()),
+        };
+        self.notice(Notice::Notified { device, ordered: self.index });
+        self.changed(Change::Notified { device, order, by, reason });
+    }
+
+    fn bind(&mut self, slot: Slot, at: u32, to: Legitimacy, event: &OperationOrdered) {
+        self.withdraw(slot, |kind| kind == OperationKind::Reinstate);
+        if event.kind == OperationKind::Restrict {
+            // It takes the place of an earlier restriction.
+            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
+        }
+        if self.state.spares_owner(slot, event.kind, &event.cause) {
+            self.spare(slot);
+            // An identity with a proven owner is never revoked. The other terminals get no service while the command is
+            // in force, and can recover with the license's code.
+            return self.for_others(slot, |step| step.bind_one(slot, at, Legitimacy::Restricted));
+        }
+        self.bind_one(slot, at, to);
+        self.for_others(slot, |step| step.bind_one(slot, at, to));
+        if to == Legitimacy::Revoked {
+            self.leave_rollout(slot);
+        }
+    }
+
+    pub(crate) fn bind_one(&mut self, slot: Slot, at: u32, to: Legitimacy) {
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.bound_by = Some(at);
+        }
+        self.set_legitimacy(slot, to);
+        if to == Legitimacy::Restricted && self.state.is_contested(slot) {
+            self.ask_for_code(slot);
+        }
+    }
+
+    /// Lifts the device's restriction. Its case and its flag end with the escalation, or in `end_outlived`.
+    pub(crate) fn unbind(&mut self, slot: Slot) {
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        record.incidents.bound_by = None;
+        let subject = FlagSubject::Device(record.factory.device);
+        let standing = match self.state.open_flag(FlagKind::Clone, &subject) {
+            Some(_) => Legitimacy::Suspect,
+            None => self.normal_legitimacy(slot),
+        };
+        self.set_legitimacy(slot, standing);
+        self.effects.extend(decide::wanted_for(self.state, &subject).map(Effect::Want));
+        self.react_anew(&subject);
+    }
+
+    /// Handles an operator's reinstatement: closes all of the device's flags, and starts a cool-down.
+    fn reinstate(&mut self, slot: Slot, cause: &Cause) {
+        let is_withheld = |step: &Self| step.state.license_at(slot).is_some_and(License::is_withheld);
+        // The token of a license that was transferred, paused or canceled must still be deleted.
+        self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(features::SUBSCRIPTIONS));
+        let license = self.state.records.get(slot).and_then(|record| record.license);
+        if let Some(at) = license.filter(|_| is_withheld(self)) {
+            self.set_license_state(at, LicenseState::Active);
+        }
+    }
+
+    /// The part of a reinstatement that concerns the device.
+    pub(crate) fn readmit(&mut self, slot: Slot, cause: &Cause, withdraws_recalls: bool) {
+        self.withdraw(slot, |kind| match kind {
+            OperationKind::Restrict | OperationKind::Revoke | OperationKind::Throttle => true,
+            OperationKind::SuspendLicense => withdraws_recalls,
+            _ => false,
+        });
+        self.end_throttle(slot);
+        self.forgive_others(slot);
+        self.close_case(slot, cause);
+        self.unbind(slot);
+    }
+
+    fn close_case(&mut self, slot: Slot, cause: &Cause) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let subject = FlagSubject::Device(record.factory.device);
+        if let Cause::Operator { name, reason } = cause {
+            self.forget_climbs(&subject, None);
+            self.reverse_cases(&subject, name, reason);
+            let of_device = |((_, of), at): (&(_, FlagSubject), &u32)| (*of == subject).then_some(*at);
+            let open: Vec<u32> = self.state.index.open_flags.iter().filter_map(of_device).collect();
+            for at in open {
+                self.clear_flag(at, name, reason);
+            }
+        }
+        self.forget_forks(slot);
+        let hands_off_until = self.now.plus_millis(self.state.settings.hands_off_ms);
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.suspect_until = Timestamp::ZERO;
+            record.incidents.hands_off_until = hands_off_until;
+        }
+        self.state.timers.set(hands_off_until, Timer::HandsOffEnds, slot);
+    }
+
+    /// Cancels directives of these kinds, because a newer command contradicts them.
+    pub(crate) fn withdraw(&mut self, slot: Slot, kinds: impl Fn(OperationKind) -> bool) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let void: Vec<_> =
+            record.directives.iter().map(|d| d.view).filter(|d| kinds(d.kind)).map(|d| d.id).collect();
+        for id in void {
+            self.settle(slot, id, Settlement::Expired);
+        }
+    }
+
+    /// Sends the device a directive, if the operation has one. Otherwise the command completes immediately.
+    pub(crate) fn direct(&mut self, slot: Slot, at: u32, directive: DirectiveView) -> Outcome {
+        if directive.kind == OperationKind::Notify {
+            self.settle_operation(slot, at, Settlement::Obeyed);
+            return Outcome::Ordered { directive: None };
+        }
+        if directive.kind == OperationKind::Challenge {
+            // Verdicts carry the challenge, so it needs no directive.
+            return Outcome::Ordered { directive: None };
+        }
+        let cause = self.state.operations.get(at).map(|operation| &operation.cause);
+        if cause.is_some_and(|cause| self.state.spares_owner(slot, directive.kind, cause)) {
+            self.state.timers.set(directive.expires, Timer::DirectiveExpires, slot);
+            self.settle_operation(slot, at, Settlement::Obeyed);
+            return Outcome::Ordered { directive: None };
+        }
+        let Some(record) = self.state.records.get(slot) else { return Outcome::Ordered { directive: None } };
+        let device = record.factory.device;
+        if let Some(oldest) = record.directives.first().filter(|_| record.directives.len() == DIRECTIVES_KEPT)
+        {
+            self.settle(slot, oldest.view.id, Settlement::Expired);
+        }
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            let named = if record.directives.is_empty() { self.index } else { 0 };
+            record.directives.push(OpenDirective { view: directive, named, unheeded: 0 });
+            row.set(marks::DIRECTED, true);
+        }
+        self.state.timers.set(directive.expires, Timer::DirectiveExpires, slot);
+        self.effects.push(Effect::Dispatch { device, directive });
+        Outcome::Ordered { directive: Some(directive) }
+    }
+
+    /// Records how a command ended.
+    pub(crate) fn operation_settled(&mut self, event: &OperationSettled) -> Outcome {
+        let orders = self.state.index.operations.range((event.ordered, 0)..=(event.ordered, u16::MAX));
+        let of_device = |&at: &u32| {
+            self.state.operations.get(at).filter(|o| o.device == event.device).map(|o| (at, o.directive.id))
+        };
+        let known: Vec<_> = orders.map(|(_, at)| at).filter_map(of_device).collect();
+        let open: Vec<_> =
+            known.iter().filter(|(at, _)| self.state.index.unsettled.contains(at)).copied().collect();
+        let slot = self.state.slot_of(&event.device);
+        match slot {
+            Some(_) if known.is_empty() => Outcome::Declined(Decline::UnknownOrder),
+            None => Outcome::Declined(Decline::UnknownDevice),
+            Some(_) if open.is_empty() => Outcome::Duplicate,
+            Some(slot) => {
+                for (_, id) in open {
+                    self.settle(slot, id, event.settlement);
+                }
+                Outcome::Accepted
+            }
+        }
+    }
+
+    /// Completes a command and removes its directive. Verdicts then carry the lowest remaining directive.
+    pub(crate) fn settle(&mut self, slot: Slot, id: DirectiveId, settlement: Settlement) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            let rekey = |d: &OpenDirective| d.view.id == id && d.view.kind == OperationKind::Rekey;
+            if settlement == Settlement::Obeyed && record.directives.iter().any(rekey) {
+                record.incidents.rekey_demanded_until = self.now.plus_millis(REKEY_GRACE_MILLIS);
+            }
+            record.directives.retain(|directed| directed.view.id != id);
+            if let Some(lowest) = record.directives.first_mut().filter(|lowest| lowest.named == 0) {
+                lowest.named = self.index;
+            }
+            row.set(marks::DIRECTED, !record.directives.is_empty());
+        }
+        if let Some(at) = self.state.index.operations.get(&(id.index, id.ordinal)).copied() {
+            self.settle_operation(slot, at, settlement);
+        }
+    }
+
+    pub(crate) fn settle_operation(&mut self, slot: Slot, at: u32, settlement: Settlement) {
+        let Some(kind) = self.state.operations.get(at).map(|operation| operation.directive.kind) else {
+            return;
+        };
+        if !self.state.index.settle(at, kind) {
+            return;
+        }
+        let Some(operation) = self.state.operations.get_mut(at) else { return };
+        operation.settled = Some(OrderResult { index: self.index, stamp: self.now, settlement });
+        let (device, order) = (operation.device, operation.directive.id);
+        self.add_history(slot, HistoryEvent::Settled { kind, settlement });
+        self.changed(Change::OperationSettled { device, order, kind, settlement });
+    }
+}
+
+/// Truncates an operator's text.
+pub(crate) fn clipped(cause: Cause) -> Cause {
+    match cause {
+        Cause::Flag(flag) => Cause::Flag(flag),
+        Cause::Operator { name, reason } => Cause::Operator { name: clip(&name), reason: clip(&reason) },
+    }
+}

@@ -1,0 +1,176 @@
+//! Adopts policies, and applies those effects of their steps that go beyond a device's legitimacy.
+
+use crate::apply::changes::Change;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::projector::Projector;
+use crate::apply::step::{RENEWALS_PER_LEASE, Step};
+use crate::apply::working_state::WorkingState;
+use crate::rules::policy;
+use crate::state::detection::Adoption;
+use crate::state::escalation::ClimbKey;
+use crate::state::incidents::Throttle;
+use crate::state::row::marks;
+use crate::text::clip;
+use crate::vocabulary::LicenseState;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{Epoch, FlagId, Slot};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::OperationKind;
+use events::vocabulary::{OperationOrdered, PoliciesAdopted};
+
+/// The interval of a throttled device is multiplied by this, unless its policy names an interval.
+const THROTTLE_FACTOR: u32 = 10;
+
+impl WorkingState {
+    /// The heartbeat interval of a throttled device. It is never shorter than the regular interval, and never so long
+    /// that the license expires before a verdict delivers the next token.
+    fn throttled_millis(&self, slot: Slot, asked: Option<u32>) -> u32 {
+        let usual = self.heartbeat_millis;
+        let wanted = match asked {
+            Some(asked) => asked.min(policy::INTERVAL_MS_MAX),
+            None => usual.saturating_mul(THROTTLE_FACTOR),
+        };
+        wanted.min(self.lease_renewal_millis(slot).unwrap_or(u32::MAX)).max(usual)
+    }
+
+    /// The time after which a lease of the device's license is renewed, or `None` without a license.
+    fn lease_renewal_millis(&self, slot: Slot) -> Option<u32> {
+        let batch = self.batch_of(self.license_at(slot)?)?;
+        let millis = u64::from(batch.plan.lease_seconds) * 1000 / RENEWALS_PER_LEASE;
+        (millis > 0).then(|| u32::try_from(millis).unwrap_or(u32::MAX))
+    }
+}
+
+impl Projector {
+    /// The heartbeat interval of the terminal that uses this epoch, in milliseconds.
+    #[must_use]
+    pub fn interval_under(&self, slot: Slot, epoch: Epoch) -> u32 {
+        let speaker = self.state.speaker(slot, epoch);
+        speaker.map_or(self.state.heartbeat_millis, |(row, _)| self.state.interval_in(slot, row))
+    }
+}
+
+impl Step<'_> {
+    /// Replaces the former policies. Running restrictions of removed policies end as planned.
+    pub(crate) fn policies_adopted(&mut self, event: PoliciesAdopted) -> Outcome {
+        let Ok(policies) = policy::read_adopted(&event.text) else {
+            return Outcome::Declined(Decline::Malformed);
+        };
+        if self.state.reactions.adopted.as_ref().is_some_and(|adopted| adopted.text == event.text) {
+            return Outcome::Duplicate;
+        }
+        let (by, reason) = (clip(&event.by), clip(&event.reason));
+        let count = u32::try_from(policies.len()).unwrap_or(u32::MAX);
+        let adopted = Adoption {
+            text: event.text,
+            index: self.index,
+            at: self.now,
+            by: by.clone(),
+            reason: reason.clone(),
+        };
+        self.state.reactions.adopted = Some(adopted);
+        self.changed(Change::PoliciesAdopted { policies: count, by, reason });
+        self.replace_policies(policies);
+        Outcome::Accepted
+    }
+
+    /// Records an executed command: an automated one in a case, and an operator's as the decision on open cases.
+    pub(crate) fn keep_case(&mut self, event: &OperationOrdered, by_policy: Option<(ClimbKey, Timestamp)>) {
+        let flag = match &event.cause {
+            Cause::Flag(flag) => self.state.index.flags.get(flag).copied(),
+            Cause::Operator { name, reason } => {
+                if matches!(event.kind, OperationKind::Restrict | OperationKind::Revoke) {
+                    let subject = FlagSubject::Device(event.device);
+                    self.uphold_cases(&subject, name, reason);
+                    self.end_undecided(&subject);
+                    self.take_over(&subject, event.expires);
+                }
+                None
+            }
+        };
+        let policy = by_policy.as_ref().map(|(key, _)| key.1.clone());
+        if let Some((key, expires)) = by_policy {
+            self.step_taken(key, expires);
+        }
+        if let Some(flag) = flag.filter(|_| policy::takes(event.kind)) {
+            self.open_case(flag, policy, event.kind, event.expires);
+        }
+    }
+
+    /// Replaces an automated restriction with an operator's command. Its cases and escalations now last until the
+    /// operator's end time.
+    fn take_over(&mut self, subject: &FlagSubject, until: Timestamp) {
+        self.prolong_restriction(subject, until);
+        for flag in self.state.bound_for(subject) {
+            let case = self.state.index.reactions.cases.get(&flag).copied();
+            if let Some(case) = case.and_then(|at| self.state.cases.get_mut(at)) {
+                case.until = until;
+            }
+        }
+    }
+
+    /// Suspends a license for automation until the command ends. An operator's suspension has no end time, and replaces
+    /// an automated one.
+    pub(crate) fn hold_license(&mut self, slot: Slot, order: u32, cause: &Cause) {
+        self.let_license_go(slot);
+        if let (Cause::Flag(_), Some(record)) = (cause, self.state.records.get_mut(slot)) {
+            record.incidents.license_held_by = Some(order);
+        }
+    }
+
+    /// Releases a license that automation suspended.
+    pub(crate) fn release_license(&mut self, slot: Slot) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        if let (Some(license), Some(_)) = (record.license, record.incidents.license_held_by) {
+            self.set_license_state(license, LicenseState::Active);
+        }
+    }
+
+    /// Reverts this flag's effects that do not end with the restriction: a license suspension and a throttle.
+    pub(crate) fn give_back_for(&mut self, slot: Slot, flag: FlagId) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let is_for_it = |order: u32| {
+            self.state.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag))
+        };
+        let license = record.incidents.license_held_by.is_some_and(is_for_it);
+        let interval = record.incidents.throttle.is_some_and(|throttle| is_for_it(throttle.by));
+        if license {
+            self.release_license(slot);
+        }
+        if interval {
+            self.end_throttle(slot);
+        }
+    }
+
+    /// Throttles a device, or only the other terminals with its identity if its owner proved ownership.
+    pub(crate) fn throttle(&mut self, slot: Slot, order: u32, cause: &Cause) {
+        let asked = match cause {
+            Cause::Flag(flag) => self.state.interval_asked(slot, flag),
+            Cause::Operator { .. } => None,
+        };
+        let interval_millis = self.state.throttled_millis(slot, asked);
+        let spares_owner = self.state.spares_owner(slot, OperationKind::Throttle, cause);
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            record.incidents.throttle = Some(Throttle { by: order, interval_millis });
+            row.set(marks::THROTTLED, !spares_owner);
+        }
+        self.for_others(slot, |step| step.mark_throttled(slot, true));
+    }
+
+    pub(crate) fn end_throttle(&mut self, slot: Slot) {
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        if record.incidents.throttle.is_none() {
+            return;
+        }
+        record.incidents.throttle = None;
+        self.mark_throttled(slot, false);
+        self.for_others(slot, |step| step.mark_throttled(slot, false));
+    }
+
+    pub(crate) fn mark_throttled(&mut self, slot: Slot, on: bool) {
+        if let Some(row) = self.state.rows.get_mut(slot) {
+            row.set(marks::THROTTLED, on);
+        }
+    }
+}

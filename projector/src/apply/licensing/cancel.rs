@@ -1,0 +1,272 @@
+//! Cancellations, which end a license before its term is over.
+//!
+//! A token is valid offline until its lease ends. The next verdict therefore delivers a token that expires with the
+//! license. If an older token may outlive the license, the device is told to delete it when the license ends.
+
+use super::license_edit::LicenseEdit;
+use super::pause::shifted;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::device_history::HistoryEvent;
+use crate::state::license::{CodeStatus, LicenseChange};
+use crate::state::subscription::{ChangeDetail, ends_before};
+use crate::state::timers::Timer;
+use crate::vocabulary::{CodeKind, DirectiveView, LicenseMove, LicenseState};
+use events::ids::{CodeBatchId, LicenseId, Slot};
+use events::limits::{BATCH_EVENTS_MAX, CODES_PER_EVENT_MAX};
+use events::time::Timestamp;
+use events::vocabulary::license::Plan;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::{DirectiveId, OperationKind};
+use events::vocabulary::{
+    CodesIssued, LicenseCancelled, LicenseConvertedToCode, OperationOrdered, SaleVoided,
+};
+use std::ops::Range;
+
+/// The ordinals of an entry's recalls follow those of its events. Further recalls wait for the next entry.
+const RECALL_ORDINALS: Range<u16> = BATCH_EVENTS_MAX as u16..2 * BATCH_EVENTS_MAX as u16;
+
+impl WorkingState {
+    /// The cancellation of a license, unless it was renewed since.
+    pub(crate) fn cancellation(&self, at: u32) -> Option<&LicenseChange> {
+        self.last_new_end(at).filter(|change| change.cancelled_from.is_some())
+    }
+
+    /// The end that the customer has paid for, which a cancellation does not change. Zero means no end time.
+    pub(crate) fn paid_until(&self, at: u32) -> Timestamp {
+        let Some(license) = self.licenses.get(at) else { return Timestamp::ZERO };
+        let former = self.cancellation(at).and_then(|cancellation| cancellation.cancelled_from);
+        former.filter(|_| !self.is_repaid(at)).unwrap_or(license.expires)
+    }
+
+    /// Whether the customer was refunded for the time after the cancellation, and so has no claim to it. Before feature
+    /// level 12, a refund was stored as an immediate cancellation, so each of those counts as a refund.
+    pub(crate) fn is_repaid(&self, at: u32) -> bool {
+        let may_be_refund = |change: &LicenseChange| {
+            change.before.is_none() && change.new_end().is_some_and(|end| end <= change.stamp)
+        };
+        self.licenses.get(at).is_some_and(|license| license.subscription.is_repaid)
+            || self.cancellation(at).is_some_and(may_be_refund)
+    }
+
+    /// The latest time at which a token issued before the cancellation may be valid. An undo or a refund shortens a
+    /// license in the same way.
+    pub(crate) fn token_before_cancellation_ends(&self, at: u32) -> Option<Timestamp> {
+        let (change, batch) = (self.last_new_end(at)?, self.batch_of(self.licenses.get(at)?)?);
+        let shortened_from = || {
+            let (before, end) = (change.before?, change.new_end()?);
+            Some(before.expires).filter(|former| ends_before(end, *former))
+        };
+        let lease_ends = change.stamp.plus_millis(u64::from(batch.plan.lease_seconds) * 1_000);
+        let term_ends =
+            Some(change.cancelled_from.or_else(shortened_from)?).filter(|end| *end != Timestamp::ZERO);
+        Some(term_ends.map_or(lease_ends, |end| end.min(lease_ends)))
+    }
+
+    fn last_new_end(&self, at: u32) -> Option<&LicenseChange> {
+        self.changes_of(at).rfind(|change| change.new_end().is_some())
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn license_cancelled(&mut self, event: &LicenseCancelled) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.cancel(edit, event.ends.max(step.now), ChangeDetail::None)
+        })
+    }
+
+    /// The projector checks the current state of each code, so a code that was redeemed a moment ago is included.
+    pub(crate) fn sale_voided(&mut self, event: &SaleVoided) -> Outcome {
+        if event.codes.len() > CODES_PER_EVENT_MAX {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        let codes: Option<Vec<_>> = event.codes.iter().map(|code| self.state.code_at(code)).collect();
+        let Some(codes) = codes else { return Outcome::Declined(Decline::UnknownCode) };
+        let mut outcome = Outcome::Duplicate;
+        for code in codes {
+            let edit = |at| self.state.edit(at, &event.by, &event.reason);
+            let is_done = match self.state.codes.get(code).map(|code| code.status) {
+                Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
+                    edit(at).is_some_and(|edit| self.refund(&edit).is_ok())
+                }
+                Some(CodeStatus::ToppedUp(at)) => {
+                    edit(at).map(|edit| self.refund_top_up(&edit, code)).is_some()
+                }
+                Some(CodeStatus::Unused | CodeStatus::Void) | None => {
+                    self.void(code, None, &event.reason) == Outcome::Accepted
+                }
+            };
+            if is_done {
+                outcome = Outcome::Accepted;
+            }
+        }
+        outcome
+    }
+
+    pub(crate) fn license_converted(&mut self, event: &LicenseConvertedToCode) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            let (state, license, detail) =
+                (&*step.state, edit.license, ChangeDetail::ConvertedTo(event.code));
+            if state.code(&event.code).is_some() {
+                let is_repeated =
+                    license.has_ended() && state.changes_of(edit.at).any(|change| change.detail == detail);
+                return Err(if is_repeated {
+                    Outcome::Duplicate
+                } else {
+                    Outcome::Declined(Decline::CodeConflict)
+                });
+            }
+            // Declined for a suspended license, because the new code would bypass the suspension.
+            if license.is_withheld() {
+                return Err(Outcome::Declined(Decline::LicenseSuspended));
+            }
+            let term_seconds = match state.paid_until(edit.at) {
+                Timestamp::ZERO => 0,
+                paid => match paid.millis_since(license.subscription.paused_until.max(step.now)) {
+                    0 => return Err(Outcome::Declined(Decline::NoPaidTime)),
+                    left => left.div_ceil(1_000),
+                },
+            };
+            let (plan, batch) = state
+                .plan_of(&license)
+                .zip(state.batch_of(&license))
+                .ok_or(Outcome::Declined(Decline::UnknownCode))?;
+            let reference = state.references.get(license.code).unwrap_or_default().to_owned();
+            let remainder = CodesIssued {
+                batch: CodeBatchId::from_bytes(std::array::from_fn(|at| event.code.as_bytes()[at])),
+                plan: Plan { term_seconds, ..plan.clone() },
+                reseller: batch.reseller.clone(),
+                codes: vec![event.code],
+            };
+            if let declined @ Outcome::Declined(_) = step.codes_issued(remainder, CodeKind::Remainder) {
+                return Err(declined);
+            }
+            if let Some(code) = step.state.code_at(&event.code) {
+                step.refer(code, &reference);
+            }
+            step.repay(edit, detail)
+        })
+    }
+
+    fn refund(&mut self, edit: &LicenseEdit<'_>) -> Result<(), Outcome> {
+        if !self.state.has_level(features::SUBSCRIPTIONS) {
+            return self.cancel(edit, self.now, ChangeDetail::None);
+        }
+        match ends_before(self.now, self.state.paid_until(edit.at)) {
+            true => self.repay(edit, ChangeDetail::Refund),
+            false => Err(Outcome::Duplicate),
+        }
+    }
+
+    /// Ends a license and marks its remaining paid time as repaid, so that a later renewal does not build on that time.
+    fn repay(&mut self, edit: &LicenseEdit<'_>, detail: ChangeDetail) -> Result<(), Outcome> {
+        match edit.license.has_ended() {
+            true => self.move_end(edit, (edit.license.expires, Some(self.state.paid_until(edit.at))), detail),
+            false => self.cancel(edit, self.now, detail)?,
+        }
+        self.change_subscription(edit.at, |subscription| subscription.is_repaid = true);
+        Ok(())
+    }
+
+    fn cancel(
+        &mut self,
+        edit: &LicenseEdit<'_>,
+        ends: Timestamp,
+        detail: ChangeDetail,
+    ) -> Result<(), Outcome> {
+        let LicenseEdit { at, id, license, .. } = *edit;
+        let cancelled_from = self.state.cancellation(at).and_then(|earlier| earlier.cancelled_from);
+        if license.has_ended() || cancelled_from.is_some() && license.expires == ends {
+            return Err(Outcome::Duplicate);
+        }
+        if license.expires != Timestamp::ZERO && license.expires < ends {
+            return Err(Outcome::Declined(Decline::EndsEarlier));
+        }
+        self.end_at(at, id, ends);
+        let mut paid = cancelled_from.unwrap_or(license.expires);
+        // The unused rest of a pause extended the expiry, but was never paid for.
+        if license.subscription.paused_until > ends {
+            paid = shifted(paid, license.subscription.paused_until, ends);
+            self.change_subscription(at, |subscription| subscription.paused_until = ends);
+        }
+        self.record_move(edit, LicenseMove::Renewed { expires: ends }, Some(paid), detail);
+        match ends > self.now {
+            true => self.set_license_timers(at),
+            false => self.end_license(at),
+        }
+        Ok(())
+    }
+
+    fn end_at(&mut self, at: u32, id: LicenseId, ends: Timestamp) {
+        let Some(license) = self.state.licenses.get_mut(at) else { return };
+        license.expires = ends;
+        let slot = license.slot;
+        if let Some(row) = self.state.rows.get_mut(slot) {
+            row.lease_due = Timestamp::ZERO;
+        }
+        self.add_history(slot, HistoryEvent::LicenseCancelled { license: id, ends });
+    }
+
+    /// The term of a license is over.
+    pub(crate) fn end_license(&mut self, at: u32) {
+        self.set_license_state(at, LicenseState::Expired);
+        if self.state.token_before_cancellation_ends(at).is_some_and(|ends| ends > self.now) {
+            self.recalls.push(at);
+        }
+    }
+
+    /// Withdraws the token recall, because the device gets a new token to replace that of its canceled license, and
+    /// must not delete the new one.
+    pub(crate) fn withdraw_recall(&mut self, slot: Slot) {
+        let license = self.state.records.get(slot).and_then(|record| record.license);
+        let has_ended = self.state.license_at(slot).is_some_and(|license| license.has_ended());
+        if has_ended && license.is_some_and(|at| self.state.token_before_cancellation_ends(at).is_some()) {
+            self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        }
+    }
+
+    /// Runs after the entry's events, because a device accepts directives only in ascending order of ID.
+    pub(crate) fn recall_tokens(&mut self) {
+        let mut ordinals = RECALL_ORDINALS;
+        for at in std::mem::take(&mut self.recalls) {
+            let Some((slot, order)) = self.recall_of(at) else { continue };
+            let Some(ordinal) = ordinals.next() else {
+                self.state.timers.set(self.now, Timer::LicenseExpires, slot);
+                continue;
+            };
+            let id = DirectiveId { generation: self.state.generation, index: self.index, ordinal };
+            let directive = DirectiveView { id, kind: order.kind, expires: order.expires };
+            let place = self.record_order(slot, directive, &order);
+            self.direct(slot, place, directive);
+        }
+    }
+
+    /// Returns `None` if the license has since been renewed or replaced, or its token was already recalled.
+    fn recall_of(&self, at: u32) -> Option<(Slot, OperationOrdered)> {
+        let license = self.state.licenses.get(at)?;
+        let record = self.state.records.get(license.slot).filter(|record| record.license == Some(at))?;
+        let (expires, LicenseChange { by, reason, .. }) = match license.state {
+            LicenseState::Active => return None,
+            LicenseState::Suspended => {
+                let lease_millis = u64::from(self.state.batch_of(license)?.plan.lease_seconds) * 1_000;
+                let suspension =
+                    self.state.changes_of(at).next_back().filter(|last| last.index == self.index);
+                (
+                    self.now.plus_millis(lease_millis),
+                    suspension.filter(|_| self.state.has_level(features::SUBSCRIPTIONS))?,
+                )
+            }
+            LicenseState::Expired => {
+                (self.state.token_before_cancellation_ends(at)?, self.state.last_new_end(at)?)
+            }
+        };
+        let kind = OperationKind::SuspendLicense;
+        let cause = Cause::Operator { name: by.clone(), reason: reason.clone() };
+        let is_open =
+            record.directives.iter().any(|open| (open.view.kind, open.view.expires) == (kind, expires));
+        let order = OperationOrdered { kind, device: record.factory.device, cause, expires };
+        (!is_open).then_some((license.slot, order))
+    }
+}

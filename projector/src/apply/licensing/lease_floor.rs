@@ -1,0 +1,72 @@
+//! Supersedes license tokens. A copy of a terminal holds the same token as the original, so the only way to tell them
+//! apart at an authorizer is to give the original a higher lease counter, and to refuse lower ones.
+
+use crate::apply::step::Step;
+use crate::features;
+use crate::state::usage::LeaseFloor;
+use events::ids::Slot;
+use events::time::Timestamp;
+
+/// The most leases of one license that a restore is assumed to have lost. It bounds what a false report can skip.
+const LOST_LEASES_MAX: u32 = 1_000;
+
+impl Step<'_> {
+    /// A restore sets lease counters back, so a copy may hold a higher one than the owner would get next.
+    pub(crate) fn recover_lease_counter(&mut self, slot: Slot, in_use: u32) {
+        let at = self.state.restored_at().and_then(|_| self.state.records.get(slot)?.license);
+        if let Some(license) = at.and_then(|at| self.state.licenses.get_mut(at))
+            && in_use.checked_sub(license.leases).is_some_and(|lost| lost <= LOST_LEASES_MAX)
+        {
+            license.leases = in_use;
+        }
+    }
+
+    /// Earlier tokens open no session once the terminal in the device's row holds a new one. Its owner notices nothing.
+    pub(crate) fn supersede_when_renewed(&mut self, slot: Slot) {
+        if let Some(lease) = self.exclusive_lease(slot) {
+            self.change_floor(slot, |floor| floor.awaited = lease);
+        }
+    }
+
+    /// Earlier tokens, and the sessions that were opened with them, are refused from now on.
+    pub(crate) fn supersede_now(&mut self, slot: Slot) {
+        if let Some(lease) = self.exclusive_lease(slot) {
+            self.change_floor(slot, |floor| {
+                *floor = LeaseFloor { to_open: lease, to_continue: lease, awaited: 0 }
+            });
+        }
+    }
+
+    /// The terminal in the device's row used a session that was granted with this lease, so it holds the token.
+    pub(crate) fn lease_arrived(&mut self, slot: Slot, lease: u32) {
+        let awaited = self.state.license_at(slot).map_or(0, |license| license.floor.awaited);
+        if awaited != 0 && lease >= awaited && !self.beside {
+            self.change_floor(slot, |floor| (floor.to_open, floor.awaited) = (lease, 0));
+        }
+    }
+
+    /// The lowest lease that only the terminal in the device's row gets: the one that this entry granted to it, or else
+    /// the next one, which becomes due.
+    fn exclusive_lease(&mut self, slot: Slot) -> Option<u32> {
+        let leases =
+            self.state.license_at(slot).filter(|_| self.state.has_level(features::LEASE_FLOORS))?.leases;
+        let index = self.index;
+        let (row, record) = self.state.device_mut(slot)?;
+        if record.session.pending.last().is_some_and(|link| link.granted == index && link.lease == leases) {
+            return Some(leases);
+        }
+        row.lease_due = Timestamp::ZERO;
+        Some(leases.saturating_add(1))
+    }
+
+    pub(crate) fn change_floor(&mut self, slot: Slot, change: impl FnOnce(&mut LeaseFloor)) {
+        let at = self.state.records.get(slot).and_then(|record| record.license);
+        let Some(license) = at.and_then(|at| self.state.licenses.get_mut(at)) else { return };
+        let accepted = |floor: &LeaseFloor| (floor.to_open, floor.to_continue);
+        let before = accepted(&license.floor);
+        change(&mut license.floor);
+        if accepted(&license.floor) != before {
+            self.device_changed(slot);
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! Applies operators' license changes: transfer, renewal, suspension, end of suspension, and reissue. Each is
+//! idempotent by its content, and is recorded with its author and reason.
+
+use super::license_edit::LicenseEdit;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::sessions::judgement::may_redeem;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::rules::signal::{Signal, SignalKind};
+use crate::state::device::Record;
+use crate::state::device_history::HistoryEvent;
+use crate::state::license::{Code, CodeStatus};
+use crate::state::row::marks;
+use crate::state::subscription::ChangeDetail;
+use crate::vocabulary::{LicenseMove, LicenseState};
+use events::ids::{CodeDigest, LicenseId, Slot};
+use events::time::Timestamp;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use events::vocabulary::{
+    LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTransferred,
+};
+
+/// `Ok` if the change was applied; otherwise the outcome, which is a rejection or a duplicate.
+type MoveResult = Result<(), Outcome>;
+
+impl WorkingState {
+    /// Declines a device that is revoked or retired, or that already has another license.
+    pub(crate) fn may_take(&self, slot: Slot) -> MoveResult {
+        if self.theft(slot).is_some() {
+            return Err(Outcome::Declined(Decline::DeviceStolen));
+        }
+        if !self.legitimacy_at(slot).is_some_and(may_redeem) {
+            return Err(Outcome::Declined(Decline::NotApplicable));
+        }
+        if self.license_at(slot).is_some_and(|other| !other.has_ended()) {
+            return Err(Outcome::Declined(Decline::DeviceLicensed));
+        }
+        Ok(())
+    }
+}
+
+impl Step<'_> {
+    /// The former device keeps its identity and history, but has no license any more.
+    pub(crate) fn license_transferred(&mut self, event: &LicenseTransferred) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.transfer(edit, event)?;
+            step.record_plain(edit, LicenseMove::Transferred { from: event.from, to: event.to })
+        })
+    }
+
+    pub(crate) fn license_renewed(&mut self, event: &LicenseRenewed) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.renew(edit, event.expires)?;
+            step.record_plain(edit, LicenseMove::Renewed { expires: event.expires })
+        })
+    }
+
+    /// A paused license stays suspended, but its paid time starts running again.
+    pub(crate) fn license_suspended(&mut self, event: &LicenseSuspended) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            match edit.license.is_paused() {
+                true => step.cut_pause(edit),
+                false => step.switch_license(edit, LicenseState::Suspended)?,
+            }
+            step.signal_suspension(&event.license);
+            step.record_plain(edit, LicenseMove::Suspended)
+        })
+    }
+
+    pub(crate) fn license_resumed(&mut self, event: &LicenseResumed) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.switch_license(edit, LicenseState::Active)?;
+            // The end of a pause says nothing about the device, so automation gets no cool-down.
+            if edit.license.is_paused() {
+                step.record_move(edit, LicenseMove::Resumed, None, ChangeDetail::PauseEnd);
+                step.cut_pause(edit);
+                return Ok(());
+            }
+            step.leave_owner_alone(&event.license);
+            step.record_plain(edit, LicenseMove::Resumed)
+        })
+    }
+
+    pub(crate) fn license_reissued(&mut self, event: &LicenseReissued) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.reissue(edit, event.code)?;
+            step.record_plain(edit, LicenseMove::Reissued { code: event.code })
+        })
+    }
+
+    fn transfer(
+        &mut self,
+        &LicenseEdit { at, license, .. }: &LicenseEdit<'_>,
+        event: &LicenseTransferred,
+    ) -> MoveResult {
+        let from = self.slot_of_device(&event.from)?;
+        let to = self.slot_of_device(&event.to)?;
+        if license.slot == to && self.state.index.owned_before(&event.license, &event.from) {
+            return Err(Outcome::Duplicate);
+        }
+        if license.slot != from || from == to {
+            return Err(Outcome::Declined(Decline::LicenseElsewhere));
+        }
+        if license.has_ended() {
+            return Err(Outcome::Declined(Decline::LicenseEnded));
+        }
+        self.state.may_take(to)?;
+        self.withdraw_recall(to);
+        if self.let_license_go(from) {
+            // Automation suspended the license because of the former device, so lift that suspension.
+            self.set_license_state(at, LicenseState::Active);
+        }
+        self.take_license(from, event.license, event.to);
+        self.skip_leases_of(to, at);
+        self.give_license(to, at, event.license, event.from);
+        self.set_license_timers(at);
+        self.signal(Signal::of_device(SignalKind::LicenseMoved, event.to));
+        Ok(())
+    }
+
+    /// An agent ignores the announcement of a lease that has the same counter as its current token, even if that token
+    /// belongs to another license.
+    fn skip_leases_of(&mut self, slot: Slot, at: u32) {
+        let former = self
+            .state
+            .license_at(slot)
+            .filter(|_| self.state.has_level(features::LEASE_FLOORS))
+            .map_or(0, |license| license.leases);
+        if let Some(license) = self.state.licenses.get_mut(at) {
+            license.leases = license.leases.max(former);
+        }
+    }
+
+    fn take_license(&mut self, slot: Slot, license: LicenseId, to: events::ids::DeviceId) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            record.license = None;
+            row.set(marks::LICENSED, false);
+        }
+        self.add_history(slot, HistoryEvent::LicenseGone { license, to });
+        if self.state.legitimacy_at(slot) == Some(Legitimacy::Legitimate) {
+            self.set_legitimacy(slot, Legitimacy::Provisioned);
+        }
+        self.leave_rollout(slot);
+    }
+
+    fn give_license(&mut self, slot: Slot, at: u32, id: LicenseId, from: events::ids::DeviceId) {
+        let Some(license) = self.state.licenses.get_mut(at) else { return };
+        license.slot = slot;
+        let active = license.state == LicenseState::Active;
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            record.license = Some(at);
+            row.set(marks::LICENSED, active);
+            // The next verdict brings the first lease.
+            row.lease_due = Timestamp::ZERO;
+        }
+        self.add_history(slot, HistoryEvent::LicenseCame { license: id, from });
+        self.admit(slot);
+    }
+
+    /// A provisioned device with a license becomes legitimate.
+    fn admit(&mut self, slot: Slot) {
+        if self.state.legitimacy_at(slot) == Some(Legitimacy::Provisioned) {
+            self.set_legitimacy(slot, Legitimacy::Legitimate);
+        }
+    }
+
+    fn renew(&mut self, edit: &LicenseEdit<'_>, expires: Timestamp) -> MoveResult {
+        let license = edit.license;
+        if license.expires == expires && !license.has_ended() && self.state.cancellation(edit.at).is_none() {
+            return Err(Outcome::Duplicate);
+        }
+        let endless = Timestamp::ZERO;
+        if expires != endless && expires <= self.now {
+            return Err(Outcome::Declined(Decline::Malformed));
+        }
+        if expires != endless && (license.expires == endless || expires < license.expires) {
+            return Err(Outcome::Declined(Decline::EndsLater));
+        }
+        self.extend(edit, expires)
+    }
+
+    /// Sets a later end, which the caller records. A license that has ended is active again.
+    pub(crate) fn extend(
+        &mut self,
+        &LicenseEdit { at, id, license, .. }: &LicenseEdit<'_>,
+        expires: Timestamp,
+    ) -> MoveResult {
+        let slot = license.slot;
+        if !self.state.is_on_its_device(at) {
+            self.state.may_take(slot)?;
+        }
+        self.return_to_device(at, slot);
+        if let Some(license) = self.state.licenses.get_mut(at) {
+            (license.expires, license.subscription.is_repaid) = (expires, false);
+        }
+        self.set_license_timers(at);
+        self.add_history(slot, HistoryEvent::LicenseRenewed { license: id, expires });
+        if license.has_ended() {
+            self.set_license_state(at, LicenseState::Active);
+        }
+        self.admit(slot);
+        Ok(())
+    }
+
+    /// Makes a license that has ended active again. The caller sets its end.
+    pub(crate) fn reopen(&mut self, at: u32) {
+        let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
+        self.return_to_device(at, slot);
+        self.set_license_state(at, LicenseState::Active);
+        self.admit(slot);
+    }
+
+    fn return_to_device(&mut self, at: u32, slot: Slot) {
+        self.withdraw_recall(slot);
+        self.skip_leases_of(slot, at);
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.license = Some(at);
+        }
+        // The device's current token expires at the end of the former term, so it needs a new one.
+        self.refresh_token(at);
+    }
+
+    /// Suspends a license, or ends its suspension, however it was suspended.
+    fn switch_license(
+        &mut self,
+        &LicenseEdit { at, license, .. }: &LicenseEdit<'_>,
+        to: LicenseState,
+    ) -> MoveResult {
+        if license.has_ended() {
+            return Err(Outcome::Declined(Decline::LicenseEnded));
+        }
+        if license.state == to {
+            // An operator takes over a temporary suspension by automation, so that it stays in force.
+            let is_taken_over = to == LicenseState::Suspended && self.let_license_go(license.slot);
+            return is_taken_over.then_some(()).ok_or(Outcome::Duplicate);
+        }
+        match to {
+            LicenseState::Active => self.activate_license(at),
+            LicenseState::Suspended | LicenseState::Expired => self.set_license_state(at, to),
+        }
+        Ok(())
+    }
+
+    /// Ends a suspension or a pause.
+    pub(crate) fn activate_license(&mut self, at: u32) {
+        let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
+        self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        self.set_license_state(at, LicenseState::Active);
+    }
+
+    /// Handles the end of a license's suspension, whoever ended it: its case ends, and the next verdict delivers a new
+    /// token.
+    pub(crate) fn end_suspension(&mut self, slot: Slot) {
+        self.let_license_go(slot);
+        // Before policies are first adopted, the projector behaves as at earlier feature levels.
+        if (self.state.has_policies() || self.state.has_level(features::SUBSCRIPTIONS))
+            && let Some(row) = self.state.rows.get_mut(slot)
+        {
+            row.lease_due = Timestamp::ZERO;
+        }
+    }
+
+    /// Releases automation's suspension of the device's license. Returns true if there was one.
+    pub(crate) fn let_license_go(&mut self, slot: Slot) -> bool {
+        let held_by = |record: &Record| record.incidents.license_held_by;
+        let Some(order) = self.state.records.get(slot).and_then(held_by) else { return false };
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.license_held_by = None;
+        }
+        self.device_changed(slot);
+        self.end_case_of_order(order);
+        true
+    }
+
+    fn signal_suspension(&mut self, license: &LicenseId) {
+        let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
+        let record = license.and_then(|license| self.state.records.get(license.slot));
+        // A back-test gets this signal from the log instead.
+        if let Some(device) =
+            record.map(|record| record.factory.device).filter(|_| self.state.trial.is_none())
+        {
+            self.signal(Signal::of_device(SignalKind::LicenseSuspended, device));
+        }
+    }
+
+    /// The new code counts as used by this license at once, so that nobody else can redeem it.
+    fn reissue(
+        &mut self,
+        &LicenseEdit { at, id, license, .. }: &LicenseEdit<'_>,
+        digest: CodeDigest,
+    ) -> MoveResult {
+        if let Some(known) = self.state.code(&digest) {
+            let same = known.status == CodeStatus::Used(at);
+            return Err(if same { Outcome::Duplicate } else { Outcome::Declined(Decline::CodeConflict) });
+        }
+        if license.has_ended() {
+            return Err(Outcome::Declined(Decline::LicenseEnded));
+        }
+        let before = self.state.code_in_use(at).unwrap_or(license.code);
+        let Some(code) = self.state.codes.get_mut(before) else {
+            return Err(Outcome::Declined(Decline::UnknownCode));
+        };
+        code.status = CodeStatus::Replaced(at);
+        let batch = code.batch;
+        let new = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(at) });
+        self.state.index.add_code(&self.state.stored.codes, new);
+        *self.state.index.reissued.entry(batch).or_default() += 1;
+        if let Some(batch) = self.state.code_batches.get_mut(batch) {
+            batch.issued += 1;
+            batch.used += 1;
+        }
+        self.add_history(license.slot, HistoryEvent::LicenseReissued { license: id });
+        Ok(())
+    }
+
+    fn record_plain(&mut self, edit: &LicenseEdit<'_>, what: LicenseMove) -> MoveResult {
+        self.record_move(edit, what, None, ChangeDetail::None);
+        Ok(())
+    }
+
+    fn slot_of_device(&self, device: &events::ids::DeviceId) -> Result<Slot, Outcome> {
+        let slot = self.state.slot_of(device);
+        slot.ok_or(Outcome::Declined(Decline::UnknownDevice))
+    }
+}

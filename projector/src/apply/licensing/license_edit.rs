@@ -1,0 +1,150 @@
+//! Records a change of a license, with the terms that it had before.
+
+use crate::apply::changes::Change;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::device_history::HistoryEvent;
+use crate::state::license::{License, LicenseChange};
+use crate::state::subscription::{ChangeDetail, Subscription, Terms};
+use crate::state::timers::Timer;
+use crate::text::clip;
+use crate::vocabulary::{LicenseMove, LicenseState};
+use events::ids::{LicenseId, LogIndex};
+use events::time::Timestamp;
+
+/// The author of changes that a timer makes.
+const TIMER: &str = "muster";
+
+/// One operation on a license, which may record several changes.
+#[derive(Clone, Copy)]
+pub(crate) struct LicenseEdit<'a> {
+    /// Index of the license.
+    pub at: u32,
+    pub id: LicenseId,
+    /// As it was when the operation began.
+    pub license: License,
+    pub by: &'a str,
+    pub reason: &'a str,
+    pub before: Option<Terms>,
+    pub undoes: Option<LogIndex>,
+}
+
+impl WorkingState {
+    /// The changes of a license, the oldest first.
+    pub(crate) fn changes_of(&self, at: u32) -> impl DoubleEndedIterator<Item = &LicenseChange> + Clone {
+        let moves = self.id_of_license(at).and_then(|id| self.index.moves_of.get(&id));
+        moves.into_iter().flatten().filter_map(|&at| self.moves.get(at))
+    }
+
+    pub(crate) fn terms(&self, at: u32) -> Option<Terms> {
+        let license = self.licenses.get(at)?;
+        let is_held = self.records.get(license.slot)?.incidents.license_held_by.is_some();
+        Some(Terms {
+            state: if is_held && license.is_withheld() { LicenseState::Active } else { license.state },
+            expires: license.expires,
+            cancelled_from: self.cancellation(at).and_then(|cancellation| cancellation.cancelled_from),
+            subscription: license.subscription,
+        })
+    }
+
+    /// Whether the license is still its device's current one. False once the device has redeemed another code.
+    pub(crate) fn is_on_its_device(&self, at: u32) -> bool {
+        let record = self.licenses.get(at).and_then(|license| self.records.get(license.slot));
+        record.is_some_and(|record| record.license == Some(at))
+    }
+
+    pub(crate) fn edit<'a>(&self, at: u32, by: &'a str, reason: &'a str) -> Option<LicenseEdit<'a>> {
+        let (id, license) = (self.id_of_license(at)?, *self.licenses.get(at)?);
+        let before = self.has_level(features::SUBSCRIPTIONS).then(|| self.terms(at)).flatten();
+        Some(LicenseEdit { at, id, license, by, reason, before, undoes: None })
+    }
+
+    pub(crate) fn edit_by_timer<'a>(&self, at: u32, reason: &'a str) -> Option<LicenseEdit<'a>> {
+        Some(LicenseEdit { before: None, ..self.edit(at, TIMER, reason)? })
+    }
+}
+
+impl Step<'_> {
+    /// Runs an operation, which returns an error if it changed nothing.
+    pub(crate) fn edit_license(
+        &mut self,
+        (license, by, reason): (&LicenseId, &str, &str),
+        operation: impl FnOnce(&mut Self, &LicenseEdit<'_>) -> Result<(), Outcome>,
+    ) -> Outcome {
+        match self.state.license_by_id(license).and_then(|at| self.state.edit(at, by, reason)) {
+            Some(edit) => operation(self, &edit).err().unwrap_or(Outcome::Accepted),
+            None => Outcome::Declined(Decline::UnknownLicense),
+        }
+    }
+
+    /// Returns the index of the change.
+    pub(crate) fn record_move(
+        &mut self,
+        edit: &LicenseEdit<'_>,
+        what: LicenseMove,
+        cancelled_from: Option<Timestamp>,
+        detail: ChangeDetail,
+    ) -> u32 {
+        let LicenseEdit { id: license, before, undoes, .. } = *edit;
+        let (index, stamp, by, reason) = (self.index, self.now, clip(edit.by), clip(edit.reason));
+        let change =
+            LicenseChange { index, stamp, license, what, by, reason, cancelled_from, detail, before, undoes };
+        let at = self.state.moves.push(change.clone());
+        self.state.index.add_move(at, &change);
+        self.changed(Change::LicenseMoved((&change).into()));
+        at
+    }
+
+    /// Moves the end time in either direction. The license ends if that time has passed, but an ended license is not
+    /// reopened.
+    pub(crate) fn move_end(
+        &mut self,
+        edit: &LicenseEdit<'_>,
+        (expires, cancelled_from): (Timestamp, Option<Timestamp>),
+        detail: ChangeDetail,
+    ) {
+        let Some(license) = self.state.licenses.get_mut(edit.at) else { return };
+        license.expires = expires;
+        let (slot, has_ended) = (license.slot, license.has_ended());
+        self.refresh_token(edit.at);
+        self.add_history(
+            slot,
+            match cancelled_from {
+                Some(_) => HistoryEvent::LicenseCancelled { license: edit.id, ends: expires },
+                None => HistoryEvent::LicenseRenewed { license: edit.id, expires },
+            },
+        );
+        self.record_move(edit, LicenseMove::Renewed { expires }, cancelled_from, detail);
+        if expires == Timestamp::ZERO || expires > self.now {
+            self.set_license_timers(edit.at);
+        } else if !has_ended {
+            self.end_license(edit.at);
+        }
+    }
+
+    pub(crate) fn change_subscription(&mut self, at: u32, change: impl FnOnce(&mut Subscription)) {
+        if let Some(license) = self.state.licenses.get_mut(at) {
+            change(&mut license.subscription);
+        }
+    }
+
+    /// The next verdict announces a new license token.
+    pub(crate) fn refresh_token(&mut self, at: u32) {
+        let slot = self.state.licenses.get(at).map(|license| license.slot);
+        if let Some(row) = slot.and_then(|slot| self.state.rows.get_mut(slot)) {
+            row.lease_due = Timestamp::ZERO;
+        }
+    }
+
+    /// Timers belong to a device, so a transfer needs new ones too.
+    pub(crate) fn set_license_timers(&mut self, at: u32) {
+        let Some(&License { slot, expires, subscription, .. }) = self.state.licenses.get(at) else { return };
+        let plan_starts = self.state.plan_in(subscription.next_plan).map(|(_, starts)| starts);
+        self.state.timers.set(expires, Timer::LicenseExpires, slot);
+        for when in [subscription.paused_until, plan_starts.unwrap_or_default()] {
+            self.state.timers.set(when, Timer::SubscriptionChanges, slot);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Top-ups: the term of a code is added to a license. The license keeps its plan.
+
+use super::license_edit::LicenseEdit;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::license::{Code, CodeStatus};
+use crate::state::subscription::{ChangeDetail, TYPED_CODE_KEPT_MILLIS};
+use crate::vocabulary::{CodeKind, LicenseMove};
+use events::ids::{BootId, CodeDigest, Slot};
+use events::time::Timestamp;
+use events::vocabulary::{LicenseToppedUp, TopUpCodesIssued};
+
+impl WorkingState {
+    /// The license that this code extends if it is entered at this terminal. A top-up code that has no license to
+    /// extend acts as an ordinary code.
+    pub(crate) fn extended_by(&self, slot: Slot, code: &CodeDigest) -> Option<u32> {
+        let code = self.code(code).filter(|code| code.status == CodeStatus::Unused)?;
+        let batch = self.code_batches.get(code.batch).filter(|batch| batch.kind.is_top_up())?;
+        let at = self.records.get(slot)?.license?;
+        let license = self.licenses.get(at).filter(|license| license.expires != Timestamp::ZERO)?;
+        let has_same_plan = self.plan_of(license)?.name == batch.plan.name;
+        let fits = match license.has_ended() {
+            // After a cancellation the terminal may have a new owner.
+            true => has_same_plan && self.cancellation(at).is_none(),
+            false => has_same_plan || batch.kind == CodeKind::TopUp,
+        };
+        fits.then_some(at)
+    }
+
+    /// Anybody can buy a top-up code, so it must not give a copy a session that only the license's own code may open.
+    pub(crate) fn may_top_up(&self, slot: Slot, boot: &BootId) -> bool {
+        self.records.get(slot).is_some_and(|record| {
+            record.session.is_of(boot) || record.incidents.contest.coded == 0 && !self.is_contested(slot)
+        })
+    }
+
+    /// The unused code that was recently refused at this terminal because it already has a license, and the time of the
+    /// refusal.
+    pub(crate) fn typed_code(&self, slot: Slot) -> Option<(&Code, Timestamp)> {
+        let &(code, at) = self.additions.code_history.typed.get(&slot)?;
+        let code = self.codes.get(code).filter(|code| code.status == CodeStatus::Unused)?;
+        (self.stamp.millis_since(at) < TYPED_CODE_KEPT_MILLIS && self.has_customer(slot))
+            .then_some((code, at))
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn top_up_codes_issued(&mut self, event: TopUpCodesIssued) -> Outcome {
+        self.codes_issued(
+            event.codes,
+            if event.same_plan { CodeKind::SamePlanTopUp } else { CodeKind::TopUp },
+        )
+    }
+
+    pub(crate) fn license_topped_up(&mut self, event: &LicenseToppedUp) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.top_up(edit, event.code)
+        })
+    }
+
+    /// Whether the code was a top-up for the device's license.
+    pub(crate) fn top_up_at_terminal(&mut self, slot: Slot, code: CodeDigest) -> bool {
+        let at = self.state.extended_by(slot, &code);
+        let edit =
+            at.and_then(|at| self.state.edit(at, "the customer", "typed a top-up code at the terminal"));
+        edit.is_some_and(|edit| self.top_up(&edit, code).is_ok())
+    }
+
+    fn top_up(&mut self, edit: &LicenseEdit<'_>, digest: CodeDigest) -> Result<(), Outcome> {
+        let code = self.state.code_at(&digest).ok_or(Outcome::Declined(Decline::UnknownCode))?;
+        match self.state.codes.get(code).map(|code| code.status) {
+            Some(CodeStatus::Unused) => {}
+            Some(CodeStatus::ToppedUp(at)) if at == edit.at => return Err(Outcome::Duplicate),
+            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => {
+                return Err(Outcome::Declined(Decline::CodeVoid));
+            }
+            _ => return Err(Outcome::Declined(Decline::CodeUsed)),
+        }
+        if edit.license.expires == Timestamp::ZERO {
+            return Err(Outcome::Declined(Decline::LicenseEndless));
+        }
+        let expires = match self.term_millis(code) {
+            0 => Timestamp::ZERO,
+            term => self.state.paid_until(edit.at).max(edit.license.expires).max(self.now).plus_millis(term),
+        };
+        self.extend(edit, expires)?;
+        self.set_code_status(code, CodeStatus::ToppedUp(edit.at));
+        self.record_move(edit, LicenseMove::Renewed { expires }, None, ChangeDetail::TopUp(digest));
+        Ok(())
+    }
+
+    /// Removes the time that a refunded code added. The rest of the license's term was paid for separately.
+    pub(crate) fn refund_top_up(&mut self, edit: &LicenseEdit<'_>, code: u32) {
+        let Some(digest) = self.state.code_digest_at(code) else { return };
+        let added =
+            self.state.changes_of(edit.at).rfind(|change| change.detail == ChangeDetail::TopUp(digest));
+        let end_before = added.and_then(|change| change.before).map(|before| before.expires);
+        let earliest = if edit.license.has_ended() { edit.license.expires } else { self.now };
+        let term = self.term_millis(code);
+        let shorten = |end: Timestamp| match (end, term) {
+            (_, 0) => end_before.map_or(end, |end| end.max(earliest)),
+            (Timestamp::ZERO, _) => end,
+            _ => Timestamp::from_millis(end.as_millis().saturating_sub(term)).max(earliest),
+        };
+        let ends =
+            match self.state.cancellation(edit.at).and_then(|change| change.cancelled_from).map(shorten) {
+                Some(Timestamp::ZERO) => (edit.license.expires, Some(Timestamp::ZERO)),
+                Some(paid) => (edit.license.expires.min(paid), Some(paid)),
+                None => (shorten(edit.license.expires), None),
+            };
+        self.void_for_good(code, edit.reason);
+        self.move_end(edit, ends, ChangeDetail::TopUpRefund(digest));
+    }
+
+    /// Remembers a valid code that a licensed terminal refused, so that support can apply it.
+    pub(crate) fn remember_typed_code(&mut self, slot: Slot, code: &CodeDigest) {
+        let Some(code) = self.state.code_at(code) else { return };
+        if self.state.has_level(features::SUBSCRIPTIONS) && self.state.has_customer(slot) {
+            let (now, typed) = (self.now, &mut self.state.additions.code_history.typed);
+            if typed.insert(slot, (code, now)).is_none() {
+                typed.retain(|_, (_, at)| now.millis_since(*at) < TYPED_CODE_KEPT_MILLIS);
+            }
+        }
+    }
+
+    /// Zero means no end time.
+    fn term_millis(&self, code: u32) -> u64 {
+        let batch = self.state.codes.get(code).and_then(|code| self.state.code_batches.get(code.batch));
+        batch.map_or(0, |batch| batch.plan.term_seconds.saturating_mul(1_000))
+    }
+}

@@ -1,0 +1,4 @@
+//! Software updates.
+
+pub(super) mod progress;
+pub(super) mod update;

@@ -1,0 +1,304 @@
+//! Software update: rollouts, their offers to devices, and their results.
+//!
+//! An offer needs neither an event nor a command for each device: it is derived from the state when a heartbeat is
+//! answered. So a rollout to a million devices costs only a few entries of the log.
+
+use crate::apply::changes::Change;
+use crate::apply::outcome::{Decline, HeartbeatOutcome, Outcome};
+use crate::apply::step::Step;
+use crate::state::factory::Lot;
+use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
+use crate::text::clip;
+use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStanding};
+use events::ids::{RolloutId, Slot};
+use events::limits::UPDATE_PHASES_MAX;
+use events::update::{Offer, PERMILLE, SignedOffer, failure_in};
+use events::vocabulary::shared::{DirectiveId, OperationKind};
+use events::vocabulary::update::RolloutRules;
+use events::vocabulary::{UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
+use std::collections::BTreeMap;
+
+impl Step<'_> {
+    /// The proposing node checked the signature. A newer version replaces a running rollout.
+    pub(crate) fn update_created(&mut self, ordinal: u16, event: UpdateCreated) -> Outcome {
+        let offer = match self.read_offer(&event.offer) {
+            Ok(offer) => offer,
+            Err(known) => return known,
+        };
+        if let Err(decline) = self.check_update(&offer, &event.rules) {
+            return Outcome::Declined(decline);
+        }
+        for at in self.overlapping(&offer) {
+            let reason = format!("replaced by {}", offer.rollout);
+            self.end_rollout(at, RolloutEnding::Replaced, &clip(&event.by), &reason);
+        }
+        let rollout = self.new_rollout(ordinal, event.offer, event.rules, &event.by, &event.reason);
+        self.begin_rollout(rollout, offer);
+        Outcome::Accepted
+    }
+
+    /// The offer of a new rollout, or else the event's outcome.
+    pub(crate) fn read_offer(&self, signed: &[u8]) -> Result<Offer, Outcome> {
+        let offer = SignedOffer::parse(signed).map_err(|_| Outcome::Declined(Decline::Malformed))?;
+        let offer = offer.unverified().clone();
+        let Some(known) = self.state.index.rollouts.get(&offer.rollout) else { return Ok(offer) };
+        let same = self.state.rollouts.get(*known).is_some_and(|rollout| rollout.signed == signed);
+        Err(if same { Outcome::Duplicate } else { Outcome::Declined(Decline::UpdateConflict) })
+    }
+
+    pub(crate) fn new_rollout(
+        &self,
+        ordinal: u16,
+        signed: Vec<u8>,
+        rules: RolloutRules,
+        by: &str,
+        reason: &str,
+    ) -> Rollout {
+        Rollout {
+            signed,
+            rules,
+            created: self.index,
+            ordinal,
+            created_at: self.now,
+            by: clip(by),
+            reason: clip(reason),
+            standing: RolloutStanding::Running,
+            phase: 0,
+            phase_began: self.now,
+            awaits_results: false,
+            offered: 0,
+            installed: 0,
+            failed: BTreeMap::new(),
+            told: 0,
+            minute: 0,
+            end: None,
+            without: Vec::new(),
+            steering: None,
+        }
+    }
+
+    pub(crate) fn begin_rollout(&mut self, rollout: Rollout, offer: Offer) {
+        let (phase, now) = (rollout.phase, self.now);
+        let at = self.state.rollouts.push(rollout);
+        self.state.index.rollouts.insert(offer.rollout, at);
+        self.state.index.active_rollouts.insert(at, ActiveRollout { offer, without: Vec::new() });
+        if let Some(rollout) = self.state.rollouts.get_mut(at) {
+            rollout.begin_phase(phase, now);
+        }
+        self.fill_phase(at);
+        self.report_rollout(at);
+    }
+
+    pub(crate) fn check_update(&self, offer: &Offer, rules: &RolloutRules) -> Result<(), Decline> {
+        if !is_well_formed(rules) || offer.not_after <= self.now {
+            return Err(Decline::Malformed);
+        }
+        let known = match &offer.scope {
+            events::update::UpdateScope::Lots(lots) => {
+                lots.iter().all(|lot| self.state.lots.contains_key(lot))
+            }
+            events::update::UpdateScope::Sku(sku) => self.state.lots.values().any(|lot| lot.sku == *sku),
+        };
+        if !known {
+            return Err(Decline::UnknownLot);
+        }
+        let is_older = |at: &u32| {
+            self.state
+                .index
+                .active_rollouts
+                .get(at)
+                .is_some_and(|under_way| under_way.offer.firmware >= offer.firmware)
+        };
+        if self.overlapping(offer).iter().any(is_older) { Err(Decline::UpdateUnderWay) } else { Ok(()) }
+    }
+
+    /// The running rollouts that target any lot of this offer.
+    pub(crate) fn overlapping(&self, offer: &Offer) -> Vec<u32> {
+        let shares = |under_way: &ActiveRollout| {
+            let lots = self.state.lots.iter();
+            let both = |(id, lot): (&events::ids::LotId, &Lot)| {
+                under_way.covers(id, &lot.sku) && offer.scope.covers(id, &lot.sku)
+            };
+            lots.into_iter().any(both)
+        };
+        let active = self.state.index.active_rollouts.iter();
+        active.filter(|(_, active)| shares(active)).map(|(at, _)| *at).collect()
+    }
+
+    pub(crate) fn update_paused(&mut self, event: &UpdatePaused) -> Outcome {
+        self.switch_rollout(&event.rollout, RolloutStanding::Paused, &event.by, &event.reason)
+    }
+
+    pub(crate) fn update_resumed(&mut self, event: &UpdateResumed) -> Outcome {
+        self.switch_rollout(&event.rollout, RolloutStanding::Running, &event.by, &event.reason)
+    }
+
+    /// The phase begins again, so that a rollout that was paused for a month does not continue with the next phase at
+    /// once.
+    fn switch_rollout(
+        &mut self,
+        rollout: &RolloutId,
+        to: RolloutStanding,
+        by: &str,
+        reason: &str,
+    ) -> Outcome {
+        let now = self.now;
+        let Some((at, rollout)) = self.state.rollout_mut(rollout) else {
+            return Outcome::Declined(Decline::UnknownUpdate);
+        };
+        if !rollout.is_active() {
+            return Outcome::Declined(Decline::UpdateEnded);
+        }
+        if rollout.standing == to {
+            return Outcome::Duplicate;
+        }
+        rollout.standing = to;
+        (rollout.by, rollout.reason) = (clip(by), clip(reason));
+        if to == RolloutStanding::Running {
+            rollout.begin_phase(rollout.phase, now);
+        }
+        self.report_rollout(at);
+        Outcome::Accepted
+    }
+
+    pub(crate) fn update_aborted(&mut self, event: &UpdateAborted) -> Outcome {
+        let Some(&at) = self.state.index.rollouts.get(&event.rollout) else {
+            return Outcome::Declined(Decline::UnknownUpdate);
+        };
+        if self.state.rollouts.get(at).is_none_or(|rollout| !rollout.is_active()) {
+            return Outcome::Duplicate;
+        }
+        self.end_rollout(at, RolloutEnding::Aborted, &clip(&event.by), &clip(&event.reason));
+        Outcome::Accepted
+    }
+
+    /// Names a device's pending update in the answer to a committed heartbeat, if there is no other directive. Costs
+    /// nothing while no rollout is running.
+    pub(crate) fn offer_update(&mut self, slot: Slot, outcome: &mut HeartbeatOutcome) {
+        if self.state.index.active_rollouts.is_empty() || outcome.directive.is_some() {
+            return;
+        }
+        let Some(record) = self.state.records.get(slot) else { return };
+        let Some(at) = self.state.active_rollout_of(&record.factory.lot) else { return };
+        let told = record.incidents.tried.filter(|tried| tried.rollout == at);
+        if !self.state.is_open_to(slot, at) {
+            return;
+        }
+        let is_named = match told.map(|tried| tried.result) {
+            Some(UpdateResult::Open) => self.is_running(at) && self.state.is_due(slot, at),
+            // The device installed the update or failed, so it no longer gets the offer.
+            Some(UpdateResult::Installed | UpdateResult::Failed(_)) => false,
+            None => self.is_running(at) && self.state.is_due(slot, at) && self.count_offer(slot, at),
+        };
+        if is_named {
+            outcome.directive = self.update_directive(at);
+        }
+    }
+
+    fn is_running(&self, at: u32) -> bool {
+        self.state.rollouts.get(at).is_some_and(Rollout::is_running)
+    }
+
+    /// Counts a device that gets the offer for the first time; false if this minute's limit is reached.
+    fn count_offer(&mut self, slot: Slot, at: u32) -> bool {
+        let (now, after) = (self.now, self.unfinished_before(slot, at));
+        let Some(rollout) = self.state.rollouts.get_mut(at) else { return false };
+        if !rollout.take_place(now) {
+            return false;
+        }
+        rollout.offered += 1;
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.tried = Some(UpdateAttempt { rollout: at, result: UpdateResult::Open, after });
+        }
+        true
+    }
+
+    fn update_directive(&self, at: u32) -> Option<DirectiveView> {
+        let rollout = self.state.rollouts.get(at)?;
+        let active = self.state.index.active_rollouts.get(&at)?;
+        let id = DirectiveId {
+            generation: self.state.generation,
+            index: rollout.created,
+            ordinal: rollout.ordinal,
+        };
+        Some(DirectiveView { id, kind: OperationKind::OfferUpdate, expires: active.offer.not_after })
+    }
+
+    /// Applies a heartbeat's information about an update: the running version, and a new failure.
+    pub(crate) fn hear_update(&mut self, slot: Slot, condition_before: u8, condition: u8) {
+        if self.state.rollouts.len() == 0 {
+            return;
+        }
+        let news = failure_in(condition).filter(|_| failure_in(condition_before).is_none());
+        let (Some(row), Some(record)) = (self.state.rows.get(slot), self.state.records.get(slot)) else {
+            return;
+        };
+        let tried = record.incidents.tried;
+        let told = tried.map(|tried| tried.rollout);
+        let under_way = self.state.active_rollout_of(&record.factory.lot);
+        let is_steered =
+            |at: &u32| self.state.rollouts.get(*at).is_some_and(|rollout| rollout.steering.is_some());
+        if let Some(at) = under_way.or(told).filter(is_steered) {
+            return self.hear_steered(slot, at, condition_before, condition);
+        }
+        // The device may have requested the offer before a verdict announced it, even after it got an earlier offer.
+        let asked = under_way.filter(|&at| news.is_some() && self.state.is_due(slot, at));
+        let Some(at) = told.filter(|told| under_way == Some(*told)).or(asked).or(told) else { return };
+        let before = tried.filter(|tried| tried.rollout == at).map(|tried| tried.result);
+        let offered = self.offered_version(at);
+        let result = if offered.is_some_and(|version| row.firmware >= version) {
+            UpdateResult::Installed
+        } else if let Some(failure) = news {
+            UpdateResult::Failed(failure as u8)
+        } else {
+            return;
+        };
+        if before != Some(result) {
+            self.settle_update(slot, at, before, result);
+        }
+    }
+
+    pub(crate) fn offered_version(&self, at: u32) -> Option<u32> {
+        match self.state.index.active_rollouts.get(&at) {
+            Some(active) => Some(active.offer.firmware),
+            None => self.state.rollouts.get(at).and_then(Rollout::offer).map(|offer| offer.firmware),
+        }
+    }
+
+    pub(crate) fn settle_update(
+        &mut self,
+        slot: Slot,
+        at: u32,
+        before: Option<UpdateResult>,
+        result: UpdateResult,
+    ) {
+        if let Some(rollout) = self.state.rollouts.get_mut(at) {
+            rollout.offered += u32::from(before.is_none());
+            rollout.recount(before.unwrap_or(UpdateResult::Open), result);
+        }
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.tried = Some(UpdateAttempt { rollout: at, result, after: None });
+        }
+        self.weigh_rollout(at);
+    }
+
+    pub(crate) fn report_rollout(&mut self, at: u32) {
+        if let Some(rollout) = self.state.rollouts.get(at) {
+            let (rollout, phase, standing) = (rollout.id(), rollout.shown_phase(), rollout.shown_standing());
+            self.changed(Change::Update { rollout, phase, standing });
+        }
+    }
+}
+
+fn is_well_formed(rules: &RolloutRules) -> bool {
+    let phases = &rules.phases;
+    let grows = phases.windows(2).all(|pair| pair[0].permille < pair[1].permille);
+    let whole = |permille: u16| permille <= PERMILLE;
+    (1..=UPDATE_PHASES_MAX).contains(&phases.len())
+        && grows
+        && phases.iter().all(|phase| (1..=PERMILLE).contains(&phase.permille))
+        && whole(rules.success_permille)
+        && whole(rules.failure_permille)
+        && rules.sample_min > 0
+        && rules.per_minute_max > 0
+}

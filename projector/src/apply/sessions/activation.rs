@@ -1,0 +1,263 @@
+//! Applies activations with a code, and re-keys without one (protocol.md rules 6 and 16).
+
+use super::judgement::epoch_after;
+use crate::apply::changes::Change;
+use crate::apply::clones::holder::HolderPlace;
+use crate::apply::outcome::Outcome;
+use crate::apply::step::Step;
+use crate::features;
+use crate::rules::signal::{Signal, SignalKind, minutes_between};
+use crate::state::device_history::HistoryEvent;
+use crate::state::index::Index;
+use crate::state::license::{CodeStatus, License, license_id};
+use crate::state::row::marks;
+use crate::state::session::{Link, Origin};
+use crate::state::timers::Timer;
+use crate::vocabulary::LicenseState;
+use events::ids::{CodeDigest, Epoch, Generation, LicenseId, LogIndex, Slot};
+use events::time::Timestamp;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::{AbilitiesSeen, DeviceActivated};
+use sha2::{Digest, Sha256};
+
+impl Step<'_> {
+    /// A repeated transcript gets its original grant, so a license is created at most once.
+    pub(crate) fn device_activated(&mut self, event: DeviceActivated) -> Outcome {
+        let Some(slot) = self.state.slot_of(&event.device) else {
+            return Outcome::Refused(RejectionReason::NotAuthentic);
+        };
+        let transcript = transcript_digest(&event);
+        if let Some(answer) = self.activated_before(slot, &transcript) {
+            return answer;
+        }
+        let seen = self.take_seen(&event.device, &event.boot);
+        if self.lacks_hardware_key(slot, &event.boot, seen.as_ref().map_or(0, |seen| seen.abilities)) {
+            return Outcome::Refused(RejectionReason::Unavailable);
+        }
+        // Anybody can buy a top-up code, so it proves no ownership.
+        let brings_code = event.code.is_some_and(|code| self.state.extended_by(slot, &code).is_none());
+        let license = self.state.records.get(slot).and_then(|record| record.license);
+        let usage_flags = self.state.answerable_usage_flags(slot);
+        let (place, outcome) = match self.state.place_of(slot, &event.boot) {
+            HolderPlace::Device => (HolderPlace::Device, self.begin_root(slot, event, transcript, seen)),
+            HolderPlace::Beside(at) => {
+                let begin = |step: &mut Self| step.begin_root(slot, event, transcript, seen);
+                (HolderPlace::Beside(at), self.in_place_of(slot, at, begin))
+            }
+            HolderPlace::Unknown => {
+                if let Err(reason) = self.state.judge_root(slot, event.code.as_ref(), &event.boot) {
+                    return Outcome::Refused(reason);
+                }
+                let Some(at) = self.add_unknown(slot) else {
+                    return Outcome::Refused(RejectionReason::RateExceeded);
+                };
+                let begin = |step: &mut Self| step.begin_root(slot, event, transcript, seen);
+                let outcome = self.in_place_of(slot, at, begin);
+                if !matches!(outcome, Outcome::Activated(_)) {
+                    self.remove_holder(slot, at);
+                    return outcome;
+                }
+                (HolderPlace::Beside(at), outcome)
+            }
+        };
+        let Outcome::Activated(mut grant) = outcome else { return outcome };
+        self.weigh_answer(slot, place, brings_code);
+        let has_same_license = self.state.records.get(slot).is_some_and(|record| record.license == license);
+        // A terminal that is still a secondary holder (not in the device's row) has not been recognized as the
+        // identity's owner.
+        if self.state.holder_of(slot, grant.epoch).is_none() {
+            self.resolve_usage_flags(slot, &usage_flags, brings_code && has_same_license);
+        }
+        // This proof may have changed the terminal's legitimacy.
+        if let Some((row, _)) = self.state.speaker(slot, grant.epoch) {
+            grant.legitimacy = row.legitimacy;
+        }
+        // A terminal that was just recognized as the owner needs a new license token, and learns that from the first
+        // verdict.
+        if self.state.has_level(features::OWNER_RECOVERY)
+            && let Some(Outcome::Activated(now)) = self.activated_before(slot, &transcript)
+        {
+            grant.interval_millis = now.interval_millis;
+        }
+        Outcome::Activated(grant)
+    }
+
+    fn begin_root(
+        &mut self,
+        slot: Slot,
+        event: DeviceActivated,
+        transcript: [u8; 32],
+        seen: Option<AbilitiesSeen>,
+    ) -> Outcome {
+        if let Err(reason) = self.check_ticket(event.ticket_generation, event.ticket_applied) {
+            return Outcome::Refused(reason);
+        }
+        if let Err(reason) = self.state.judge_root(slot, event.code.as_ref(), &event.boot) {
+            return Outcome::Refused(reason);
+        }
+        if !self.has_place(slot, event.ticket_applied) {
+            // The sealed message is still valid, and is accepted with a fresh ticket.
+            return Outcome::Refused(RejectionReason::TicketRefused);
+        }
+        let next_epoch = self.state.rows.get(slot).map_or(0, |row| row.next_epoch);
+        let expected = epoch_after(next_epoch, event.epoch_claimed);
+        if expected == Epoch::MAX {
+            return Outcome::Refused(RejectionReason::EpochStale);
+        }
+        if event.epoch != expected {
+            return Outcome::Raced { expected };
+        }
+        self.activate(slot, event, transcript, seen.as_ref())
+    }
+
+    /// The outcome for a transcript that was already applied, or `None` if it is new.
+    pub(crate) fn activated_before(&self, slot: Slot, transcript: &[u8; 32]) -> Option<Outcome> {
+        let record = self.state.records.get(slot)?;
+        if let Some(link) = record.activated_before(transcript) {
+            return self.state.grant(slot, link).map(Outcome::Activated);
+        }
+        let died = record.transcripts().contains(transcript);
+        died.then_some(Outcome::Refused(RejectionReason::EpochStale))
+    }
+
+    /// Runs the ticket checks that depend on the log. The node has already verified the ticket's MAC and age.
+    pub(crate) fn check_ticket(
+        &self,
+        generation: Generation,
+        applied: LogIndex,
+    ) -> Result<(), RejectionReason> {
+        if generation != self.state.generation || applied >= self.index {
+            return Err(RejectionReason::TicketRefused);
+        }
+        Ok(())
+    }
+
+    fn has_place(&self, slot: Slot, ticket: LogIndex) -> bool {
+        let session = self.state.records.get(slot).map(|record| &record.session);
+        session.is_some_and(|session| session.has_place(session.current_epoch(), ticket))
+    }
+
+    fn activate(
+        &mut self,
+        slot: Slot,
+        mut event: DeviceActivated,
+        transcript: [u8; 32],
+        seen: Option<&AbilitiesSeen>,
+    ) -> Outcome {
+        let demanded = self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
+        let is_top_up = event.code.take_if(|code| self.top_up_at_terminal(slot, *code)).is_some();
+        self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
+        let source = self.source(&event.source);
+        let redeemed = event.code.and_then(|code| self.redeem(slot, &code, source));
+        let history_event = match redeemed {
+            Some(license) => HistoryEvent::Activated { epoch: event.epoch, license },
+            None => HistoryEvent::Rekeyed { epoch: event.epoch },
+        };
+        let lease = self.lease(slot).map_or(0, |lease| lease.lease);
+        let (firmware, boot_count) = (Some(event.firmware), Some(event.boot_count));
+        let kind = if event.code.is_some() { SignalKind::Activated } else { SignalKind::Rekeyed };
+        let record = self.state.records.get(slot);
+        let first = !self.beside && record.is_some_and(|record| record.session.all().next().is_none());
+        let signal = Signal {
+            source: Some(event.source.clone()),
+            minutes: record.map(|record| minutes_between(record.factory.burned_at, self.now)),
+            first,
+            firmware,
+            boot_count,
+            mismatched: !event.mismatched.is_empty(),
+            ..Signal::of_device(kind, event.device)
+        };
+        // Top-ups raise no signal, because a customer may enter a dozen cards in a row.
+        if !is_top_up {
+            self.signal(signal);
+        }
+        self.compare_parts(slot, &event, first);
+        let Some(record) = self.state.stored.records.get_mut(slot) else {
+            return Outcome::Refused(RejectionReason::NotAuthentic);
+        };
+        record.remember_transcript(transcript);
+        // Any activation, with or without a code, counts as the re-key that a restore requires. Only a re-key delays
+        // further re-keys.
+        record.incidents.rekeyed_in = self.state.stored.generation;
+        if event.code.is_none() && !is_top_up {
+            record.incidents.rekeyed_at = self.now;
+        }
+        let link = Link {
+            epoch: event.epoch,
+            parent: record.session.current_epoch(),
+            branch: event.epoch,
+            root: if demanded { 0 } else { self.index },
+            ticket: event.ticket_applied,
+            origin: Origin::Activation(transcript),
+            server_nonce: event.server_nonce,
+            resumption: event.resumption.into(),
+            suite: event.suite,
+            generation: self.state.stored.generation,
+            granted: self.index,
+            granted_at: self.now,
+            boot: event.boot,
+            boot_count: event.boot_count,
+            firmware: event.firmware,
+            source,
+            lease,
+            abilities: seen.map_or(0, |seen| seen.abilities),
+        };
+        self.keep_grant(slot, link, history_event, Outcome::Activated)
+    }
+
+    /// Turns an unused code into the device's license. Returns `None` if there was nothing to redeem.
+    fn redeem(&mut self, slot: Slot, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
+        let at = self.state.code_at(digest)?;
+        let code = self.state.stored.codes.get(at).filter(|code| code.status == CodeStatus::Unused)?;
+        let batch = self.state.stored.code_batches.get_mut(code.batch)?;
+        batch.used += 1;
+        let (batch_id, reseller) = (batch.batch, batch.reseller.clone());
+        let expires = match batch.plan.term_seconds {
+            0 => Timestamp::ZERO,
+            seconds => self.now.plus_millis(seconds.saturating_mul(1000)),
+        };
+        self.withdraw_recall(slot);
+        self.forget_lost_activation(slot);
+        let source = self.state.has_level(features::LICENSED_SOURCES).then_some(source);
+        let license = self.state.licenses.push(License {
+            code: at,
+            slot,
+            state: LicenseState::Active,
+            created: self.index,
+            created_at: self.now,
+            expires,
+            leases: 0,
+            source,
+            floor: Default::default(),
+            subscription: Default::default(),
+        });
+        Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
+        self.state.timers.set(expires, Timer::LicenseExpires, slot);
+        self.state.codes.get_mut(at)?.status = CodeStatus::Used(license);
+        self.state.records.get_mut(slot)?.license = Some(license);
+        if self.state.has_level(features::LEASE_FLOORS) {
+            // A restricted device gets no token with this grant.
+            self.refresh_token(license);
+        }
+        let row = self.state.rows.get_mut(slot)?;
+        row.set(marks::LICENSED, true);
+        if row.legitimacy == Legitimacy::Provisioned {
+            self.set_legitimacy(slot, Legitimacy::Legitimate);
+        }
+        let (license, device) = (license_id(digest), self.state.records.get(slot)?.factory.device);
+        self.changed(Change::LicenseActivated {
+            license,
+            device,
+            batch: batch_id,
+            reseller,
+            reference: None,
+        });
+        Some(license)
+    }
+}
+
+/// The identity of an activation. It excludes the signature's bytes, which can differ (protocol.md rule 17).
+pub(crate) fn transcript_digest(event: &DeviceActivated) -> [u8; 32] {
+    Sha256::digest(&event.transcript).into()
+}

@@ -1,0 +1,70 @@
+//! Derives the reply for a new or repeated grant from the state, so that every node sends the same reply.
+
+use crate::apply::outcome::{Grant, LicenseGrant};
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::license::license_id;
+use crate::state::row::Row;
+use crate::state::session::{Link, Origin};
+use crate::vocabulary::LicenseState;
+use events::ids::Slot;
+use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
+
+const URGENT_INTERVAL_MILLIS: u32 = 2_000;
+
+impl WorkingState {
+    /// Reconstructs the lease that was granted at `given`. Returns `None` if the license is no longer active.
+    pub(crate) fn lease_as_given(&self, slot: Slot, lease: u32, given: Timestamp) -> Option<LicenseGrant> {
+        let license = self.license_at(slot)?;
+        let code = self.codes.get(license.code)?;
+        let plan = self.plan_of(license)?.clone();
+        if license.state != LicenseState::Active || lease == 0 {
+            return None;
+        }
+        let whole = given.plus_millis(u64::from(plan.lease_seconds) * 1000);
+        let lease_expires =
+            if license.expires == Timestamp::ZERO { whole } else { whole.min(license.expires) };
+        let (license, expires) = (license_id(&code.digest), license.expires);
+        Some(LicenseGrant { license, plan, expires, lease, lease_expires })
+    }
+
+    /// The interval within which a terminal sends the first heartbeat of a session. That heartbeat's verdict sets the
+    /// regular interval. The first interval is short if authorizers refuse the terminal until it has seen that verdict,
+    /// which requests a proof or announces a new token. It is also short for a terminal that re-keys to reconnect after
+    /// a restore.
+    fn first_interval(&self, slot: Slot, row: &Row, link: &Link) -> u32 {
+        let must_prove =
+            row.legitimacy == Legitimacy::Restricted && !self.answerable_usage_flags(slot).is_empty();
+        let lacks_token = self.license_at(slot).is_some_and(|license| license.leases < license.floor.to_open);
+        let usual = self.interval_in(slot, row);
+        let is_returning = matches!(link.origin, Origin::Activation(_))
+            && self.has_level(features::RESTORE_RECOVERY)
+            && self.spoke_before_restore(slot);
+        if must_prove || lacks_token || is_returning { usual.min(URGENT_INTERVAL_MILLIS) } else { usual }
+    }
+
+    /// Builds the reply for the granted epoch `link`.
+    pub(crate) fn grant(&self, slot: Slot, link: &Link) -> Option<Box<Grant>> {
+        let ((row, _), record) = (self.speaker(slot, link.epoch)?, self.records.get(slot)?);
+        let (from_epoch, client_nonce) = match link.origin {
+            Origin::Resume(nonce) => (link.parent, Some(nonce)),
+            Origin::Activation(_) => (0, None),
+        };
+        Some(Box::new(Grant {
+            device: record.factory.device,
+            slot,
+            epoch: link.epoch,
+            from_epoch,
+            granted: link.granted,
+            client_nonce,
+            server_nonce: link.server_nonce,
+            resumption: (&link.resumption).into(),
+            suite: link.suite,
+            generation: link.generation,
+            interval_millis: self.first_interval(slot, row, link),
+            legitimacy: row.legitimacy,
+            license: self.lease_as_given(slot, link.lease, link.granted_at),
+        }))
+    }
+}

@@ -1,0 +1,181 @@
+//! Applies heartbeats that are logged as full events, because they contain more than a routine heartbeat.
+
+use super::judgement::Judgement;
+use crate::apply::detect::rollback;
+use crate::apply::outcome::{HeartbeatStatus, Outcome};
+use crate::apply::step::Step;
+use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::state::device::UNHEEDED_MAX;
+use crate::state::row::{HeardHeader, marks};
+use crate::state::window::SequenceStatus;
+use crate::vocabulary::DirectiveView;
+use events::ids::{LogIndex, Sequence, Slot};
+use events::vocabulary::HeartbeatObserved;
+use events::vocabulary::heartbeat::HeartbeatBody;
+use events::vocabulary::operation::Settlement;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::DirectiveId;
+
+impl Step<'_> {
+    pub(crate) fn heartbeat_observed(&mut self, event: &HeartbeatObserved) -> Outcome {
+        let Some(slot) = self.state.slot_of(&event.device) else {
+            return Outcome::Refused(RejectionReason::NotAuthentic);
+        };
+        let outcome = self.on_behalf(slot, event.epoch, |step| step.judge_heartbeat(slot, event));
+        self.watch_clone(slot);
+        outcome
+    }
+
+    fn judge_heartbeat(&mut self, slot: Slot, event: &HeartbeatObserved) -> Outcome {
+        match self.state.judge_regardless(slot, &heard(event)) {
+            Judgement::Routine | Judgement::Irregular => self.commit(slot, event),
+            Judgement::CloneEvidence => self.evidence(slot, event),
+            Judgement::Retry => Outcome::Observed(self.answer(slot, HeartbeatStatus::Retried)),
+            Judgement::Replay => Outcome::Observed(self.answer(slot, HeartbeatStatus::Replayed)),
+            Judgement::AnsweredLongAgo
+            | Judgement::Stale
+            | Judgement::UnknownEpoch
+            | Judgement::BehindSeen => Outcome::Observed(self.answer(slot, HeartbeatStatus::EpochStale)),
+        }
+    }
+
+    /// The outcome for a heartbeat in a duplicate batch.
+    pub(crate) fn repeated_heartbeat(&self, event: &HeartbeatObserved) -> Outcome {
+        let Some(slot) = self.state.slot_of(&event.device) else {
+            return Outcome::Refused(RejectionReason::NotAuthentic);
+        };
+        let status = match self.state.judge_regardless(slot, &heard(event)) {
+            Judgement::Retry => HeartbeatStatus::Retried,
+            Judgement::Replay => HeartbeatStatus::Replayed,
+            Judgement::CloneEvidence => HeartbeatStatus::CloneEvidence,
+            Judgement::Routine
+            | Judgement::Irregular
+            | Judgement::AnsweredLongAgo
+            | Judgement::Stale
+            | Judgement::UnknownEpoch
+            | Judgement::BehindSeen => HeartbeatStatus::EpochStale,
+        };
+        let mut outcome = self.answer(slot, status);
+        if let Some((row, _)) = self.state.speaker(slot, event.epoch) {
+            outcome.legitimacy = row.legitimacy;
+        }
+        Outcome::Observed(outcome)
+    }
+
+    /// A new heartbeat in the current or a pending epoch; the first one in a pending epoch confirms it.
+    fn commit(&mut self, slot: Slot, event: &HeartbeatObserved) -> Outcome {
+        let HeartbeatBody { firmware, condition, obeyed, number: _, uptime_seconds: _ } = event.body;
+        if self.state.bound_key(slot).is_none() {
+            self.hear(slot, event.epoch, event.seen);
+        }
+        self.confirm(slot, event.epoch);
+        let source = self.source(&event.source);
+        let Some(row) = self.state.rows.get_mut(slot) else {
+            return Outcome::Refused(RejectionReason::NotAuthentic);
+        };
+        let highest = row.window.highest();
+        if row.window.accept(event.sequence, event.digest, event.acked) != SequenceStatus::New {
+            return Outcome::Observed(self.answer(slot, HeartbeatStatus::EpochStale));
+        }
+        let source_before = std::mem::replace(&mut row.source, source);
+        let heard_before = std::mem::replace(&mut row.last_heard, self.now);
+        let firmware_before = std::mem::replace(&mut row.firmware, firmware);
+        let condition_before = std::mem::replace(&mut row.condition, condition);
+        let lease_is_due = row.has(marks::LICENSED) && row.lease_due <= self.now;
+        if (source_before, firmware_before) != (source, firmware) {
+            self.device_changed(slot);
+        }
+        if self.is_new_body(slot, event, highest) {
+            self.count_heartbeat(slot, source);
+        }
+        self.end_silence(slot, heard_before);
+        self.note_source(slot, source_before, source, heard_before);
+        rollback::runs(self, slot, firmware_before, firmware);
+        self.record_condition(slot, condition_before, condition);
+        self.settle_obeyed(slot, obeyed);
+        self.count_unheeded(slot, event.seen);
+        self.count_asked(slot);
+        self.hear_update(slot, condition_before, condition);
+        let mut outcome = self.answer(slot, HeartbeatStatus::Committed);
+        self.offer_update(slot, &mut outcome);
+        if lease_is_due {
+            outcome.license = self.lease(slot).map(Box::new);
+        }
+        Outcome::Observed(outcome)
+    }
+
+    /// Handles evidence that two terminals share one secret: the other branch of a fork is in use, or a sequence number
+    /// was reused with different content. If the heartbeat is new, it is also committed.
+    fn evidence(&mut self, slot: Slot, event: &HeartbeatObserved) -> Outcome {
+        if !self.hear(slot, event.epoch, event.seen) {
+            self.flag_clone(slot, &[self.index]);
+        }
+        let row = self.state.rows.get(slot);
+        if row.is_some_and(|row| {
+            row.epoch == event.epoch && row.window.place(event.sequence, event.digest) == SequenceStatus::New
+        }) {
+            self.commit(slot, event);
+        }
+        Outcome::Observed(self.answer(slot, HeartbeatStatus::CloneEvidence))
+    }
+
+    /// A body's number stays the same across epochs, so that a body that was sent again under a new epoch counts once
+    /// (protocol.md rule 8). `highest` is the highest sequence of the epoch before this one.
+    fn is_new_body(&mut self, slot: Slot, event: &HeartbeatObserved, highest: Sequence) -> bool {
+        let (Some(row), Some(record)) =
+            (self.state.stored.rows.get(slot), self.state.stored.records.get_mut(slot))
+        else {
+            return false;
+        };
+        let number = event.body.number;
+        number == 0 || record.numbers.take_direct(row.boot_count, event.sequence, number, highest)
+    }
+
+    fn count_heartbeat(&mut self, slot: Slot, source: u32) {
+        let Some(row) = self.state.rows.get_mut(slot) else { return };
+        row.heartbeats += 1;
+        let is_licensed = row.is_licensed();
+        self.state.count_heartbeat(source, is_licensed);
+    }
+
+    /// Completes the directive that a device reports as executed. Directives with lower IDs become void, because the
+    /// device accepts only higher ones from then on.
+    fn settle_obeyed(&mut self, slot: Slot, obeyed: DirectiveId) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let up_to: Vec<_> = record.directives.iter().map(|d| d.view.id).filter(|id| *id <= obeyed).collect();
+        for id in up_to {
+            let settlement = if id == obeyed { Settlement::Obeyed } else { Settlement::Expired };
+            self.settle(slot, id, settlement);
+        }
+    }
+
+    /// Counts heartbeats from a device that verified a verdict with a directive but did not execute it. After several,
+    /// the directive counts as refused, so that later ones do not wait forever. `seen` comes from a heartbeat that
+    /// reports only lower directives.
+    pub(crate) fn count_unheeded(&mut self, slot: Slot, seen: LogIndex) {
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let Some(directed) = record.directives.first_mut() else { return };
+        if seen <= directed.named || seen >= self.index {
+            return;
+        }
+        directed.unheeded += 1;
+        let (DirectiveView { id, kind, .. }, unheeded) = (directed.view, directed.unheeded);
+        if unheeded == UNHEEDED_MAX {
+            let told = Detail::Operation(kind);
+            if let Some(device) = self.state.device_at(slot) {
+                self.signal(Signal::of_device(SignalKind::Disobeyed, device).with(told));
+            }
+            self.settle(slot, id, Settlement::Refused);
+        }
+    }
+}
+
+fn heard(event: &HeartbeatObserved) -> HeardHeader {
+    HeardHeader {
+        epoch: event.epoch,
+        sequence: event.sequence,
+        digest: event.digest,
+        acked: event.acked,
+        seen: event.seen,
+    }
+}

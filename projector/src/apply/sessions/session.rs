@@ -1,0 +1,317 @@
+//! Applies session resumes: advances the ratchet, detects forks, and decides what they prove (protocol.md rules 4 and
+//! 5).
+
+use crate::apply::detect::rollback;
+use crate::apply::outcome::{Grant, Outcome};
+use crate::apply::step::Step;
+use crate::features;
+use crate::rules::signal::{Signal, SignalKind};
+use crate::state::device::HeldLease;
+use crate::state::device_history::HistoryEvent;
+use crate::state::row::marks;
+use crate::state::session::{EpochState, Fork, Link, Origin};
+use crate::state::window::Window;
+use crate::vocabulary::SessionStart;
+use events::ids::{DeviceId, Epoch, LogIndex, Slot};
+use events::vocabulary::SessionResumed;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+
+/// The values that the new grant inherits from the resumed epoch.
+struct Resumption {
+    branch: Epoch,
+    /// See [`Link::root`].
+    root: LogIndex,
+    confirms: bool,
+    forks: bool,
+    /// The agent's abilities, as far as they are known.
+    abilities: u8,
+}
+
+impl Resumption {
+    /// The first epoch of a new branch.
+    fn apart(branch: Epoch, forks: bool, abilities: u8) -> Self {
+        Resumption { branch, root: 0, confirms: false, forks, abilities }
+    }
+}
+
+impl Step<'_> {
+    /// First commit wins per (device, from epoch, client nonce).
+    pub(crate) fn session_resumed(&mut self, event: SessionResumed) -> Outcome {
+        let Some(slot) = self.state.slot_of(&event.device) else {
+            return Outcome::Refused(RejectionReason::NotAuthentic);
+        };
+        if let Some(kept) = self.resumed_before(slot, &event) {
+            return Outcome::Resumed(kept);
+        }
+        let seen = self.take_seen(&event.device, &event.boot).map(|seen| seen.abilities);
+        self.on_behalf(slot, event.from_epoch, |step| step.resume_from(slot, event, seen))
+    }
+
+    fn resume_from(&mut self, slot: Slot, event: SessionResumed, seen: Option<u8>) -> Outcome {
+        if let Err(reason) = self.check_ticket(event.ticket_generation, event.ticket_applied) {
+            return Outcome::Refused(reason);
+        }
+        let resumption = match self.judge_resume(slot, &event) {
+            Ok(resumption) => resumption,
+            Err(reason) => return Outcome::Refused(reason),
+        };
+        if self.lacks_hardware_key(slot, &event.boot, seen.unwrap_or(resumption.abilities)) {
+            return Outcome::Refused(RejectionReason::Unavailable);
+        }
+        let expected = self.state.rows.get(slot).map_or(0, |row| row.next_epoch);
+        if expected == Epoch::MAX {
+            return Outcome::Refused(RejectionReason::EpochStale);
+        }
+        if event.epoch != expected {
+            return Outcome::Raced { expected };
+        }
+        self.hear(slot, event.from_epoch, event.ticket_applied);
+        if resumption.confirms {
+            self.confirm(slot, event.from_epoch);
+        }
+        if resumption.forks && self.state.is_contested(slot) {
+            let Some(at) = self.part(slot, event.from_epoch) else {
+                return Outcome::Refused(RejectionReason::EpochStale);
+            };
+            return self.in_place_of(slot, at, |step| step.resume_from(slot, event, seen));
+        }
+        if resumption.forks {
+            self.fork(slot, event.from_epoch);
+            let source = self.source(&event.source);
+            self.signal_session(SignalKind::Fork, event.device, source, (event.firmware, event.boot_count));
+        }
+        let resumption = Resumption { abilities: seen.unwrap_or(resumption.abilities), ..resumption };
+        self.resume(slot, event, &resumption)
+    }
+
+    /// The answer to a repeated resume; none if it is new.
+    pub(crate) fn resumed_before(&self, slot: Slot, event: &SessionResumed) -> Option<Box<Grant>> {
+        let (_, session) = self.state.speaker(slot, event.from_epoch)?;
+        let link = session.resumed_before(event.from_epoch, &event.client_nonce)?;
+        self.state.grant(slot, link)
+    }
+
+    /// A resume from a superseded epoch is a fork if its ticket was issued after the successor was confirmed; with an
+    /// older ticket it is late or replayed. Across generations it is neither, since a restore lost the epochs in
+    /// between. A pending epoch has no successors, so that successors of a newly confirmed one always fit.
+    fn judge_resume(&self, slot: Slot, event: &SessionResumed) -> Result<Resumption, RejectionReason> {
+        let record = self.state.records.get(slot).ok_or(RejectionReason::NotAuthentic)?;
+        let standing = record.session.find(event.from_epoch).ok_or(RejectionReason::EpochStale)?;
+        let Link { branch, root, abilities, .. } = *standing.link();
+        let coded = record.incidents.contest.coded;
+        let awaits_owner = self.state.has_level(features::OWNER_RECOVERY)
+            && event.from_epoch < coded
+            && record.session.pending.iter().any(|link| link.branch == coded);
+        match standing {
+            // The owner has typed the code, and has not used the new epoch yet. A copy may hold the current one.
+            EpochState::Current(_) if awaits_owner => Err(RejectionReason::EpochStale),
+            EpochState::Pending(_) => {
+                Ok(Resumption { branch, root, confirms: true, forks: false, abilities })
+            }
+            _ if !record.session.has_place(event.from_epoch, event.ticket_applied) => {
+                Err(RejectionReason::EpochStale)
+            }
+            EpochState::Current(_) => {
+                Ok(Resumption { branch, root, confirms: false, forks: false, abilities })
+            }
+            EpochState::Superseded(_) if self.state.is_ended_by_code(slot, event.from_epoch) => {
+                Err(RejectionReason::EpochStale)
+            }
+            EpochState::Superseded(old) if old.generation != self.state.generation => {
+                Ok(Resumption::apart(event.epoch, false, abilities))
+            }
+            EpochState::Superseded(old) if event.ticket_applied >= old.at => {
+                Ok(Resumption::apart(event.epoch, true, abilities))
+            }
+            EpochState::Superseded(_) => Err(RejectionReason::EpochStale),
+        }
+    }
+
+    fn resume(&mut self, slot: Slot, event: SessionResumed, resumption: &Resumption) -> Outcome {
+        // A terminal that returns to a superseded epoch may have lost what it received in later epochs.
+        let went_back = resumption.branch == event.epoch;
+        let wanted = went_back || self.lease_is_wanted(slot);
+        let lease = if wanted { self.lease(slot).map_or(0, |lease| lease.lease) } else { 0 };
+        let source = self.source(&event.source);
+        self.signal_session(SignalKind::Resumed, event.device, source, (event.firmware, event.boot_count));
+        let history_event = HistoryEvent::Resumed { from: event.from_epoch, epoch: event.epoch };
+        let link = Link {
+            epoch: event.epoch,
+            parent: event.from_epoch,
+            branch: resumption.branch,
+            root: resumption.root,
+            ticket: event.ticket_applied,
+            origin: Origin::Resume(event.client_nonce),
+            server_nonce: event.server_nonce,
+            resumption: event.resumption.into(),
+            suite: event.suite,
+            generation: self.state.generation,
+            granted: self.index,
+            granted_at: self.now,
+            boot: event.boot,
+            boot_count: event.boot_count,
+            firmware: event.firmware,
+            source,
+            lease,
+            abilities: resumption.abilities,
+        };
+        self.keep_grant(slot, link, history_event, Outcome::Resumed)
+    }
+
+    /// Signals that a session began or forked; `runs` is firmware and boot count.
+    pub(crate) fn signal_session(
+        &mut self,
+        kind: SignalKind,
+        device: DeviceId,
+        source: u32,
+        runs: (u32, u32),
+    ) {
+        if self.state.listens_to(kind) {
+            let source = self.state.sources.get(source).map(|source| source.name.clone());
+            let (firmware, boot_count) = (Some(runs.0), Some(runs.1));
+            self.signal(Signal { source, firmware, boot_count, ..Signal::of_device(kind, device) });
+        }
+    }
+
+    /// Keeps a granted epoch as pending and answers with it.
+    pub(crate) fn keep_grant(
+        &mut self,
+        slot: Slot,
+        link: Link,
+        history_event: HistoryEvent,
+        outcome: fn(Box<Grant>) -> Outcome,
+    ) -> Outcome {
+        let Some(answer) = self.state.grant(slot, &link) else {
+            return Outcome::Refused(RejectionReason::NotAuthentic);
+        };
+        if link.lease > 0 && self.state.has_level(features::SUBSCRIPTIONS) {
+            // This token replaces a recalled one, and the recall would delete it instead.
+            self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        }
+        self.note_hardware_key(slot, &link);
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            row.next_epoch = link.epoch + 1;
+            record.session.grant(link);
+        }
+        let start = match history_event {
+            HistoryEvent::Activated { .. } => SessionStart::Activation,
+            HistoryEvent::Rekeyed { .. } => SessionStart::Rekey,
+            _ => SessionStart::Resume,
+        };
+        self.state.charts.count_session(start);
+        self.add_history(slot, history_event);
+        outcome(answer)
+    }
+
+    /// The first message in a pending epoch makes it the current one.
+    pub(crate) fn confirm(&mut self, slot: Slot, epoch: Epoch) {
+        let generation = self.state.generation;
+        let Some((row, record)) = self.state.device_mut(slot) else {
+            return;
+        };
+        let before = record.session.current.as_ref().map(|link| (link.boot, link.boot_count));
+        let others = record.session.other_starts(epoch);
+        if !record.confirm(epoch, row.window, self.index, generation) {
+            return;
+        }
+        let Some(link) = &record.session.current else { return };
+        if let Some((_, boot_count)) = before {
+            record.numbers.end_epoch(boot_count, row.window.highest());
+        }
+        if before.map(|(boot, _)| boot) != Some(link.boot) {
+            record.numbers.begin_boot(link.boot_count);
+        }
+        if link.lease > 0 {
+            record.held = HeldLease { license: record.license, lease: link.lease, given: link.granted_at };
+        }
+        row.window = Window::default();
+        row.epoch = epoch;
+        row.generation = generation;
+        let (source, firmware, lease, heard) = (link.source, link.firmware, link.lease, row.last_heard);
+        let source_before = std::mem::replace(&mut row.source, source);
+        row.boot_count = link.boot_count;
+        let firmware_before = std::mem::replace(&mut row.firmware, firmware);
+        if (source_before, firmware_before) != (source, firmware) {
+            self.device_changed(slot);
+        }
+        self.add_history(slot, HistoryEvent::Confirmed { epoch });
+        self.lease_arrived(slot, lease);
+        self.keep_other_starts(slot, others);
+        self.note_source(slot, source_before, source, heard);
+        rollback::runs(self, slot, firmware_before, firmware);
+    }
+
+    /// Pending epochs that were granted to other agent boots may belong to other terminals. If the identity is
+    /// contested, those terminals are tracked. Otherwise their next resume is a fork.
+    fn keep_other_starts(&mut self, slot: Slot, others: Vec<Link>) {
+        if !others.is_empty() && self.state.is_contested(slot) {
+            return self.part_pending(slot, others);
+        }
+        let (has_policies, generation) = (self.state.has_policies(), self.state.generation);
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        record.session.forget_unconfirmed(self.now);
+        if has_policies {
+            record.session.keep_unconfirmed(others, self.index, generation);
+        }
+    }
+
+    /// A single fork only makes the device suspect, since flash that loses writes can cause it. If a re-key and a
+    /// resume take the session from each other a second time, it is a clone.
+    fn fork(&mut self, slot: Slot, from: Epoch) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let Some(current) = &record.session.current else { return };
+        let Some(EpochState::Superseded(resumed)) = record.session.find(from) else { return };
+        let fork = Fork {
+            index: self.index,
+            stamp: self.now,
+            generation: self.state.generation,
+            from: resumed.left_at(),
+            other: current.branch,
+            root: current.root,
+            healed: false,
+        };
+        let epoch = current.epoch;
+        let first = record.session.alternates(&resumed.link, &fork);
+        let until = self.now.plus_millis(self.state.settings.suspicion_ms);
+        let counts = self.state.has_level(features::OWNER_RECOVERY);
+        if let Some((row, record)) = self.state.device_mut(slot) {
+            let before = if row.has(marks::FORKED) { record.incidents.forks } else { 0 };
+            record.incidents.forks = before.saturating_add(counts.into());
+            record.session.remember_fork(from, fork);
+            row.set(marks::FORKED, true);
+        }
+        self.suspect_until(slot, until);
+        self.add_history(slot, HistoryEvent::Forked { from, current: epoch });
+        match first {
+            Some(first) => self.flag_clone(slot, &[first.root, first.index, fork.root, fork.index]),
+            None => self.suspect(slot),
+        }
+    }
+
+    /// Makes a device in good standing suspect. Restricted or revoked devices stay as they are.
+    pub(crate) fn suspect(&mut self, slot: Slot) {
+        match self.state.legitimacy_at(slot) {
+            Some(Legitimacy::Provisioned | Legitimacy::Legitimate) => {
+                self.set_legitimacy(slot, Legitimacy::Suspect);
+            }
+            Some(
+                Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked | Legitimacy::Retired,
+            )
+            | None => {}
+        }
+    }
+
+    /// Handles a message under `epoch` whose sender knows the log up to `fresh`. If it comes from the other branch of a
+    /// fork, and was sent after the fork, two terminals share one secret. Returns true in that case.
+    pub(crate) fn hear(&mut self, slot: Slot, epoch: Epoch, fresh: LogIndex) -> bool {
+        let Some(record) = self.state.records.get(slot) else { return false };
+        let Some(standing) = record.session.find(epoch) else { return false };
+        let fresh = if fresh < self.index { fresh } else { 0 };
+        let Some(fork) = record.session.clone_proof(standing.link(), fresh, self.state.generation) else {
+            return false;
+        };
+        self.flag_clone(slot, &[fork.index, self.index]);
+        true
+    }
+}

@@ -1,0 +1,111 @@
+//! Maintains the audit log: records each write that changed something under its caller's name. Logins are revoked by
+//! the same name.
+
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::state::audit::AuditRecord;
+use events::ids::DeviceId;
+use events::vocabulary::description::{Audit, Description};
+use events::vocabulary::{AccountNamed, Event, LoginRestored, LoginRevoked, WriteAttributed};
+use std::collections::BTreeSet;
+
+/// A write before it is applied: its caller, and what each event would change.
+pub(crate) struct AttributedWrite {
+    caller: WriteAttributed,
+    events: Vec<Option<Summary>>,
+}
+
+struct Summary {
+    kind: u16,
+    is_guard: bool,
+    about: String,
+    reason: String,
+    devices: Vec<DeviceId>,
+}
+
+impl AttributedWrite {
+    /// Returns `None` for a batch that is not an API write.
+    pub(crate) fn of(state: &WorkingState, events: &[Event]) -> Option<Self> {
+        let (Event::WriteAttributed(caller), events) = events.split_last()? else { return None };
+        let summary = |event: &Event| {
+            let Description { subjects, reason, audit, .. } = event.description();
+            let (about, reason, subjects) = match audit {
+                Audit::Omitted => return None,
+                Audit::Kind => (String::new(), None, Vec::new()),
+                Audit::Devices => (String::new(), None, subjects),
+                Audit::Full { about } => (about, reason, subjects),
+            };
+            Some(Summary {
+                kind: event.kind(),
+                is_guard: matches!(event, Event::WriteGuarded(_)),
+                about,
+                reason: reason.unwrap_or_default().to_owned(),
+                devices: state.resolve_devices(&subjects),
+            })
+        };
+        state
+            .has_level(features::AUDIT_LOG)
+            .then(|| Self { caller: caller.clone(), events: events.iter().map(summary).collect() })
+    }
+}
+
+impl Step<'_> {
+    /// Omits rejected and duplicate events, which changed nothing. A write that waits for a second approver is recorded
+    /// as pending.
+    pub(crate) fn record_write(&mut self, write: AttributedWrite, outcomes: &[Outcome]) {
+        let changed = |summary: &Summary, outcome: &Outcome| match summary.is_guard {
+            true => *outcome == Outcome::Declined(Decline::NeedsSecondPerson),
+            false => {
+                matches!(outcome, Outcome::Accepted | Outcome::Imported { .. } | Outcome::Ordered { .. })
+            }
+        };
+        let events = write.events.into_iter().zip(outcomes);
+        let mut done =
+            events.filter_map(|(summary, outcome)| summary.filter(|summary| changed(summary, outcome)));
+        let Some(Summary { kind, about, reason, devices, .. }) = done.next() else { return };
+        let devices: BTreeSet<_> = devices.into_iter().chain(done.flat_map(|more| more.devices)).collect();
+        let WriteAttributed { name, role, is_person } = write.caller;
+        self.state.additions.audit.login_mut(&name).add(AuditRecord {
+            index: self.index,
+            stamp: self.now,
+            role: role.into(),
+            is_person,
+            kind,
+            about: about.into(),
+            reason: reason.into(),
+            devices: devices.into_iter().collect(),
+        });
+    }
+
+    pub(crate) fn login_revoked(&mut self, event: &LoginRevoked) -> Outcome {
+        self.set_revoked(&event.name, true)
+    }
+
+    pub(crate) fn login_restored(&mut self, event: &LoginRestored) -> Outcome {
+        self.set_revoked(&event.name, false)
+    }
+
+    pub(crate) fn account_named(&mut self, AccountNamed { account, name }: &AccountNamed) -> Outcome {
+        match self.state.has_level(features::ACCOUNT_NAMES)
+            && self.state.additions.accounts.add(account, name)
+        {
+            true => Outcome::Accepted,
+            false => Outcome::Duplicate,
+        }
+    }
+
+    fn set_revoked(&mut self, name: &str, is_revoked: bool) -> Outcome {
+        let was_revoked = self.state.additions.audit.login(name).is_some_and(|login| login.is_revoked);
+        if was_revoked == is_revoked || !self.state.has_level(features::AUDIT_LOG) {
+            return Outcome::Duplicate;
+        }
+        let login = self.state.additions.audit.login_mut(name);
+        login.is_revoked = is_revoked;
+        if is_revoked {
+            login.last_revoked = self.index;
+        }
+        Outcome::Accepted
+    }
+}

@@ -1,0 +1,310 @@
+//! Computes which devices a write affects, before it is applied.
+
+use crate::apply::licensing::license_undo::Reversal;
+use crate::apply::working_state::WorkingState;
+use crate::features;
+use crate::rules::policy::takes;
+use crate::state::breaker::Breaker;
+use crate::state::bulk_change::{Harm, Hits, NAMED_MAX};
+use crate::state::license::CodeStatus;
+use crate::state::row::Row;
+use crate::state::subscription::{ends_before, loses_entitlements};
+use crate::state::update::Rollout;
+use crate::vocabulary::LicenseState;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{CodeDigest, DeviceId, LicenseId, Slot, SourceId, StationId};
+use events::time::Timestamp;
+use events::update::SignedOffer;
+use events::vocabulary::description::Guarded;
+use events::vocabulary::license::Plan;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use events::vocabulary::{
+    Event, LicenseChangeUndone, OperationOrdered, PlanChanged, SourceBanned, UpdatePushed,
+};
+use std::collections::BTreeSet;
+
+/// The targets of one write's events. Each counts once, however often it is named.
+#[derive(Default)]
+struct Targets<'a> {
+    terminals: Vec<(Slot, Harm)>,
+    sources: BTreeSet<&'a SourceId>,
+    codes: BTreeSet<&'a CodeDigest>,
+    stations: BTreeSet<&'a StationId>,
+    findings: BTreeSet<u32>,
+}
+
+impl WorkingState {
+    /// For a ban or a rollout it reads every device.
+    pub(crate) fn hits_of(&self, events: &[Event], hit_by_rules: u32) -> Hits {
+        let mut targets = Targets::default();
+        events.iter().for_each(|event| self.add_targets(event, &mut targets));
+        let Targets { mut terminals, sources, codes, stations, findings } = targets;
+        let cut_off = self.on_sources(sources.into_iter()).into_values().flatten();
+        terminals.extend(cut_off.map(|slot| (slot, Harm::LosesService)));
+        terminals.sort_unstable();
+        terminals.dedup_by_key(|(slot, _)| *slot);
+
+        let in_service = self.index.legitimacy.iter().filter(|(legitimacy, _)| is_in_service(**legitimacy));
+        let mut hits = Hits {
+            fleet: in_service.map(|(_, count)| count).sum(),
+            named: terminals.iter().take(NAMED_MAX).map(|(slot, _)| *slot).collect(),
+            findings: findings.into_iter().collect(),
+            ..Hits::default()
+        };
+        for (slot, harm) in terminals {
+            hits.add(harm, 1);
+            hits.licensed += u32::from(!harm.is_gift() && self.rows.get(slot).is_some_and(Row::is_licensed));
+        }
+        for code in codes.into_iter().filter_map(|digest| self.code(digest)) {
+            hits.add(Harm::CodeVoided, u32::from(code.status == CodeStatus::Unused));
+        }
+        for station in stations.into_iter().filter_map(|id| self.stations.get(id)).filter(|it| !it.revoked) {
+            hits.add(Harm::UnitRefused, station.quota.saturating_sub(station.used));
+        }
+        hits.add(Harm::HitByRules, hit_by_rules);
+        hits
+    }
+
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+    fn add_targets<'a>(&'a self, event: &'a Event, targets: &mut Targets<'a>) {
+        let Some(event) = event.description().guard.event() else { return };
+        let license = |id| self.licenses.get(self.license_by_id(id)?);
+        let mut add_if_supported = |hit: Option<(Slot, Harm)>| {
+            targets.terminals.extend(hit.filter(|_| self.has_level(features::SUBSCRIPTIONS)));
+        };
+        match event {
+            Guarded::SourceBanned(ban) if self.is_banned_as_long(ban) => {}
+            Guarded::SourceBanned(ban) => _ = targets.sources.insert(&ban.source),
+            Guarded::OperationOrdered(order) => targets.terminals.extend(self.hit_by_order(order)),
+            Guarded::ChallengeOrdered(order) => {
+                targets.terminals.extend(self.hit(&order.device, Harm::Challenged))
+            }
+            Guarded::LicenseSuspended(event) => {
+                targets.terminals.extend(self.hit_by_license(&event.license));
+            }
+            Guarded::LicenseTransferred(event) => {
+                let hit = self.hit_by_license(&event.license);
+                targets.terminals.extend(hit.filter(|(slot, _)| self.device_at(*slot) == Some(event.from)));
+            }
+            Guarded::LicenseCancelled(event) => {
+                let at = self.license_by_id(&event.license);
+                targets.terminals.extend(at.and_then(|at| self.hit_by_end(at, event.ends)));
+            }
+            Guarded::SaleVoided(event) => {
+                for digest in &event.codes {
+                    match self.code(digest).map(|code| code.status) {
+                        Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
+                            targets.terminals.extend(self.hit_by_end(at, Timestamp::ZERO));
+                        }
+                        Some(CodeStatus::ToppedUp(at)) => {
+                            let hit = self.hit_by_end(at, Timestamp::ZERO);
+                            targets.terminals.extend(hit.map(|(slot, _)| (slot, Harm::LosesServiceLater)));
+                        }
+                        Some(CodeStatus::Unused | CodeStatus::Void) | None => {
+                            _ = targets.codes.insert(digest)
+                        }
+                    }
+                }
+            }
+            Guarded::CodeVoided(event) => _ = targets.codes.insert(&event.code),
+            Guarded::CodeReplaced(event) => _ = targets.codes.insert(&event.code),
+            Guarded::StationRevoked(event) => _ = targets.stations.insert(&event.station),
+            Guarded::HeldStepAllowed(event) => {
+                let flag = self.index.flags.get(&event.flag);
+                let held = flag.and_then(|flag| self.held_for(*flag, event.policy.as_deref()));
+                if let Some((rung, (_, climb))) = held.and_then(|held| Some((self.rung_of(held.0)?, held))) {
+                    self.add_step(climb.flag, rung.kind, targets);
+                }
+            }
+            // A reset releases held steps only up to the limit. The circuit breaker then blocks the rest again.
+            Guarded::BreakerReset(_) => {
+                let allowed = Breaker::default().left(self.stamp, &self.limits()) as usize;
+                for (at, (key, climb)) in self.held().enumerate() {
+                    targets.findings.insert(climb.flag);
+                    if let Some(rung) = self.rung_of(key).filter(|_| at < allowed) {
+                        self.add_step(climb.flag, rung.kind, targets);
+                    }
+                }
+            }
+            // If the policy requires several approvals, the step already has a second approver.
+            Guarded::StepApproved(event) => {
+                if let Some(case) = self.cases.get(event.case)
+                    && let Some(ask) = case.ask.as_ref().filter(|ask| !ask.settled && ask.needed == 1)
+                {
+                    self.add_step(case.flag, ask.kind, targets);
+                }
+            }
+            Guarded::UpdateCreated(event) => self.add_rollout(&event.offer, |_| true, targets),
+            Guarded::UpdatePlanned(event) => self.add_rollout(&event.offer, |_| true, targets),
+            Guarded::UpdatePushed(event) => self.add_phase(event, targets),
+            Guarded::DeviceMarkedStolen(event) => {
+                targets.terminals.extend(self.hit(&event.device, Harm::LosesService))
+            }
+            Guarded::HardwareKeyBound(event) => {
+                let binds = |slot| self.bound_key(slot).is_none() && self.may_bind(slot, event.key).is_ok();
+                let slot = self.slot_of(&event.device).filter(|slot| binds(*slot));
+                targets.terminals.extend(slot.zip(Some(Harm::KeyBound)));
+            }
+            Guarded::HardwareKeyUnbound(event) => {
+                let slot = self.slot_of(&event.device).filter(|slot| self.bound_key(*slot).is_some());
+                targets.terminals.extend(slot.zip(Some(Harm::KeyUnbound)));
+            }
+            // An undo can remove service only if it binds the device again.
+            Guarded::BindingChangeUndone(event) => {
+                let is_unbound = |slot: &Slot| self.key_record(*slot).is_some_and(|known| !known.is_bound);
+                targets
+                    .terminals
+                    .extend(self.slot_of(&event.device).filter(is_unbound).zip(Some(Harm::KeyBound)));
+            }
+            Guarded::LicensePaused(event) => add_if_supported(self.hit_by_license(&event.license)),
+            Guarded::LicenseConvertedToCode(event) => {
+                let at = self.license_by_id(&event.license);
+                add_if_supported(at.and_then(|at| self.hit_by_end(at, Timestamp::ZERO)));
+            }
+            Guarded::LicenseRenewed(event) => {
+                let extended = license(&event.license).filter(|it| ends_before(it.expires, event.expires));
+                add_if_supported(extended.map(|license| (license.slot, Harm::Extended)));
+            }
+            Guarded::LicenseResumed(event) => {
+                let resumed = license(&event.license).filter(|it| it.state == LicenseState::Suspended);
+                add_if_supported(resumed.map(|license| (license.slot, Harm::Resumed)));
+            }
+            Guarded::PlanChanged(event) => add_if_supported(self.hit_by_plan(event)),
+            Guarded::LicenseChangeUndone(event) => add_if_supported(self.hit_by_undo(event)),
+            // The node that proposes rules evaluates them, and logs the count as `hit_by_rules`.
+            Guarded::ScenariosAdopted(_) | Guarded::PoliciesAdopted(_) => {}
+        }
+    }
+
+    fn hit_by_plan(&self, event: &PlanChanged) -> Option<(Slot, Harm)> {
+        let license = self.licenses.get(self.license_by_id(&event.license)?).filter(|it| !it.has_ended())?;
+        let plan = self.plan_of(license)?;
+        let differs = (&plan.name, &plan.entitlements) != (&event.name, &event.entitlements);
+        differs.then(|| (license.slot, plan_change(plan, &event.entitlements)))
+    }
+
+    fn hit_by_undo(&self, event: &LicenseChangeUndone) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(&event.license)?;
+        let license = self.licenses.get(at)?;
+        let Reversal { from, to, .. } = self.reversal(at, event.change).ok()?;
+        let harm = match (from.state, to.state) {
+            (LicenseState::Expired, _) => return None,
+            (LicenseState::Active, LicenseState::Suspended) | (_, LicenseState::Expired) => {
+                Harm::LosesService
+            }
+            (LicenseState::Suspended, LicenseState::Active) => return None,
+            _ if ends_before(to.expires, from.expires) => Harm::LosesServiceLater,
+            _ => plan_change(self.plan_of(license)?, &self.plan_with(license, to.subscription)?.entitlements),
+        };
+        (!harm.is_gift()).then_some((license.slot, harm))
+    }
+
+    fn is_banned_as_long(&self, ban: &SourceBanned) -> bool {
+        self.bans.get(&ban.source).is_some_and(|known| lasts_as_long(known.until, ban.until))
+    }
+
+    fn hit(&self, device: &DeviceId, harm: Harm) -> Option<(Slot, Harm)> {
+        let slot = self.slot_of(device)?;
+        is_in_service(self.legitimacy_at(slot)?).then_some((slot, harm))
+    }
+
+    fn hit_by_order(&self, order: &OperationOrdered) -> Option<(Slot, Harm)> {
+        let slot = self.slot_of(&order.device)?;
+        let record = self.records.get(slot)?;
+        let changes_nothing = match order.kind {
+            OperationKind::Reinstate => {
+                return (self.legitimacy_at(slot)? == Legitimacy::Revoked)
+                    .then_some((slot, Harm::Readmitted));
+            }
+            OperationKind::Restrict => {
+                let bound_by = record.incidents.bound_by.and_then(|at| self.operations.get(at));
+                bound_by.is_some_and(|known| lasts_as_long(known.directive.expires, order.expires))
+            }
+            OperationKind::SuspendLicense => !self.serves_or_will(slot),
+            _ => false,
+        };
+        self.hit(&order.device, harm_of(order.kind).filter(|_| !changes_nothing)?)
+    }
+
+    fn hit_by_license(&self, license: &LicenseId) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(license)?;
+        let slot = self.licenses.get(at)?.slot;
+        (self.records.get(slot)?.license == Some(at) && self.serves_or_will(slot))
+            .then_some((slot, Harm::LosesService))
+    }
+
+    /// A cancellation at the end of the term removes no service.
+    fn hit_by_end(&self, at: u32, ends: Timestamp) -> Option<(Slot, Harm)> {
+        let license = self.licenses.get(at).filter(|license| !license.has_ended())?;
+        let harm = if ends > self.stamp { Harm::LosesServiceLater } else { Harm::LosesService };
+        (license.expires == Timestamp::ZERO || ends < license.expires).then_some((license.slot, harm))
+    }
+
+    /// Whether the device's license is active, paused, or only temporarily suspended by automation.
+    fn serves_or_will(&self, slot: Slot) -> bool {
+        self.license_at(slot)
+            .is_some_and(|license| license.state == LicenseState::Active || license.is_paused())
+            || self.records.get(slot).is_some_and(|record| record.incidents.license_held_by.is_some())
+    }
+
+    /// Adds the targets of an automated step for this flag.
+    fn add_step<'a>(&'a self, flag: u32, kind: OperationKind, targets: &mut Targets<'a>) {
+        let Some(found) = self.flags.get(flag).filter(|_| takes(kind)) else { return };
+        targets.findings.insert(flag);
+        match &found.subject {
+            FlagSubject::Source(source) => _ = targets.sources.insert(source),
+            subject => targets.terminals.extend(self.slot_of_subject(subject).zip(harm_of(kind))),
+        }
+    }
+
+    /// A new rollout advances through its phases automatically, so it affects all terminals that it targets.
+    fn add_rollout(&self, signed: &[u8], is_due: impl Fn(&DeviceId) -> bool, targets: &mut Targets<'_>) {
+        let Ok(signed) = SignedOffer::parse(signed) else { return };
+        let offer = signed.unverified();
+        let lots = self.lots.iter().filter(|(id, lot)| offer.scope.covers(id, &lot.sku));
+        let lots: BTreeSet<_> = lots.map(|(id, _)| id).collect();
+        for ((slot, record), row) in self.records.numbered().zip(self.rows.iter()) {
+            let is_behind = is_in_service(row.legitimacy) && row.firmware < offer.firmware;
+            if is_behind && lots.contains(&record.factory.lot) && is_due(&record.factory.device) {
+                targets.terminals.push((slot, Harm::Updated));
+            }
+        }
+    }
+
+    fn add_phase(&self, event: &UpdatePushed, targets: &mut Targets<'_>) {
+        let is_next = |now: &&Rollout| now.has_next_phase() && event.phase == now.shown_phase() + 1;
+        let rollout = self.index.rollouts.get(&event.rollout).and_then(|at| self.rollouts.get(*at));
+        let Some(now) = rollout.filter(is_next) else { return };
+        let mut next = now.clone();
+        next.begin_next_phase(self.stamp);
+        let is_added =
+            |device: &DeviceId| next.includes(device.as_bytes()) && !now.includes(device.as_bytes());
+        self.add_rollout(&now.signed, is_added, targets);
+    }
+}
+
+fn plan_change(from: &Plan, to: &[String]) -> Harm {
+    if loses_entitlements(&from.entitlements, to) { Harm::LosesEntitlements } else { Harm::Upgraded }
+}
+
+const fn harm_of(kind: OperationKind) -> Option<Harm> {
+    match kind {
+        OperationKind::Restrict
+        | OperationKind::Revoke
+        | OperationKind::SuspendLicense
+        | OperationKind::BanSource => Some(Harm::LosesService),
+        OperationKind::Throttle => Some(Harm::Throttled),
+        OperationKind::Challenge => Some(Harm::Challenged),
+        OperationKind::Rekey => Some(Harm::Rekeyed),
+        OperationKind::Reinstate | OperationKind::Notify | OperationKind::OfferUpdate => None,
+    }
+}
+
+const fn is_in_service(legitimacy: Legitimacy) -> bool {
+    !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+}
+
+/// Zero means no end time.
+fn lasts_as_long(end: Timestamp, other_end: Timestamp) -> bool {
+    end == Timestamp::ZERO || other_end != Timestamp::ZERO && end >= other_end
+}

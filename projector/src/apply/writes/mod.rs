@@ -1,0 +1,8 @@
+//! API writes: idempotency, the audit log, and approval of bulk changes.
+
+pub(super) mod audit;
+pub(super) mod bulk_change;
+pub(crate) mod held_terms;
+pub(super) mod impact;
+pub(super) mod request;
+pub(super) mod subjects;

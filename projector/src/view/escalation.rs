@@ -1,0 +1,303 @@
+//! Read models for a policy's escalation steps (its `ladder`): a subject's position, the reason for it, and the next
+//! step.
+
+use super::breaker::{BreakerView, PartView};
+use crate::apply::decide::ban::BanGuard;
+use crate::apply::decide::may_step;
+use crate::apply::outcome::Decline;
+use crate::apply::projector::Projector;
+use crate::apply::working_state::WorkingState;
+use crate::rules::policy::{Finding, Policy, Rung, answering, takes};
+use crate::rules::scenario::{Scenario, Status};
+use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::vocabulary::FleetPart;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{FlagId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::shared::{FlagKind, OperationKind};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The position of one subject in the escalation steps of one policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LadderView {
+    pub policy: String,
+    /// The policy is simulated.
+    pub simulate: bool,
+    /// The flag that triggered the escalation.
+    pub flag: FlagId,
+    pub kind: FlagKind,
+    pub steps: Vec<LadderStep>,
+    /// The present state and its reason.
+    pub now: String,
+    /// What comes next, and when.
+    pub next: String,
+    /// When the next step starts; zero if that does not depend on time.
+    pub until: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LadderStep {
+    pub kind: OperationKind,
+    /// The duration, such as `1h` or `2days`. It is `good` for a revocation, which has no end.
+    pub lasts: String,
+    /// The number of approvals that the step needs.
+    pub approvals: u8,
+    pub is_here: bool,
+}
+
+/// The policies in force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct PoliciesView {
+    /// The entry that adopted them.
+    pub index: LogIndex,
+    pub at: Timestamp,
+    pub by: String,
+    pub reason: String,
+    /// The policy file as it was written.
+    pub text: String,
+    pub policies: Vec<Policy>,
+    /// What simulated policies would have done, by policy and step.
+    pub simulated: BTreeMap<String, BTreeMap<OperationKind, u64>>,
+}
+
+impl Projector {
+    /// None before the first adoption.
+    #[must_use]
+    pub fn policies(&self) -> Option<PoliciesView> {
+        let adopted = self.state.reactions.adopted.as_ref()?;
+        Some(PoliciesView {
+            index: adopted.index,
+            at: adopted.at,
+            by: adopted.by.clone(),
+            reason: adopted.reason.clone(),
+            text: adopted.text.clone(),
+            policies: self.state.index.reactions.policies.as_ref()?.to_vec(),
+            simulated: self.state.reactions.simulated.clone(),
+        })
+    }
+
+    /// The positions of a subject in the escalation steps of all policies.
+    #[must_use]
+    pub fn ladders_of(&self, subject: &FlagSubject) -> Vec<LadderView> {
+        let state = &self.state;
+        state.climbs_of(subject).filter_map(|(key, climb)| state.ladder_view(key, climb)).collect()
+    }
+
+    /// Lots and regions in which automation restricted devices within an hour, or is stopped.
+    #[must_use]
+    pub fn breaker_parts(&self) -> Vec<PartView> {
+        self.state.part_views().collect()
+    }
+
+    /// The policies that respond to a scenario's flags. Some may apply to specific lots only.
+    #[must_use]
+    pub fn policies_for(&self, scenario: &Scenario) -> Vec<String> {
+        self.policies_for_any_lot(Finding {
+            kind: scenario.raises,
+            lot: None,
+            scenario: Some(scenario.name.clone()),
+            reports_only: scenario.status == Status::Experimental,
+        })
+    }
+
+    /// Like [`Projector::policies_for`], for flags that the protocol proves.
+    #[must_use]
+    pub fn policies_for_proof(&self, kind: FlagKind) -> Vec<String> {
+        self.policies_for_any_lot(Finding { kind, lot: None, scenario: None, reports_only: false })
+    }
+
+    fn policies_for_any_lot(&self, finding: Finding) -> Vec<String> {
+        let policies = self.state.index.reactions.policies.iter().flat_map(|policies| policies.iter());
+        let of_any_lot: Vec<_> = policies.map(|policy| Policy { lots: None, ..policy.clone() }).collect();
+        answering(&of_any_lot, &finding).map(|policy| policy.name.clone()).collect()
+    }
+}
+
+impl WorkingState {
+    fn ladder_view(&self, key: &ClimbKey, climb: &Climb) -> Option<LadderView> {
+        let (policy, flag) = (self.policy(&key.1)?, self.flags.get(climb.flag)?);
+        let here = usize::from(climb.rung);
+        let steps = policy.ladder.iter().enumerate().map(|(at, rung)| LadderStep {
+            kind: rung.kind,
+            lasts: lasts(rung, if at == here { climb.repeats } else { 0 }),
+            approvals: rung.approvals,
+            is_here: at == here && climb.phase != Phase::Over,
+        });
+        Some(LadderView {
+            policy: policy.name.clone(),
+            simulate: policy.simulate,
+            flag: flag.id,
+            kind: flag.kind,
+            steps: steps.collect(),
+            now: self.now_in_words(key, climb, policy),
+            next: self.next_in_words(key, climb, policy),
+            until: climb.until,
+        })
+    }
+
+    fn now_in_words(&self, key: &ClimbKey, climb: &Climb, policy: &Policy) -> String {
+        let Some(rung) = policy.ladder.get(usize::from(climb.rung)) else { return String::new() };
+        let kind = rung.kind;
+        let time = match climb.repeats {
+            0 => String::new(),
+            repeats => format!(", occurrence {}", repeats + 1),
+        };
+        match climb.phase {
+            _ if self.undecided_until(key, climb).is_some() => {
+                "a terminal's software does not support challenges, so the activation code or an operator must decide"
+                    .to_owned()
+            }
+            Phase::Running if policy.simulate => {
+                format!("would be under `{kind}`{time}: this policy is simulated")
+            }
+            Phase::Running => format!("under `{kind}`{time}"),
+            Phase::Asking => format!("`{kind}` is waiting for approval"),
+            Phase::Over => format!("`{kind}` is over"),
+            Phase::Wanted => match self.held_by(key, climb, rung) {
+                Some(guard) => format!("`{kind}` is held{time}: {guard}"),
+                None => format!("`{kind}` is being issued{time}"),
+            },
+        }
+    }
+
+    /// Describes the guard that prevents a due step from being issued.
+    fn held_by(&self, key: &ClimbKey, climb: &Climb, rung: &Rung) -> Option<String> {
+        if self.is_outdated(key, climb) {
+            let seen = self.flags.get(climb.flag)?.last_seen();
+            return Some(format!(
+                "the flag's latest evidence is from {seen}, which is too old for a new step"
+            ));
+        }
+        let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(&key.0, climb) };
+        let slot = self.slot_of(device)?;
+        if let Err(decline) = may_step(self, slot, rung.kind, climb.approved) {
+            return Some(match decline {
+                Decline::CoolingDown => {
+                    let until = self.records.get(slot).map(|record| record.incidents.hands_off_until);
+                    format!(
+                        "automation is paused for this device until {}, after an operator's decision",
+                        until.unwrap_or_default()
+                    )
+                }
+                other => other.to_string(),
+            });
+        }
+        if self.waits_for_software(slot, rung.kind) {
+            return Some(
+                "its software does not support challenges; update it, or decide manually".to_owned(),
+            );
+        }
+        self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !climb.approved)
+    }
+
+    /// Describes the limit that stops automation for a subject in these parts of the fleet.
+    pub(crate) fn stopped_in_words(&self, parts: &[FleetPart]) -> Option<String> {
+        let fleet = self.breaker_view();
+        let part = || parts.iter().filter_map(|part| self.part_view(part)).find(|part| part.open);
+        let why = match fleet {
+            BreakerView { tripped: true, .. } => {
+                "an operator tripped the circuit breaker, which stops automation".to_owned()
+            }
+            BreakerView { open: true, limit, period, until, .. } => {
+                format!(
+                    "the breaker stopped automation until {until}, at its limit of {limit} within {period}"
+                )
+            }
+            BreakerView { .. } => {
+                let PartView { part, limit, period, until, .. } = part()?;
+                format!(
+                    "the breaker stopped automation for {part} until {until}, at its limit of {limit} within {period}"
+                )
+            }
+        };
+        Some(format!("{why}; run `muster operation reset-breaker` to resume automation"))
+    }
+
+    fn next_in_words(&self, key: &ClimbKey, climb: &Climb, policy: &Policy) -> String {
+        let here = usize::from(climb.rung);
+        let Some(rung) = policy.ladder.get(here) else { return String::new() };
+        let (from, repeats) = climb.next(policy);
+        let mut later = policy.ladder.iter().enumerate().skip(from);
+        let next = later.find(|(_, rung)| self.fits(&key.0, rung));
+        let next = next.map(|(at, rung)| (rung, if at == from { repeats } else { 0 }));
+        let after = |(rung, repeats): (&Rung, u8)| match rung.approvals {
+            0 if rung.kind == OperationKind::Revoke => format!("`{}`", rung.kind),
+            0 => format!("`{}` for {}", rung.kind, events::span::millis_in_words(rung.lasts_at(repeats))),
+            people => format!("`{}`, if {people} approve it", rung.kind),
+        };
+        let again = match next {
+            _ if rung.grows_after(climb.repeats) => after((rung, climb.repeats + 1)),
+            Some(next) => after(next),
+            None => format!("`{}` again", rung.kind),
+        };
+        let is_asked_first = policy.challenge_before(here + 1).is_some();
+        let again = if is_asked_first { format!("`challenge`, then {again}") } else { again };
+        let asks = climb.asks.and_then(|at| policy.ladder.get(usize::from(at)));
+        match climb.phase {
+            Phase::Asking => format!("no action, unless the step is approved by {}", climb.until),
+            _ if asks.is_some() => {
+                let kind = asks.map_or(rung.kind, |rung| rung.kind);
+                let by_itself = self.undecided_until(key, climb).map(|from| {
+                    format!(
+                        "; without a decision, the policy continues at {from} if two terminals are still active"
+                    )
+                });
+                format!(
+                    "`{kind}` as soon as it is approved (`muster operation approve`){}",
+                    by_itself.unwrap_or_default()
+                )
+            }
+            Phase::Running if rung.kind == OperationKind::Challenge => match next {
+                Some(next) => {
+                    format!("{}, unless it is the only terminal that passes the challenge", after(next))
+                }
+                None => "waiting for the terminal to answer the challenge".to_owned(),
+            },
+            Phase::Running if climb.until == Timestamp::ZERO => {
+                "no further step: this step does not expire".to_owned()
+            }
+            Phase::Running if rung.takes() || rung.kind == OperationKind::Throttle => {
+                format!("it ends at {}; if it happens again: {again}", climb.until)
+            }
+            Phase::Running => match next {
+                Some(next) => format!("{} at {}, if the flag is still open", after(next), climb.until),
+                None => {
+                    "no further automatic step; the flag stays open until an operator clears it".to_owned()
+                }
+            },
+            Phase::Wanted if self.is_outdated(key, climb) => {
+                format!("`{}` if there is new evidence; otherwise an operator can clear the flag", rung.kind)
+            }
+            Phase::Wanted => match self.held_by(key, climb, rung) {
+                Some(_) => format!("`{}` as soon as it is no longer blocked", rung.kind),
+                None => "the terminal receives the command with its next heartbeat".to_owned(),
+            },
+            Phase::Over => format!(
+                "if it happens again: {again}; the escalation level drops by one step at {}",
+                climb.until
+            ),
+        }
+    }
+
+    /// Describes the guard that prevents a due ban from being issued.
+    pub(crate) fn ban_held_by(&self, subject: &FlagSubject, climb: &Climb) -> Option<String> {
+        let FlagSubject::Source(source) = subject else { return None };
+        self.ban_guard(source).filter(|_| !climb.approved).and_then(|guard| match guard {
+            BanGuard::CoolDown(until) => Some(format!(
+                "automation is paused for this source until {until}, after an operator's decision"
+            )),
+            BanGuard::Breaker | BanGuard::PartBreaker => self.stopped_in_words(&self.parts_of_source(source)),
+        })
+    }
+}
+
+fn lasts(rung: &Rung, repeats: u8) -> String {
+    match rung.kind {
+        OperationKind::Revoke => "good".to_owned(),
+        _ => humantime::format_duration(std::time::Duration::from_millis(rung.lasts_at(repeats))).to_string(),
+    }
+}
