@@ -33,9 +33,9 @@ pub use bytes_read::BytesRead;
 pub use errors::refusal;
 pub use logs::Logs;
 pub use moment::{Moment, Span};
-pub use replay::{Fold, FoldedEntry};
+pub use replay::{Replay, ReplayedEntry};
 pub use signals::SignalStore;
-pub use start::{open_after_point, open_fold, open_near, starting_points};
+pub use start::{open_after_point, open_near, open_replay, starting_points};
 
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;

@@ -1,6 +1,6 @@
 //! A registry in which a node's components record the health issues that they detect.
 
-use nodes_api::health_issues::{Finding, Trouble};
+use nodes_api::health_issues::{Finding, HealthIssue};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 /// The active health issues by code, each with an optional expiry time.
 #[derive(Debug, Default)]
-pub struct TroubleBoard(Mutex<BTreeMap<&'static str, (Finding, Option<Instant>)>>);
+pub struct HealthBoard(Mutex<BTreeMap<&'static str, (Finding, Option<Instant>)>>);
 
-impl TroubleBoard {
+impl HealthBoard {
     /// Raises a health issue with this cause, or clears it.
-    pub fn set(&self, trouble: &'static Trouble, what: Option<String>) {
+    pub fn set(&self, trouble: &'static HealthIssue, what: Option<String>) {
         let mut raised = self.0.lock();
         match what {
             Some(what) => raised.insert(trouble.code, (trouble.because(what), None)),
@@ -40,7 +40,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_health_issue_stays_until_it_is_cleared_or_expires() {
-        let board = TroubleBoard::default();
+        let board = HealthBoard::default();
         board.set(&NO_ROOM, Some("9 bytes".to_owned()));
         board.set(&NO_ROOM, Some("7 bytes".to_owned()));
         board.raise_for(GATE_FAILS.found(), Duration::from_secs(5));

@@ -4,10 +4,10 @@ mod past_changes;
 mod snapshot_upkeep;
 
 pub use past_changes::PastChanges;
-pub use snapshot_upkeep::PointUpkeep;
+pub use snapshot_upkeep::SnapshotUpkeep;
 
 use nodes_storage::error::StorageError;
-use nodes_storage::log_reader::EntryPlace;
+use nodes_storage::log_reader::EntryLocation;
 use nodes_storage::node_history::{NodeHistory, PlacedEntry, SPAN_READ_BYTES};
 use nodes_storage::retention::MissingSegments;
 use nodes_storage::tree_index::{EntrySink, HistorySource};
@@ -15,7 +15,7 @@ use nodes_storage::tree_index::{EntrySink, HistorySource};
 use events::ids::LogIndex;
 use events::log::record::EntryBody;
 use events::time::Timestamp;
-use nodes_storage::replay_snapshots::FoldStart;
+use nodes_storage::replay_snapshots::ReplayStart;
 use nodes_storage::view::LogEntry;
 use projector::{AppliedEntry, ApplyError, Projector};
 use std::ops::RangeInclusive;
@@ -79,8 +79,8 @@ impl HistoryReader {
         &self,
         is_early: impl Fn(LogIndex, Timestamp) -> bool,
         through: LogIndex,
-    ) -> Result<FoldStart, HistoryError> {
-        let Some(points) = self.archive.starting_points() else { return Ok(FoldStart::default()) };
+    ) -> Result<ReplayStart, HistoryError> {
+        let Some(points) = self.archive.starting_points() else { return Ok(ReplayStart::default()) };
         let entry_at = |index, hint| match self.first_of(index..=through.max(index), hint) {
             // The replay snapshot may belong to a longer history.
             Err(HistoryError::Incomplete { .. }) => Ok(None),
@@ -101,7 +101,7 @@ impl HistoryReader {
     pub(crate) fn first_of(
         &self,
         span: RangeInclusive<LogIndex>,
-        hint: Option<EntryPlace>,
+        hint: Option<EntryLocation>,
     ) -> Result<PlacedEntry, HistoryError> {
         let (missing, mut first) = (*span.start(), None);
         self.read_placed(span, hint, 0, &mut |entry, place| {
@@ -142,7 +142,7 @@ impl HistoryReader {
     fn read_placed(
         &self,
         span: RangeInclusive<LogIndex>,
-        mut hint: Option<EntryPlace>,
+        mut hint: Option<EntryLocation>,
         bytes_max: usize,
         take: EntrySink<'_>,
     ) -> Result<(), HistoryError> {
@@ -198,7 +198,7 @@ impl HistorySource for &HistoryReader {
     fn read_span(
         &mut self,
         span: RangeInclusive<LogIndex>,
-        hint: Option<EntryPlace>,
+        hint: Option<EntryLocation>,
         take: EntrySink<'_>,
     ) -> Result<(), HistoryError> {
         self.read_placed(span, hint, SPAN_READ_BYTES, take)

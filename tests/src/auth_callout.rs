@@ -14,7 +14,7 @@ use testbed::cluster::{LocalCluster, LocalPlan, sources};
 use testbed::factory::{BurnedLot, burn};
 
 /// The running fixture. Dropping it stops all processes.
-pub struct GateStage {
+pub struct CalloutStage {
     pub cluster: DevCluster,
     pub nats: NatsServer,
     pub keyring: Keyring,
@@ -29,7 +29,7 @@ pub struct Terminal {
     pub key: NatsKey,
 }
 
-impl GateStage {
+impl CalloutStage {
     pub async fn set_up(
         muster: &Path,
         nats_server: &Path,
@@ -37,7 +37,7 @@ impl GateStage {
         nodes: u64,
         terminals: u32,
     ) -> Result<Self> {
-        GateStage::of(LocalPlan::new(muster, nats_server, dir, nodes), terminals).await
+        CalloutStage::of(LocalPlan::new(muster, nats_server, dir, nodes), terminals).await
     }
 
     pub async fn of(plan: LocalPlan<'_>, terminals: u32) -> Result<Self> {
@@ -46,7 +46,7 @@ impl GateStage {
         let LocalCluster { nodes: cluster, nats, keyring, public, .. } = LocalCluster::start(plan).await?;
         let burned = burn(dir, &public, terminals, &|_| {}).await?;
         import(&cluster.api, &burned).await?;
-        Ok(GateStage { cluster, nats, keyring, burned, shop })
+        Ok(CalloutStage { cluster, nats, keyring, burned, shop })
     }
 
     /// Opens the record of a terminal, as its agent does at boot.

@@ -12,7 +12,7 @@ use nodes_client::context::Context;
 use nodes_client::exit::usage;
 use nodes_client::files::{read_text, write_public, write_secret};
 use nodes_common::entropy::Entropy;
-use nodes_storage::bootstrap::BirthFile;
+use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::OsDisk;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -205,7 +205,7 @@ struct NodeLocation<'a> {
 }
 
 fn write_birth_file(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn Entropy) -> Result<()> {
-    BirthFile::fresh(cluster, node, GENERATION, entropy).write_to(&OsDisk, &own.join(DATA_FOLDER))?;
+    BootstrapFile::fresh(cluster, node, GENERATION, entropy).write_to(&OsDisk, &own.join(DATA_FOLDER))?;
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use nodes_client::exit::usage;
 use nodes_client::files::{write_public, write_secret};
 use nodes_client::random::random_text;
 use nodes_common::entropy::{Entropy, EntropyRng};
-use nodes_storage::bootstrap::BirthFile;
+use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::OsDisk;
 use provisioning::ceremony::{CLUSTER_PUBLIC_FILE, KEYRING_FILE, create_keyring};
 use std::path::{Path, PathBuf};
@@ -154,7 +154,7 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
         let config = own.join("node.toml");
         // A NATS URL in the file may contain credentials.
         write_secret(&config, node_config_text(cluster, &plan, node, &digest).as_bytes())?;
-        let birth = BirthFile::fresh(cluster, node.id, FIRST_GENERATION, entropy);
+        let birth = BootstrapFile::fresh(cluster, node.id, FIRST_GENERATION, entropy);
         birth.write_to(&OsDisk, &own.join(DATA_FOLDER))?;
         node_configs.push(config);
     }

@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 use nodes_api::{
-    AuditPage, BanPage, BatchPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage,
-    FlagPage, HeldPage, LargeChangePage, LicensePage, OperationPage, ResellerPage, SalePage, SoldCode,
+    AuditPage, BanPage, BatchPage, BulkChangePage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups,
+    DevicePage, FlagPage, HeldPage, LicensePage, OperationPage, ResellerPage, SalePage, SoldCode,
 };
 use nodes_client::stderr::say;
 use nodes_client::{Api, Query};
 use projector::view::{
-    AuditEntry, BanView, CodeBatchView, DeviceSummary, FlagView, LargeChangeView, LicenseView, OperationView,
+    AuditEntry, BanView, BulkChangeView, CodeBatchView, DeviceSummary, FlagView, LicenseView, OperationView,
     ResellerView,
 };
 use projector::{CaseView, HeldStep};
@@ -56,7 +56,7 @@ pages! {
     DevicePage { devices: DeviceSummary, warning }
     FlagPage { flags: FlagView, warning }
     HeldPage { steps: HeldStep, warning }
-    LargeChangePage { large_changes: LargeChangeView }
+    BulkChangePage { large_changes: BulkChangeView }
     LicensePage { licenses: LicenseView, warning }
     OperationPage { operations: OperationView, warning }
     SalePage { codes: SoldCode, warning }

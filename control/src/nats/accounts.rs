@@ -3,7 +3,7 @@
 
 use super::config::{INBOXES, NOWHERE, Permissions, User};
 use super::config_string::ConfigString;
-use nodes::auth_callout::{ACCOUNT, CALLOUT, GatePublic, NETWORKS, WHO_IS_CONNECTED};
+use nodes::auth_callout::{ACCOUNT, CALLOUT, CalloutPublicKeys, NETWORKS, WHO_IS_CONNECTED};
 use nodes::bus::HISTORY_SUBJECT;
 
 /// The system account, which accepts commands for servers.
@@ -16,7 +16,7 @@ const LOGIN_SECONDS: u32 = 5;
 /// Generates the `accounts` and `authorization` blocks. With `gate`, the server uses auth callout for every login that
 /// is not in `users`. Those in `users` can log in even if no node responds.
 #[must_use]
-pub fn accounts_text(region: &str, users: &[User], gate: Option<&GatePublic>) -> String {
+pub fn accounts_text(region: &str, users: &[User], gate: Option<&CalloutPublicKeys>) -> String {
     let Some(gate) = gate else {
         let lines: String = users.iter().map(|user| line(region, user, false)).collect();
         return format!("authorization {{\n  timeout: {LOGIN_SECONDS}\n  users = [\n{lines}  ]\n}}\n");
@@ -26,7 +26,7 @@ pub fn accounts_text(region: &str, users: &[User], gate: Option<&GatePublic>) ->
     lines.extend(users.iter().map(|user| line(region, user, true)));
     let names = std::iter::once(&gate.nodes).chain(users.iter().map(|user| &user.name));
     let names = names.map(|name| ConfigString(name).to_string()).collect::<Vec<_>>().join(", ");
-    let GatePublic { issuer, xkey, .. } = gate;
+    let CalloutPublicKeys { issuer, xkey, .. } = gate;
     let kick = "$SYS.REQ.SERVER.*.KICK";
     format!(
         "accounts {{

@@ -3,7 +3,7 @@
 use super::accounts::accounts_text;
 use super::config_string::ConfigString;
 use events::spread::LOGINS_PER_SECOND;
-use nodes::auth_callout::GatePublic;
+use nodes::auth_callout::CalloutPublicKeys;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -86,7 +86,7 @@ pub fn config_text(
     region: &str,
     users: &[User],
     tls: Option<&ServerTls>,
-    gate: Option<&GatePublic>,
+    gate: Option<&CalloutPublicKeys>,
 ) -> String {
     let mut text = format!(
         "listen: {}\nserver_name: \"muster-{region}\"\nmax_payload: {PAYLOAD_BYTES_MAX}\n\

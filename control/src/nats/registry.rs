@@ -7,8 +7,8 @@ use anyhow::{Context, Result, bail};
 use data_encoding::HEXLOWER;
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceName};
 use events::json;
-use events::keyring::{GateSecret, Keyring};
-use nodes::auth_callout::{GatePublic, SourcePasswords, SpeaksFor};
+use events::keyring::{CalloutSecret, Keyring};
+use nodes::auth_callout::{CalloutPublicKeys, SourcePasswords, SpeaksFor};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_list, write_secret};
 use nodes_client::random::random_text;
@@ -41,7 +41,7 @@ pub struct Registry {
     sources: BTreeMap<SourceName, SourceEntry>,
     /// None means that only users in the server's configuration can log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    gate: Option<GateKeysFile>,
+    gate: Option<CalloutKeysFile>,
     #[serde(skip)]
     dir: PathBuf,
 }
@@ -60,16 +60,16 @@ pub struct SourceEntry {
 /// The keys from the cluster's keyring that the registry needs for auth callout.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct GateKeysFile {
-    public: GatePublic,
+struct CalloutKeysFile {
+    public: CalloutPublicKeys,
     /// The key for the passwords that nodes accept, in hexadecimal.
     passwords: Zeroizing<String>,
 }
 
-impl GateKeysFile {
+impl CalloutKeysFile {
     fn of(keyring: &Keyring) -> Self {
-        let passwords = HEXLOWER.encode(&keyring.gate_secret(GateSecret::Passwords)[..]);
-        GateKeysFile { public: GatePublic::of(keyring), passwords: Zeroizing::new(passwords) }
+        let passwords = HEXLOWER.encode(&keyring.gate_secret(CalloutSecret::Passwords)[..]);
+        CalloutKeysFile { public: CalloutPublicKeys::of(keyring), passwords: Zeroizing::new(passwords) }
     }
 
     fn passwords(&self) -> Result<SourcePasswords> {
@@ -201,7 +201,7 @@ impl Registry {
         if self.sources.contains_key(GATE) {
             bail!("a source is named `{GATE}`, which is reserved for NATS auth callout; rename it first");
         }
-        self.gate = Some(GateKeysFile::of(keyring));
+        self.gate = Some(CalloutKeysFile::of(keyring));
         self.save()
     }
 
@@ -472,7 +472,7 @@ mod tests {
         let file = sources.add(&gateway, Inbox::Token("crowd".into()), &OsEntropy).unwrap();
         assert_eq!(config(), before);
         let password = std::fs::read_to_string(file).unwrap();
-        let passwords = SourcePasswords::new(keyring.gate_secret(GateSecret::Passwords));
+        let passwords = SourcePasswords::new(keyring.gate_secret(CalloutSecret::Passwords));
         let (source, _) = passwords.check("gateway", &password).expect("every node takes it");
         assert_eq!(source.as_str(), "home.gateway");
         assert!(sources.add(&GATE.parse().unwrap(), inbox(2), &OsEntropy).is_err());

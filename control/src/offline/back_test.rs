@@ -2,7 +2,7 @@
 //! replays the remaining entries.
 
 use super::moment::Moment;
-use super::replay::{Fold, check_reached};
+use super::replay::{Replay, check_reached};
 use super::signals::{Coverage, NeededSignals, SignalStore, SignalWriter};
 use anyhow::Result;
 use events::ids::LogIndex;
@@ -75,32 +75,32 @@ impl LogBackTest {
     /// Replays the remaining entries and stores their signals. Returns the reason if they could not be stored.
     pub fn fold(
         &mut self,
-        fold: &mut Fold,
+        replay: &mut Replay,
         store: Option<&SignalStore>,
 
-        mut on_entry: impl FnMut(&Fold),
+        mut on_entry: impl FnMut(&Replay),
     ) -> Result<Option<String>> {
         let next = self.next();
         let mut writer = store.map(|store| SignalWriter::from(store, next));
         let mut fleet = FleetWatch::default();
-        while let Some(mut folded) = fold.next_up_to(self.until)? {
-            on_entry(fold);
+        while let Some(mut folded) = replay.next_up_to(self.until)? {
+            on_entry(replay);
             if folded.index < next {
                 continue;
             }
             let mut notes = std::mem::take(&mut folded.noted);
-            fleet.add_to(&mut notes, fold.state());
+            fleet.add_to(&mut notes, replay.state());
             if let Some(writer) = &mut writer {
-                writer.take(fold, &folded, &notes);
+                writer.take(replay, &folded, &notes);
             }
             if !notes.is_empty() {
-                self.test.take(folded.index, fold.stamp(), notes);
+                self.test.take(folded.index, replay.stamp(), notes);
             }
         }
-        fold.check_reached(self.until)?;
-        let (index, stamp) = (fold.state().applied(), fold.stamp());
-        self.known = Some(Coverage { index, stamp, is_all: fold.ended() });
-        Ok(writer.and_then(|writer| writer.end(fold.ended())))
+        replay.check_reached(self.until)?;
+        let (index, stamp) = (replay.state().applied(), replay.stamp());
+        self.known = Some(Coverage { index, stamp, is_all: replay.ended() });
+        Ok(writer.and_then(|writer| writer.end(replay.ended())))
     }
 
     /// The result.

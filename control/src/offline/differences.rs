@@ -5,7 +5,7 @@
 
 use super::affected::in_words;
 use super::moment::Moment;
-use super::replay::{Fold, FoldedEntry};
+use super::replay::{Replay, ReplayedEntry};
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex, Slot};
@@ -99,32 +99,32 @@ type Facts = [String; FACTS.len()];
 
 /// Replays to `from`, then to `to`, and returns what changed between them.
 pub fn between(
-    fold: &mut Fold,
+    replay: &mut Replay,
     from: Moment,
     to: Moment,
-    mut on_entry: impl FnMut(&Fold),
+    mut on_entry: impl FnMut(&Replay),
 ) -> Result<Differences> {
-    fold.run_showing(from, &mut on_entry)?;
-    if !to.covers(fold.state().applied(), fold.stamp()) {
+    replay.run_showing(from, &mut on_entry)?;
+    if !to.covers(replay.state().applied(), replay.stamp()) {
         return Err(coded(USAGE, format!("{to} is before {from}; specify the earlier point first")));
     }
-    let (mut before, skipped) = (fold.state().clone(), fold.skipped().clone());
+    let (mut before, skipped) = (replay.state().clone(), replay.skipped().clone());
     let mut causes = Causes::default();
-    while causes.fold_next(fold, to)?.is_some() {
-        on_entry(fold);
+    while causes.fold_next(replay, to)?.is_some() {
+        on_entry(replay);
     }
-    fold.check_reached(to)?;
-    let mut differences = compare(&mut before, fold.projector(), None, |slot, fact| causes.of(slot, fact));
-    (differences.from.skipped, differences.to.skipped) = (skipped, fold.skipped().clone());
+    replay.check_reached(to)?;
+    let mut differences = compare(&mut before, replay.projector(), None, |slot, fact| causes.of(slot, fact));
+    (differences.from.skipped, differences.to.skipped) = (skipped, replay.skipped().clone());
     Ok(differences)
 }
 
 /// Replays two logs up to `until`, or to the end of the shorter one, and returns the differences between their states.
 pub fn of_logs(
-    left: &mut Fold,
-    right: &mut Fold,
+    left: &mut Replay,
+    right: &mut Replay,
     until: Moment,
-    mut on_entry: impl FnMut(&Fold),
+    mut on_entry: impl FnMut(&Replay),
 ) -> Result<Differences> {
     let (mut causes, mut other) = (CausePair::default(), None);
     loop {
@@ -155,7 +155,7 @@ pub fn of_logs(
 
 impl Differences {
     /// Adds the events that each of two replays skipped.
-    pub(super) fn say_skipped(&mut self, left: &Fold, right: &Fold) {
+    pub(super) fn say_skipped(&mut self, left: &Replay, right: &Replay) {
         (self.from.skipped, self.to.skipped) = (left.skipped().clone(), right.skipped().clone());
     }
 }
@@ -277,21 +277,21 @@ impl Causes {
         Some((index, self.words.get(&(index, slot)).cloned().unwrap_or_else(|| "time passed".to_owned())))
     }
 
-    fn fold_next(&mut self, fold: &mut Fold, until: Moment) -> Result<Option<FoldedEntry>> {
-        match fold.read_up_to(until)? {
-            Some(entry) => self.fold(fold, &entry).map(Some),
+    fn fold_next(&mut self, replay: &mut Replay, until: Moment) -> Result<Option<ReplayedEntry>> {
+        match replay.read_up_to(until)? {
+            Some(entry) => self.fold(replay, &entry).map(Some),
             None => Ok(None),
         }
     }
 
     /// Applies the commands that policies request only in this replay, after the last entry.
-    pub(super) fn order(&mut self, fold: &mut Fold, want: WantOperation, ordinal: u16) {
+    pub(super) fn order(&mut self, replay: &mut Replay, want: WantOperation, ordinal: u16) {
         let (device, kind) = (want.device, want.kind);
-        let Some(slot) = fold.state().slot_of(&device) else { return };
-        let index = fold.state().applied();
-        let before = facts(fold.state(), slot);
-        let _ = fold.projector().danger_order(want, ordinal);
-        let after = facts(fold.state(), slot);
+        let Some(slot) = replay.state().slot_of(&device) else { return };
+        let index = replay.state().applied();
+        let before = facts(replay.state(), slot);
+        let _ = replay.projector().danger_order(want, ordinal);
+        let after = facts(replay.state(), slot);
         for at in (0..FACTS.len()).filter(|&at| before[at] != after[at]) {
             self.last.insert((slot, FACTS[at]), index);
         }
@@ -303,17 +303,17 @@ impl Causes {
         self.known.insert(slot, after);
     }
 
-    pub(super) fn fold(&mut self, fold: &mut Fold, entry: &HistoryEntry) -> Result<FoldedEntry> {
+    pub(super) fn fold(&mut self, replay: &mut Replay, entry: &HistoryEntry) -> Result<ReplayedEntry> {
         // Which devices an entry changes is known only after replaying it. The facts before it must be stored for all
         // devices that it may change, so its events are read first.
-        let about = about(fold.state(), entry)?;
+        let about = about(replay.state(), entry)?;
         for device in about.keys() {
-            if let Some(slot) = fold.state().slot_of(device) {
-                self.known.entry(slot).or_insert_with(|| facts(fold.state(), slot));
+            if let Some(slot) = replay.state().slot_of(device) {
+                self.known.entry(slot).or_insert_with(|| facts(replay.state(), slot));
             }
         }
-        let folded = fold.apply(entry)?;
-        let state = fold.state();
+        let folded = replay.apply(entry)?;
+        let state = replay.state();
         let mut words = about;
         for (device, what) in folded.changes.iter().filter_map(|change| describe_change(change, state)) {
             let description = words.entry(device).or_default();

@@ -23,7 +23,7 @@ pub use rows::{Filter, Table};
 pub use sheet::FileFormat;
 
 use super::moment::{Moment, Span};
-use super::replay::Fold;
+use super::replay::Replay;
 use anyhow::Result;
 use sheet::Sheet;
 use std::io::Write;
@@ -39,7 +39,7 @@ pub struct Export<'a> {
     pub filter: Filter,
     pub until: Moment,
     /// Called before each entry. An error ends the export, and no file is left.
-    pub go_on: &'a mut dyn FnMut(&Fold) -> Result<()>,
+    pub go_on: &'a mut dyn FnMut(&Replay) -> Result<()>,
 }
 
 impl Table {
@@ -55,15 +55,15 @@ impl Table {
 
 impl Export<'_> {
     /// Writes to a file, which appears only when it is complete. Returns the number of rows.
-    pub fn to_file(self, fold: &mut Fold, path: &Path) -> Result<u64> {
+    pub fn to_file(self, replay: &mut Replay, path: &Path) -> Result<u64> {
         let file = WholeFile::beside(path)?;
-        let rows = self.to_writer(fold, Box::new(file.writer()?))?;
+        let rows = self.to_writer(replay, Box::new(file.writer()?))?;
         file.appear()?;
         Ok(rows)
     }
 
     /// Writes to any writer. Returns the number of rows.
-    pub fn to_writer(self, fold: &mut Fold, out: Box<dyn Write + Send>) -> Result<u64> {
+    pub fn to_writer(self, replay: &mut Replay, out: Box<dyn Write + Send>) -> Result<u64> {
         let Export { table, format, for_spreadsheet, filter, until, go_on } = self;
         let mut sheet: Box<dyn Sheet> = match format {
             FileFormat::Jsonl => Box::new(jsonl_sheet::JsonlSheet::new(table.columns(), out)),
@@ -75,8 +75,8 @@ impl Export<'_> {
             count += 1;
             sheet.row(row)
         };
-        rows::write(table, fold, &filter, until, go_on, &mut put)?;
-        fold.check_reached(until)?;
+        rows::write(table, replay, &filter, until, go_on, &mut put)?;
+        replay.check_reached(until)?;
         sheet.finish()?;
         Ok(count)
     }

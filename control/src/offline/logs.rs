@@ -11,7 +11,7 @@ use events::time::Timestamp;
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
-use nodes_storage::log_reader::{EntryPlace, History, HistoryEntry, LogReader, LogReport};
+use nodes_storage::log_reader::{EntryLocation, History, HistoryEntry, LogReader, LogReport};
 use nodes_storage::retention::{Manifest, MissingSegments};
 use std::path::PathBuf;
 
@@ -81,7 +81,7 @@ impl Logs {
 
     /// Starts at this entry, without reading earlier segments. `hint` is the location of this entry or an earlier one.
     #[must_use]
-    pub fn starting_at(self, index: LogIndex, hint: Option<EntryPlace>) -> Self {
+    pub fn starting_at(self, index: LogIndex, hint: Option<EntryLocation>) -> Self {
         let near = |source: Source| match source.reader {
             Reader::Here(reader) => {
                 let reader = Reader::Here(Box::new(reader.with_hint(hint).starting_near(index)));

@@ -20,7 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Replays the logs of one or several nodes through the projector.
-pub struct Fold {
+pub struct Replay {
     pub logs: Logs,
     /// The index of the last entry in the state from which the replay started.
     pub started_after: Option<LogIndex>,
@@ -38,7 +38,7 @@ pub struct Fold {
 }
 
 /// One entry that was replayed.
-pub struct FoldedEntry {
+pub struct ReplayedEntry {
     pub index: LogIndex,
     pub term: u64,
     /// The batch's bytes and its outcomes; none for an entry without a batch.
@@ -52,10 +52,10 @@ pub struct FoldedEntry {
     pub offset: u64,
 }
 
-impl Fold {
+impl Replay {
     #[must_use]
     pub fn new(logs: impl Into<Logs>) -> Self {
-        Fold {
+        Replay {
             logs: logs.into(),
             started_after: None,
             lookahead: None,
@@ -72,12 +72,12 @@ impl Fold {
     /// Continues from a stored state of the same log; see [`Logs::starting_at`].
     #[must_use]
     pub fn after(self, state: Projector) -> Self {
-        Fold { started_after: Some(state.applied()), projector: state, has_entry: true, ..self }
+        Replay { started_after: Some(state.applied()), projector: state, has_entry: true, ..self }
     }
 
     /// From now on a separate thread reads each log.
     pub fn reading_ahead(self) -> Result<Self> {
-        Ok(Fold { logs: self.logs.reading_ahead()?, ..self })
+        Ok(Replay { logs: self.logs.reading_ahead()?, ..self })
     }
 
     /// Uses these projector settings from now on, instead of those of running nodes.
@@ -103,19 +103,19 @@ impl Fold {
     }
 
     /// Replays the next entry; none at the end of the history, or if the next entry's index is above `until`.
-    pub fn next_within(&mut self, until: LogIndex) -> Result<Option<FoldedEntry>> {
+    pub fn next_within(&mut self, until: LogIndex) -> Result<Option<ReplayedEntry>> {
         self.next_up_to(Moment::Index(until))
     }
 
     /// Replays the next entry; none at the end of the history, or if the next entry is after `until`.
-    pub fn next_up_to(&mut self, until: Moment) -> Result<Option<FoldedEntry>> {
+    pub fn next_up_to(&mut self, until: Moment) -> Result<Option<ReplayedEntry>> {
         match self.read_up_to(until)? {
             Some(entry) => self.apply(&entry).map(Some),
             None => Ok(None),
         }
     }
 
-    /// Reads the next entry without replaying it. Pass it to [`Fold::apply`].
+    /// Reads the next entry without replaying it. Pass it to [`Replay::apply`].
     pub fn read_up_to(&mut self, until: Moment) -> Result<Option<HistoryEntry>> {
         // Entries after the requested index are not read, because they may be damaged.
         if let Moment::Index(until) = until
@@ -146,8 +146,8 @@ impl Fold {
         self.run_showing(until, |_| {})
     }
 
-    /// As [`Fold::run_to`]; `on_entry` is called after each entry.
-    pub fn run_showing(&mut self, until: Moment, mut on_entry: impl FnMut(&Fold)) -> Result<()> {
+    /// As [`Replay::run_to`]; `on_entry` is called after each entry.
+    pub fn run_showing(&mut self, until: Moment, mut on_entry: impl FnMut(&Replay)) -> Result<()> {
         while self.next_up_to(until)?.is_some() {
             on_entry(self);
         }
@@ -155,7 +155,7 @@ impl Fold {
     }
 
     /// Replays the entries before a span.
-    pub fn run_before(&mut self, span: Span, mut on_entry: impl FnMut(&Fold)) -> Result<()> {
+    pub fn run_before(&mut self, span: Span, mut on_entry: impl FnMut(&Replay)) -> Result<()> {
         while let Some(entry) = self.read_up_to(span.until)? {
             if !span.since.previous().includes(&entry, self.stamp()) {
                 self.lookahead = Some(entry);
@@ -225,12 +225,12 @@ impl Fold {
         self.logs.compensated_damage()
     }
 
-    /// Replays the entry from [`Fold::read_up_to`].
-    pub fn apply(&mut self, entry: &HistoryEntry) -> Result<FoldedEntry> {
+    /// Replays the entry from [`Replay::read_up_to`].
+    pub fn apply(&mut self, entry: &HistoryEntry) -> Result<ReplayedEntry> {
         let LogPosition { term, index } = entry.entry.at;
         let at = || format!("{} at offset {}", entry.file.display(), entry.offset);
         self.has_entry = true;
-        let folded = |batch, changes, effects, noted| FoldedEntry {
+        let folded = |batch, changes, effects, noted| ReplayedEntry {
             index,
             term,
             batch,

@@ -9,7 +9,7 @@
 
 mod file;
 
-use super::replay::{Fold, FoldedEntry};
+use super::replay::{Replay, ReplayedEntry};
 use crate::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
@@ -245,11 +245,11 @@ impl<'a> SignalWriter<'a> {
     }
 
     /// Must be called for every entry, even one without signals.
-    pub fn take(&mut self, fold: &Fold, folded: &FoldedEntry, notes: &[Note]) {
+    pub fn take(&mut self, replay: &Replay, folded: &ReplayedEntry, notes: &[Note]) {
         if folded.index < self.from || self.failed.is_some() {
             return;
         }
-        let (index, stamp) = (folded.index, fold.stamp());
+        let (index, stamp) = (folded.index, replay.stamp());
         let is_over = |open: &PendingFile| open.file != folded.file || open.notes.len() >= NOTES_MAX;
         if self.open.as_ref().is_some_and(is_over) {
             self.close(false);

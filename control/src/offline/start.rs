@@ -3,7 +3,7 @@
 use super::logs::Logs;
 use super::moment::{Moment, Span};
 use super::open_logs;
-use super::replay::Fold;
+use super::replay::Replay;
 use anyhow::Result;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
@@ -11,24 +11,24 @@ use events::time::Timestamp;
 use nodes_client::stderr::say;
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
-use nodes_storage::log_reader::EntryPlace;
-use nodes_storage::replay_snapshots::{OpenPoint, PointError, StartingPoints};
+use nodes_storage::log_reader::EntryLocation;
+use nodes_storage::replay_snapshots::{OpenPoint, PointError, ReplaySnapshots};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The replay snapshots in these directories. New ones are written to the first.
-pub fn starting_points(data: &[PathBuf], keyring: &Keyring, reserve_bytes: u64) -> Result<StartingPoints> {
+pub fn starting_points(data: &[PathBuf], keyring: &Keyring, reserve_bytes: u64) -> Result<ReplaySnapshots> {
     let (first, others) = data.split_first().ok_or_else(|| anyhow::anyhow!("no directory was specified"))?;
     let owner = (keyring.cluster, keyring.segment_keys()?);
-    Ok(StartingPoints::new((Arc::new(OsDisk), Arc::new(OsEntropy)), (first, others), owner, reserve_bytes))
+    Ok(ReplaySnapshots::new((Arc::new(OsDisk), Arc::new(OsEntropy)), (first, others), owner, reserve_bytes))
 }
 
 /// A projector positioned at the last replay snapshot before `span`, or before the first entry.
-pub fn open_fold(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Fold> {
+pub fn open_replay(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Replay> {
     let load = |point: OpenPoint| point.load(|index, stamp| span.can_begin_after(index, stamp));
     Ok(match open_after_point(data, keyring, span, load)? {
-        (logs, Some(start)) => Fold::new(logs).after(start.state),
-        (logs, None) => Fold::new(logs),
+        (logs, Some(start)) => Replay::new(logs).after(start.state),
+        (logs, None) => Replay::new(logs),
     })
 }
 
@@ -71,7 +71,8 @@ pub fn open_near(data: &[PathBuf], keyring: &Keyring, from: Moment) -> Result<Lo
     let index = match from {
         Moment::Index(index) => Some(index),
         Moment::Time(time) => {
-            let is_earlier = |place: &EntryPlace| stamp_at(data, keyring, *place).is_some_and(|it| it < time);
+            let is_earlier =
+                |place: &EntryLocation| stamp_at(data, keyring, *place).is_some_and(|it| it < time);
             logs.index_before(time).max(place.filter(is_earlier).map(|place| place.index))
         }
     };
@@ -81,6 +82,6 @@ pub fn open_near(data: &[PathBuf], keyring: &Keyring, from: Moment) -> Result<Lo
     })
 }
 
-fn stamp_at(data: &[PathBuf], keyring: &Keyring, place: EntryPlace) -> Option<Timestamp> {
+fn stamp_at(data: &[PathBuf], keyring: &Keyring, place: EntryLocation) -> Option<Timestamp> {
     open_logs(data, keyring).ok()?.starting_at(place.index, Some(place)).next_entry().ok()??.entry.stamp()
 }

@@ -1,7 +1,7 @@
 //! Finds the writes in a replaced history that the current history does not have.
 
 use super::affected::{devices_by_event, in_words};
-use super::{Fold, Moment, entries_end, open_log, open_near, refusal};
+use super::{Moment, Replay, entries_end, open_log, open_near, refusal};
 use anyhow::Result;
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
@@ -26,12 +26,12 @@ pub struct UnsharedWrite {
 }
 
 /// Replays the log, and returns the changes that took effect after the entry `shared`.
-pub fn writes_after(fold: &mut Fold, shared: LogIndex) -> Result<Vec<UnsharedWrite>> {
+pub fn writes_after(replay: &mut Replay, shared: LogIndex) -> Result<Vec<UnsharedWrite>> {
     let mut writes = Vec::new();
-    while let Some(entry) = fold.read_up_to(Moment::END)? {
+    while let Some(entry) = replay.read_up_to(Moment::END)? {
         let is_shared = entry.entry.at.index <= shared;
-        let devices = if is_shared { Vec::new() } else { devices_by_event(&entry, fold.state()) };
-        let entry = fold.apply(&entry)?;
+        let devices = if is_shared { Vec::new() } else { devices_by_event(&entry, replay.state()) };
+        let entry = replay.apply(&entry)?;
         let Some((payload, outcomes)) = entry.batch.filter(|(_, it)| !is_shared && !it.duplicate) else {
             continue;
         };

@@ -7,7 +7,7 @@
 
 use super::differences::{CausePair, Differences, compare};
 use super::moment::Moment;
-use super::replay::Fold;
+use super::replay::Replay;
 use super::rewrite::with_events_replaced;
 use anyhow::{Context as _, Result};
 use events::batch::{access, split_stamp};
@@ -24,10 +24,10 @@ const UNLOGGED_FROM: u16 = 60_000;
 /// Replays one log with both settings, and returns the differences. `left` reads the entries and passes them to
 /// `right`.
 pub fn of_settings(
-    left: &mut Fold,
-    right: &mut Fold,
+    left: &mut Replay,
+    right: &mut Replay,
     until: Moment,
-    mut on_entry: impl FnMut(&Fold),
+    mut on_entry: impl FnMut(&Replay),
 ) -> Result<Differences> {
     let mut causes = CausePair::default();
     while let Some(entry) = left.read_up_to(until)? {

@@ -4,11 +4,11 @@ use crate::listing::pages;
 use anyhow::Result;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::vocabulary::shared::OperationKind;
-use nodes_api::{CasePage, FlagPage, Story};
+use nodes_api::{CasePage, DeviceHistory, FlagPage};
 use nodes_client::exit::catch_refusal;
 use nodes_client::{Api, Query};
-use projector::view::{FlagView, StoryLine};
-use projector::{CaseStanding, CaseView};
+use projector::view::{DeviceHistoryLine, FlagView};
+use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -36,12 +36,12 @@ pub struct PendingDecisions {
 pub struct WithHistory<T> {
     pub what: T,
     /// `None` if the item is not about a device, or is too far down the list.
-    pub story: Option<Story>,
+    pub story: Option<DeviceHistory>,
 }
 
 impl<T> WithHistory<T> {
     /// The lines of the device's history at these log indices.
-    pub fn lines_at(&self, evidence: &[LogIndex]) -> impl Iterator<Item = &StoryLine> {
+    pub fn lines_at(&self, evidence: &[LogIndex]) -> impl Iterator<Item = &DeviceHistoryLine> {
         let lines = self.story.iter().flat_map(|story| &story.lines);
         lines.filter(|line| evidence.contains(&line.index))
     }
@@ -70,7 +70,7 @@ pub async fn undecided_items(api: &Api, kind: Option<&str>) -> Result<(Vec<CaseV
     cases.retain(needs_decision);
     // Cases that need an approval come first, then those with the largest loss, then the oldest.
     cases.sort_by_key(|case| {
-        (case.standing != CaseStanding::Asks, std::cmp::Reverse(weight(case)), case.opened_at)
+        (case.standing != CaseStatus::Asks, std::cmp::Reverse(weight(case)), case.opened_at)
     });
     Ok((cases, findings))
 }
@@ -91,7 +91,7 @@ async fn with_stories<T>(
 pub async fn decided(api: &Api, kind: Option<&str>) -> Result<Vec<CaseView>> {
     let query: Vec<_> = kind.map(|kind| ("kind", kind.to_owned())).into_iter().collect();
     let mut cases = cases_where(api, &query).await?;
-    cases.retain(|case| case.decision.is_some() || case.standing == CaseStanding::Ended);
+    cases.retain(|case| case.decision.is_some() || case.standing == CaseStatus::Ended);
     cases.truncate(DECIDED_SHOWN);
     Ok(cases)
 }
@@ -104,7 +104,7 @@ pub async fn undecided(api: &Api) -> Result<usize> {
 }
 
 fn needs_decision(case: &CaseView) -> bool {
-    case.standing == CaseStanding::Asks || case.decision.is_none()
+    case.standing == CaseStatus::Asks || case.decision.is_none()
 }
 
 /// Returns no cases for a node of an earlier version, which does not support them.
@@ -114,7 +114,7 @@ async fn cases_where(api: &Api, query: Query<'_>) -> Result<Vec<CaseView>> {
 }
 
 /// Errors are ignored, because the case can be decided without the device history.
-async fn story(api: &Api, device: Option<DeviceId>) -> Option<Story> {
+async fn story(api: &Api, device: Option<DeviceId>) -> Option<DeviceHistory> {
     let device = device?;
     api.get(&format!("/v1/devices/{device}/story")).await.ok()
 }

@@ -7,7 +7,7 @@ use crate::exit_code::code_of;
 use anyhow::Result;
 use nodes::api::troubles_in;
 use nodes_api::health_issues::{self, Finding, Severity, position};
-use nodes_api::{DigestAt, NatsView, Role, Status, TroubleView};
+use nodes_api::{DigestAt, HealthIssueView, NatsView, Role, Status};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, in_words, refusal_of};
 use serde::Serialize;
@@ -17,14 +17,14 @@ use std::fmt;
 
 /// A health issue, with the nodes that have it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ClusterTrouble {
+pub struct ClusterHealthIssue {
     #[serde(flatten)]
-    pub trouble: TroubleView,
+    pub trouble: HealthIssueView,
     /// The names of those nodes; empty for a health issue of the whole cluster.
     pub nodes: Vec<String>,
 }
 
-impl ClusterTrouble {
+impl ClusterHealthIssue {
     /// The cause, prefixed with the affected nodes.
     #[must_use]
     pub fn cause(&self) -> String {
@@ -35,15 +35,15 @@ impl ClusterTrouble {
     }
 }
 
-impl From<Finding> for ClusterTrouble {
+impl From<Finding> for ClusterHealthIssue {
     fn from(finding: Finding) -> Self {
-        ClusterTrouble { trouble: finding.into(), nodes: Vec::new() }
+        ClusterHealthIssue { trouble: finding.into(), nodes: Vec::new() }
     }
 }
 
-impl fmt::Display for ClusterTrouble {
+impl fmt::Display for ClusterHealthIssue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let TroubleView { code, severity, next_step, guide, .. } = &self.trouble;
+        let HealthIssueView { code, severity, next_step, guide, .. } = &self.trouble;
         write!(f, "{} {code}: {}\n  → {next_step} ({guide})", severity.as_str(), self.cause())
     }
 }
@@ -94,8 +94,9 @@ impl Survey {
 
     /// Sorted by severity, worst first. At equal severity, causes come before their effects.
     #[must_use]
-    pub fn troubles(&self) -> Vec<ClusterTrouble> {
-        let mut found: Vec<ClusterTrouble> = self.seen_from_outside().into_iter().map(Into::into).collect();
+    pub fn troubles(&self) -> Vec<ClusterHealthIssue> {
+        let mut found: Vec<ClusterHealthIssue> =
+            self.seen_from_outside().into_iter().map(Into::into).collect();
         let (newest, limit) = (self.newest().map(|status| status.node), self.limit_of_unready());
         if newest.is_some() {
             // If any node responds, its status determines how serious another node's absence is.
@@ -115,7 +116,7 @@ impl Survey {
                 let node = (!trouble.of_cluster).then(|| status.name.clone());
                 match found.iter_mut().find(|one| one.trouble == trouble) {
                     Some(same) => same.nodes.extend(node),
-                    None => found.push(ClusterTrouble { trouble, nodes: node.into_iter().collect() }),
+                    None => found.push(ClusterHealthIssue { trouble, nodes: node.into_iter().collect() }),
                 }
             }
         }
@@ -218,7 +219,7 @@ impl Survey {
     }
 }
 
-fn reported_by(status: &Status) -> Vec<TroubleView> {
+fn reported_by(status: &Status) -> Vec<HealthIssueView> {
     status.troubles.clone().unwrap_or_else(|| {
         let nats = status.nats.as_ref().and_then(NatsView::trouble);
         troubles_in(status).into_iter().chain(nats).map(Into::into).collect()

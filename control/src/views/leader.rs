@@ -1,6 +1,6 @@
 //! Determines which leader the nodes agree on. During an election, a node may still report the previous leader.
 
-use nodes_api::{MemberStanding, MemberView, Role, Status};
+use nodes_api::{MemberView, MembershipStatus, Role, Status};
 
 /// The number of voting members, according to the node with the newest state; `None` if no node reports it. The context
 /// may list fewer or more nodes.
@@ -11,7 +11,7 @@ pub fn voters(answered: &[&Status]) -> Option<usize> {
 
 #[must_use]
 pub fn votes(member: &MemberView) -> bool {
-    matches!(member.standing, None | Some(MemberStanding::Voter | MemberStanding::Leaving))
+    matches!(member.standing, None | Some(MembershipStatus::Voter | MembershipStatus::Leaving))
 }
 
 /// The leader that a majority of the voters agrees on.

@@ -1,6 +1,6 @@
 //! The state of the fleet and its cluster, with problems and what to do about them.
 
-use super::health_issues::{ClusterTrouble, Survey};
+use super::health_issues::{ClusterHealthIssue, Survey};
 use super::series::HOUR_MILLIS;
 use super::{authorizers, cases};
 use crate::output::joined;
@@ -27,7 +27,7 @@ pub struct Overview {
     pub log_time: Timestamp,
     pub applied: LogIndex,
     /// Health issues, worst first.
-    pub troubles: Vec<ClusterTrouble>,
+    pub troubles: Vec<ClusterHealthIssue>,
     pub devices: u32,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub heartbeats: u64,

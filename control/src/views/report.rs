@@ -12,7 +12,7 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 use nodes_api::{BanPage, CasePage, FlagPage, HeldPage, OperationPage};
 use nodes_client::Api;
 use projector::view::{FlagSubject, FlagView};
-use projector::{CaseStanding, CaseView, HeldStep};
+use projector::{CaseStatus, CaseView, HeldStep};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -148,7 +148,7 @@ async fn flags(api: &Api, since: Moment) -> Result<Vec<FlagView>> {
 
 /// Whether the case awaits approval, or was opened, decided or ended during the period.
 fn is_current(case: &CaseView, since: Moment) -> bool {
-    case.standing == CaseStanding::Asks
+    case.standing == CaseStatus::Asks
         || !since.is_after(case.opened, case.opened_at.max(case.ended_at))
         || case.decision.as_ref().is_some_and(|decision| !since.is_after(decision.index, decision.at))
 }
@@ -185,7 +185,7 @@ fn found(
     {
         let taken = taken.entry(step).or_default();
         taken.cases += 1;
-        taken.in_force += usize::from(case.standing != CaseStanding::Ended);
+        taken.in_force += usize::from(case.standing != CaseStatus::Ended);
         let decision = case.decision.as_ref().map(|decided| decided.decision);
         taken.reversed += usize::from(decision == Some(Decision::Reversed));
     }
@@ -211,7 +211,7 @@ fn found(
         licensed: 0,
         common: Vec::new(),
         taken,
-        asks: cases.iter().filter(|case| case.kind == kind && case.standing == CaseStanding::Asks).count(),
+        asks: cases.iter().filter(|case| case.kind == kind && case.standing == CaseStatus::Asks).count(),
         held: held.iter().filter(|step| step.kind == kind).count(),
     };
     let open = flags.iter().filter(|flag| flag.cleared.is_none());

@@ -11,7 +11,7 @@ use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::shell::bus::BusError;
-use crate::shell::callout_login::GateLogin;
+use crate::shell::callout_login::CalloutLogin;
 use crate::shell::config::Config;
 use crate::shell::connector::{Connector, LastLogin, no_node_decided};
 use async_nats::{Client, ConnectError, ConnectErrorKind, Event, ServerAddr, StatusCode};
@@ -41,7 +41,8 @@ pub async fn examine(
     clock: &CertificateClock,
     report: &mut Report,
 ) {
-    let (device, login) = (check.and_then(BootCheck::device), check.map(GateLogin::of).unwrap_or_default());
+    let (device, login) =
+        (check.and_then(BootCheck::device), check.map(CalloutLogin::of).unwrap_or_default());
     // A file that cannot be read is not a network problem.
     let connector = match Connector::new(&config.nats, clock, &login) {
         Ok(connector) => connector,

@@ -276,8 +276,8 @@ impl Beating {
     ) -> Phase {
         self.spool_unanswered(core, world.now);
         let died_young = self.sequence < MATURE_HEARTBEATS;
-        core.young_deaths = if died_young { core.young_deaths.saturating_add(1) } else { 0 };
-        let delay = match core.young_deaths {
+        core.short_lived_epochs = if died_young { core.short_lived_epochs.saturating_add(1) } else { 0 };
+        let delay = match core.short_lived_epochs {
             0 | 1 => 0,
             deaths => full_jitter(&core.settings, deaths, world.rng),
         };

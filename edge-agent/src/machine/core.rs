@@ -72,7 +72,7 @@ pub(super) struct Core {
     /// A request that waited for the hardware key, and is sent next.
     pub ready: Option<Transmit>,
     /// Consecutive short-lived epochs.
-    pub young_deaths: u32,
+    pub short_lived_epochs: u32,
     /// The number of heartbeats created in this boot across all its epochs, whether sent or spooled.
     pub heartbeats: u32,
     /// The lease for which this boot has already requested a token with a resume.
@@ -166,7 +166,7 @@ impl Core {
             proving: Proving::default(),
             signing: Signing::default(),
             ready: None,
-            young_deaths: 0,
+            short_lived_epochs: 0,
             heartbeats: 0,
             lease_asked: 0,
             update_failure: None,

@@ -2,7 +2,7 @@
 
 use super::boot::{self, BootError};
 use super::bus::{Address, Bus, BusError};
-use super::callout_login::GateLogin;
+use super::callout_login::CalloutLogin;
 use super::config::Config;
 use super::control::NetworkState;
 use super::folder_origin::{self, FolderOrigin};
@@ -133,7 +133,7 @@ impl Agent {
         lock: Option<InstanceLock>,
     ) -> Result<Self, AgentError> {
         let address = Address { device: check.device(), lot: check.lot };
-        let login = GateLogin::of(&check);
+        let login = CalloutLogin::of(&check);
         for file in found.damaged {
             tracing::warn!(file, "one copy of the state is damaged; using the other copy");
         }

@@ -7,7 +7,7 @@
 //!
 //! The agent needs every answer, not only the first: two nodes may answer one request, and the newer verdict counts.
 
-use super::callout_login::GateLogin;
+use super::callout_login::CalloutLogin;
 use super::config::Config;
 use super::connector::Connector;
 use super::home_server::{HomeSearch, HomeServer};
@@ -89,7 +89,7 @@ impl Bus {
         config: &Config,
         address: Address,
         clock: &CertificateClock,
-        login: &GateLogin,
+        login: &CalloutLogin,
         spread_millis: u32,
     ) -> Result<Self, BusError> {
         let servers = &config.nats.url;

@@ -7,18 +7,18 @@ use events::identity::nkey::NatsKey;
 
 /// The login credentials. The agent keeps them while it runs, because each connection has a new nonce to sign.
 #[derive(Clone, Debug, Default)]
-pub struct GateLogin {
+pub struct CalloutLogin {
     /// The device ID, or the lot if the terminal's record cannot be decrypted. If empty, the agent sends no login.
     user: String,
     /// `None` if the record cannot be decrypted. Such a terminal may only report the failure and request updates.
     key: Option<NatsKey>,
 }
 
-impl GateLogin {
+impl CalloutLogin {
     #[must_use]
     pub fn of(check: &BootCheck) -> Self {
         let user = check.device().map_or_else(|| check.lot.to_string(), |device| device.to_string());
-        GateLogin { user, key: check.nats_key().cloned() }
+        CalloutLogin { user, key: check.nats_key().cloned() }
     }
 
     /// Options that log in again for each connection.

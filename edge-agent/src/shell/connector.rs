@@ -2,7 +2,7 @@
 //! each attempt.
 
 use super::bus::BusError;
-use super::callout_login::GateLogin;
+use super::callout_login::CalloutLogin;
 use super::config::NatsConfig;
 use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
@@ -20,7 +20,7 @@ const UNDECIDED_AFTER: Duration = Duration::from_millis(1_900);
 
 pub(crate) struct Connector {
     nats: NatsConfig,
-    login: GateLogin,
+    login: CalloutLogin,
     tls: Option<ClientConfig>,
 }
 
@@ -45,7 +45,7 @@ impl Connector {
     pub fn new(
         nats: &NatsConfig,
         clock: &CertificateClock,
-        login: &GateLogin,
+        login: &CalloutLogin,
     ) -> Result<Arc<Self>, BusError> {
         password(nats)?;
         if let Some(file) = &nats.ca_file

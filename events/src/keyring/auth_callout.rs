@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 /// The secrets of the auth callout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GateSecret {
+pub enum CalloutSecret {
     /// Ed25519 seed: signs grants.
     Issuer,
     /// X25519 key: decrypts requests from NATS servers.
@@ -22,13 +22,13 @@ pub enum GateSecret {
 
 impl Keyring {
     #[must_use]
-    pub fn gate_secret(&self, which: GateSecret) -> Zeroizing<[u8; 32]> {
+    pub fn gate_secret(&self, which: CalloutSecret) -> Zeroizing<[u8; 32]> {
         let label: &[u8] = match which {
-            GateSecret::Issuer => b"issuer",
-            GateSecret::Sealing => b"sealing",
-            GateSecret::Nodes => b"nodes",
-            GateSecret::Passwords => b"passwords",
-            GateSecret::Networks => b"networks",
+            CalloutSecret::Issuer => b"issuer",
+            CalloutSecret::Sealing => b"sealing",
+            CalloutSecret::Nodes => b"nodes",
+            CalloutSecret::Passwords => b"passwords",
+            CalloutSecret::Networks => b"networks",
         };
         let mut secret = Zeroizing::new([0; 32]);
         derive(b"muster v1 gate", self.ticket_key.as_bytes(), &[label], &mut secret[..]);

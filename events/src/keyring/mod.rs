@@ -11,7 +11,7 @@ pub mod hpke;
 pub mod rotation;
 
 pub use self::hpke::{HpkeError, HpkePublicKey, HpkeSecretKey, hpke_open, hpke_seal};
-pub use auth_callout::GateSecret;
+pub use auth_callout::CalloutSecret;
 pub use authorizer::AuthorizerSecret;
 pub use file::KeyringError;
 

@@ -41,7 +41,7 @@ const MAGIC: [u8; 4] = [0xf7, b'm', b'f', b'r'];
 
 /// Where in its segment a frame is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FramePlace {
+pub struct FramePosition {
     pub offset: u32,
     /// The frame's zero-based number in its segment. It is never reused under the same key.
     pub counter: u32,
@@ -54,7 +54,7 @@ pub struct FramePlace {
 pub struct Frame<'a> {
     bytes: &'a [u8],
     parts: RecordFields,
-    pub place: FramePlace,
+    pub place: FramePosition,
 }
 
 /// The header of an intact frame, without its bytes, which can be decrypted in place.
@@ -62,7 +62,7 @@ pub struct Frame<'a> {
 pub struct DetachedFrame {
     length: u32,
     parts: RecordFields,
-    place: FramePlace,
+    place: FramePosition,
 }
 
 /// Why the bytes at an offset are not an intact frame, after a torn write or a bit flip.
@@ -103,7 +103,7 @@ impl SegmentCipher {
     /// Appends the frame of `record` to `out`; returns its length in bytes.
     pub fn seal<B: AsRef<[u8]>>(
         &self,
-        place: FramePlace,
+        place: FramePosition,
         record: &Record<B>,
         out: &mut Vec<u8>,
     ) -> Result<u32, RecordTooLarge> {
@@ -117,7 +117,7 @@ impl SegmentCipher {
 
     /// Encrypts the frame that begins at `start`, and adds its tag and checksum. Not generic, so that AES-GCM is
     /// compiled in this crate only.
-    fn encrypt(&self, place: FramePlace, start: usize, out: &mut Vec<u8>) {
+    fn encrypt(&self, place: FramePosition, start: usize, out: &mut Vec<u8>) {
         let (header, body) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
         #[allow(
             clippy::expect_used,
@@ -183,7 +183,7 @@ impl<'a> Frame<'a> {
         if checksum(identity, offset, bytes) != u32_at(header, 8) {
             return Err(FrameDamage::Checksum);
         }
-        let place = FramePlace { offset, counter: u32_at(header, 16), durable: u32_at(header, 20) };
+        let place = FramePosition { offset, counter: u32_at(header, 16), durable: u32_at(header, 20) };
         Ok(Frame { bytes, parts: parts(header), place })
     }
 
@@ -293,7 +293,7 @@ fn find_magic(bytes: &[u8]) -> Option<usize> {
     bytes.windows(MAGIC.len()).position(|window| window == MAGIC)
 }
 
-fn frame_header(place: FramePlace, length: u32, parts: RecordFields) -> [u8; FRAME_HEADER_BYTES] {
+fn frame_header(place: FramePosition, length: u32, parts: RecordFields) -> [u8; FRAME_HEADER_BYTES] {
     let mut header = [0; FRAME_HEADER_BYTES];
     header[..4].copy_from_slice(&MAGIC);
     header[4..8].copy_from_slice(&length.to_le_bytes());

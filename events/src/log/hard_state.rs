@@ -13,7 +13,7 @@ use super::record::{LogPosition, PurgeFloor, Record, VoteRecord};
 
 /// The state that a node needs to vote and to append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct HardState {
     pub vote: Option<VoteRecord>,
     /// The last entry, or the purge floor if there is none above it.
     pub last: Option<LogPosition>,
@@ -23,7 +23,7 @@ pub struct Standing {
 
 /// A record that is not allowed in the current state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum StandingError {
+pub enum HardStateError {
     #[error("a vote for node {node} in term {term} after one for node {held_node} in term {held_term}")]
     Vote { term: u64, node: u64, held_term: u64, held_node: u64 },
     #[error("entry {index} of term {term} after entry {last_index} of term {last_term}")]
@@ -38,9 +38,9 @@ pub enum StandingError {
     Floor { index: u64, held: u64 },
 }
 
-impl Standing {
+impl HardState {
     /// Validates and applies one record.
-    pub fn follow<B>(&mut self, record: &Record<B>) -> Result<(), StandingError> {
+    pub fn follow<B>(&mut self, record: &Record<B>) -> Result<(), HardStateError> {
         match record {
             Record::Vote(vote) => self.follow_vote(*vote),
             Record::Entry { at, .. } => self.follow_entry(*at),
@@ -51,12 +51,12 @@ impl Standing {
         }
     }
 
-    fn follow_vote(&mut self, vote: VoteRecord) -> Result<(), StandingError> {
+    fn follow_vote(&mut self, vote: VoteRecord) -> Result<(), HardStateError> {
         if let Some(held) = self.vote {
             let won = vote.committed && !held.committed;
             let back = vote.term < held.term || (vote.term == held.term && vote != held && !won);
             if back {
-                return Err(StandingError::Vote {
+                return Err(HardStateError::Vote {
                     term: vote.term,
                     node: vote.node,
                     held_term: held.term,
@@ -68,11 +68,11 @@ impl Standing {
         Ok(())
     }
 
-    fn follow_entry(&mut self, at: LogPosition) -> Result<(), StandingError> {
+    fn follow_entry(&mut self, at: LogPosition) -> Result<(), HardStateError> {
         if let Some(last) = self.last
             && (last.index.checked_add(1) != Some(at.index) || at.term < last.term)
         {
-            return Err(StandingError::Entry {
+            return Err(HardStateError::Entry {
                 term: at.term,
                 index: at.index,
                 last_term: last.term,
@@ -83,33 +83,33 @@ impl Standing {
         Ok(())
     }
 
-    fn follow_truncation(&mut self, keep: Option<LogPosition>) -> Result<(), StandingError> {
+    fn follow_truncation(&mut self, keep: Option<LogPosition>) -> Result<(), HardStateError> {
         if let Some(held) = self.committed.max(self.floor).map(|held| held.index)
             && keep.is_none_or(|keep| keep.index < held)
         {
-            return Err(StandingError::TruncationCommitted { index: held });
+            return Err(HardStateError::TruncationCommitted { index: held });
         }
         if keep.map(|keep| keep.index) > self.last.map(|last| last.index) {
-            return Err(StandingError::TruncationMissing { keep: keep.map(|keep| (keep.term, keep.index)) });
+            return Err(HardStateError::TruncationMissing { keep: keep.map(|keep| (keep.term, keep.index)) });
         }
         self.last = keep;
         Ok(())
     }
 
-    fn follow_committed(&mut self, position: LogPosition) -> Result<(), StandingError> {
+    fn follow_committed(&mut self, position: LogPosition) -> Result<(), HardStateError> {
         let (held, last) = (self.committed.map(|held| held.index), self.last.map(|last| last.index));
         if held > Some(position.index) || last < Some(position.index) {
-            return Err(StandingError::Committed { index: position.index, held, last });
+            return Err(HardStateError::Committed { index: position.index, held, last });
         }
         self.committed = Some(position);
         Ok(())
     }
 
-    fn follow_floor(&mut self, purge: PurgeFloor) -> Result<(), StandingError> {
+    fn follow_floor(&mut self, purge: PurgeFloor) -> Result<(), HardStateError> {
         if let Some(held) = self.floor.map(|held| held.index)
             && held >= purge.floor.index
         {
-            return Err(StandingError::Floor { index: purge.floor.index, held });
+            return Err(HardStateError::Floor { index: purge.floor.index, held });
         }
         self.floor = Some(purge.floor);
         if self.last.is_none_or(|last| last.index <= purge.floor.index) {
@@ -148,8 +148,8 @@ mod tests {
         Record::Truncation { keep: Some(at(term, index)) }
     }
 
-    fn after(records: &[Record]) -> Standing {
-        let mut standing = Standing::default();
+    fn after(records: &[Record]) -> HardState {
+        let mut standing = HardState::default();
         records.iter().for_each(|record| standing.follow(record).unwrap());
         standing
     }

@@ -24,7 +24,7 @@
 //! repeats vote and positions, an open can begin at the first segment that it needs instead of at the first of the
 //! log.
 
-use super::hard_state::Standing;
+use super::hard_state::HardState;
 use super::header::{is_genuine, read_header, seal_header};
 pub use super::keys::{KeyEncryptionKey, SegmentKeysError};
 use super::keys::{SALT_BYTES, SegmentKeys};
@@ -56,7 +56,7 @@ pub struct SegmentHeader {
     pub key_id: u32,
     pub salt: [u8; SALT_BYTES],
     pub previous_length: u64,
-    pub standing: Standing,
+    pub standing: HardState,
     /// A digest that identifies the incarnation of the node (`birth`) that created this log. It is the same in all
     /// segments.
     pub birth: u64,
@@ -133,7 +133,7 @@ impl SegmentHeader {
         bytes[16..48].copy_from_slice(&self.salt);
         bytes[48..88].copy_from_slice(&self.identity.bytes());
         bytes[88..96].copy_from_slice(&self.previous_length.to_le_bytes());
-        let Standing { vote, last, committed, floor } = self.standing;
+        let HardState { vote, last, committed, floor } = self.standing;
         let vote = vote.map(|v| (1 + u8::from(v.committed), v.term, v.node));
         let position = |at: Option<LogPosition>| at.map(|at| (1, at.term, at.index));
         bytes[96..113].copy_from_slice(&flagged(vote));
@@ -221,7 +221,7 @@ fn parse_plain(bytes: &[u8; HEADER_BYTES]) -> Option<SegmentHeader> {
         1 => Some(Some(LogPosition { term: u64_at(bytes, at + 1)?, index: u64_at(bytes, at + 9)? })),
         _ => None,
     };
-    let standing = Standing { vote, last: position(113)?, committed: position(130)?, floor: position(147)? };
+    let standing = HardState { vote, last: position(113)?, committed: position(130)?, floor: position(147)? };
     Some(SegmentHeader {
         identity,
         key_id: u32::from_le_bytes(*bytes[12..].first_chunk()?),
@@ -251,7 +251,7 @@ pub(super) mod fixtures {
             key_id: 5,
             salt: [0x33; 32],
             previous_length: 777,
-            standing: Standing {
+            standing: HardState {
                 vote: Some(VoteRecord { term: 6, node: 3, committed: true }),
                 last: Some(LogPosition { term: 6, index: 90 }),
                 committed: Some(LogPosition { term: 5, index: 80 }),
@@ -291,7 +291,7 @@ mod tests {
             header.salt = salt;
             header.birth = birth;
             let vote = vote.map(|(term, node, committed)| VoteRecord { term, node, committed });
-            header.standing = Standing { vote, last, committed, floor };
+            header.standing = HardState { vote, last, committed, floor };
             let (bytes, _) = header.seal(&fixtures::key());
             prop_assert_eq!(opened(&bytes), header);
         }

@@ -3,7 +3,7 @@
 use super::Cursor;
 use super::pages::page_query;
 use events::ids::LogIndex;
-use projector::view::{LargeChangeStanding, LargeChangeView};
+use projector::view::{BulkChangeStatus, BulkChangeView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -13,23 +13,25 @@ pub const DRY_RUN: &str = "dry_run";
 
 page_query! {
     /// Filters for bulk changes, which are listed newest first.
-    LargeChangeQuery {
-        standing: LargeChangeStanding,
+    BulkChangeQuery {
+        standing: BulkChangeStatus,
         /// Only pending changes, and changes from the last day that can be undone.
         current: bool,
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LargeChangePage {
-    pub large_changes: Vec<LargeChangeView>,
+#[schema(as = LargeChangePage)]
+pub struct BulkChangePage {
+    pub large_changes: Vec<BulkChangeView>,
     pub next: Option<Cursor>,
 }
 
 /// Who confirms, rejects or undoes a bulk change, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct LargeChangeDecision {
+#[schema(as = LargeChangeDecision)]
+pub struct BulkChangeDecision {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,
@@ -38,11 +40,12 @@ pub struct LargeChangeDecision {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LargeChangeDone {
+#[schema(as = LargeChangeDone)]
+pub struct BulkChangeDone {
     pub index: LogIndex,
     /// True if this was already done, so nothing was changed.
     pub duplicate: bool,
-    pub large_change: LargeChangeView,
+    pub large_change: BulkChangeView,
     /// How many parts of the change the current state no longer allowed, and why the first was rejected.
     pub warning: Option<String>,
     /// For an undo: the devices and licenses that were not reverted, each with the reason.

@@ -1,6 +1,6 @@
 //! Health check responses.
 
-use super::TroubleView;
+use super::HealthIssueView;
 pub use crate::health_issues::NotReadyCode;
 use events::ids::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ pub struct Readiness {
     /// The node's health issues, including those that do not affect readiness. Details and automation issues
     /// are omitted because this endpoint is unauthenticated; `GET /v1/status` has them all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub troubles: Vec<TroubleView>,
+    pub troubles: Vec<HealthIssueView>,
 }
 
 /// One reason why a node is not ready.

@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 
 /// A health issue, with its cause and the recommended next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TroubleView {
+#[schema(as = TroubleView)]
+pub struct HealthIssueView {
     /// Such as `NO_ROOM`. Newer versions add codes.
     pub code: String,
     pub severity: Severity,
@@ -23,9 +24,9 @@ pub struct TroubleView {
     pub of_cluster: bool,
 }
 
-impl From<Finding> for TroubleView {
+impl From<Finding> for HealthIssueView {
     fn from(Finding { trouble, what }: Finding) -> Self {
-        TroubleView {
+        HealthIssueView {
             code: trouble.code.to_owned(),
             severity: trouble.severity,
             what,

@@ -73,9 +73,9 @@ use events::ids::{ClusterId, DeviceId, LogIndex, LotId, NodeId, StationId};
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factor, OperationKind};
 use projector::view::{
-    BreakerView, Counts, DeviceSummary, Explanation, FlagView, LicenseView, OperationView, StoryLine,
+    BreakerView, Counts, DeviceHistoryLine, DeviceSummary, Explanation, FlagView, LicenseView, OperationView,
 };
-use projector::{CaseView, DirectiveView, LadderView, PartView, StateDigest};
+use projector::{CaseView, DirectiveView, EscalationView, PartView, StateDigest};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -97,7 +97,7 @@ pub struct Refusal {
     pub impact: Option<Box<projector::view::Impact>>,
     /// With the reason `needs_second_person`: the change that is waiting for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub large_change: Option<Box<projector::view::LargeChangeView>>,
+    pub large_change: Option<Box<projector::view::BulkChangeView>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -251,7 +251,7 @@ pub struct Status {
     pub counters: BTreeMap<String, u64>,
     /// Health issues that this node has detected. Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub troubles: Option<Vec<TroubleView>>,
+    pub troubles: Option<Vec<HealthIssueView>>,
 }
 
 /// Heartbeats in the last minute or heartbeat interval, whichever is longer. The window is shorter after startup.
@@ -311,13 +311,14 @@ pub struct DeviceDetail {
     pub cases: Vec<CaseView>,
     /// The device's position in each policy's escalation steps, and the next step.
     #[serde(default)]
-    pub ladders: Vec<LadderView>,
+    pub ladders: Vec<EscalationView>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Story {
+#[schema(as = Story)]
+pub struct DeviceHistory {
     pub summary: DeviceSummary,
-    pub lines: Vec<StoryLine>,
+    pub lines: Vec<DeviceHistoryLine>,
     /// Why the device is in this state, and what to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explanation: Option<Explanation>,
@@ -325,7 +326,7 @@ pub struct Story {
     pub cases: Vec<CaseView>,
     /// The device's position in each policy's escalation steps, the reason, and the next step.
     #[serde(default)]
-    pub ladders: Vec<LadderView>,
+    pub ladders: Vec<EscalationView>,
 }
 
 /// The result of a committed write.

@@ -12,7 +12,7 @@ pub struct MemberView {
     pub address: String,
     /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub standing: Option<MemberStanding>,
+    pub standing: Option<MembershipStatus>,
     /// Always true for the responding node itself.
     pub reachable: bool,
     pub why: Option<String>,
@@ -24,7 +24,8 @@ pub struct MemberView {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum MemberStanding {
+#[schema(as = MemberStanding)]
+pub enum MembershipStatus {
     /// Counts toward the quorum.
     Voter,
     /// Replicates the log and serves requests, but does not vote.

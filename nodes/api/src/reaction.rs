@@ -8,7 +8,7 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use projector::policy::Policy;
 use projector::view::BreakerView;
-use projector::{AdoptionPreview, CaseView, HeldStep, LadderView, PartView, PoliciesView};
+use projector::{AdoptionPreview, CaseView, EscalationView, HeldStep, PartView, PoliciesView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -86,7 +86,7 @@ pub struct CaseDetail {
     /// Null if the case is not about a device.
     pub legitimacy: Option<Legitimacy>,
     /// The next escalation step, by policy.
-    pub ladders: Vec<LadderView>,
+    pub ladders: Vec<EscalationView>,
 }
 
 /// One decision for several cases.

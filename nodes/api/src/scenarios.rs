@@ -5,7 +5,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use projector::scenario::Status;
 use projector::view::{AdoptionView, AllowanceView, DeviceSummary, FlagView, Member};
-use projector::{AdoptionPreview, CaseView, LadderView, StepHits};
+use projector::{AdoptionPreview, CaseView, EscalationView, StepHits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -75,7 +75,7 @@ pub struct FlagDetail {
     /// The case that automation opened for it.
     pub case: Option<CaseView>,
     /// The subject's position in the escalation steps, by policy.
-    pub ladders: Vec<LadderView>,
+    pub ladders: Vec<EscalationView>,
     /// What each step for this flag affects, or would affect.
     #[serde(default)]
     pub steps: Vec<StepHits>,

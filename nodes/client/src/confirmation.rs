@@ -10,7 +10,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use nodes_api::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, Refusal};
 use nodes_common::entropy::OsEntropy;
-use projector::view::{Impact, LargeChangeView};
+use projector::view::{BulkChangeView, Impact};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::{Map, Value};
 use std::cell::RefCell;
@@ -34,7 +34,7 @@ pub enum Confirmation {
 pub enum Stop {
     DryRun(Impact),
     NeedsNumber(Impact),
-    Waits(Box<LargeChangeView>),
+    Waits(Box<BulkChangeView>),
 }
 
 tokio::task_local! {

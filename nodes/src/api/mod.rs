@@ -58,7 +58,7 @@ use axum::http::request::Parts;
 use axum_server::Handle;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
-use http::limits::Places;
+use http::limits::PermitPools;
 use nodes_api::health_issues::Finding;
 use nodes_common::entropy::Entropy;
 use nodes_storage::disk_space::DiskSpace;
@@ -128,13 +128,13 @@ struct ApiState {
     shared: Arc<StateInner>,
     caller: Option<auth::access::Caller>,
     write_request: Option<Arc<writes::write_request::WriteRequest>>,
-    place: Option<http::limits::RequestPlace>,
+    place: Option<http::limits::RequestPermit>,
 }
 
 struct StateInner {
     deps: ApiDeps,
     counters: ApiCounters,
-    places: Places,
+    places: PermitPools,
     census: monitoring::census::Census,
     usage_budgets: authorizer::LogBudgets,
     last_read: log::past_events::PastChangesCache,
@@ -239,7 +239,7 @@ impl ApiServer {
     ) -> Result<Self, ApiError> {
         let limits = &deps.config.api.limits;
         let door = http::serve::ApiAcceptor::new(http::serve::tls(&deps.config.api)?, limits.connections);
-        let places = Places::new(limits);
+        let places = PermitPools::new(limits);
         let leadership = supervisor.spawn(
             "leadership feed",
             tell_leadership(deps.raft.clone(), deps.projector.clone(), deps.measures.clone()),

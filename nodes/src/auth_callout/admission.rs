@@ -1,9 +1,9 @@
 //! Handles one auth callout request: decrypts it, authenticates the client, and returns an encrypted grant.
 
 use super::callout::{CalloutError, Grant, NONCE_BYTES, ServerBox};
-use super::counters::GateCounters;
+use super::counters::CalloutCounters;
 use super::judge::judge;
-use super::keys::GateKeys;
+use super::keys::CalloutKeys;
 use super::networks::{NetworkKey, RecentLogins};
 use super::source_password::SourcePasswords;
 use crate::shared_projector::SharedProjector;
@@ -35,14 +35,14 @@ const SERVERS_MAX: usize = 64;
 
 /// Admits clients. A call takes a fraction of a millisecond and never blocks, so any thread may make it.
 pub struct Admission {
-    pub keys: GateKeys,
+    pub keys: CalloutKeys,
     pub passwords: SourcePasswords,
     pub projector: SharedProjector,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     /// The configured regions; the log may know more.
     pub regions: BTreeSet<RegionName>,
-    pub counters: Arc<GateCounters>,
+    pub counters: Arc<CalloutCounters>,
     pub network_key: Arc<NetworkKey>,
     pub recent_logins: Arc<RecentLogins>,
     pub servers: Mutex<VecDeque<Arc<ServerBox>>>,

@@ -6,7 +6,7 @@
 //! JWT      base64url(header) . base64url(claims) . base64url(Ed25519 signature)
 //! ```
 
-use super::keys::GateKeys;
+use super::keys::CalloutKeys;
 use super::permissions::Permissions;
 use crypto_box::aead::Aead;
 use crypto_box::{PublicKey, SalsaBox};
@@ -99,7 +99,7 @@ pub struct ServerBox {
 
 impl ServerBox {
     /// `server_key` comes with the request, in its header.
-    pub fn new(keys: &GateKeys, server_key: &str) -> Result<Self, CalloutError> {
+    pub fn new(keys: &CalloutKeys, server_key: &str) -> Result<Self, CalloutError> {
         let public = parse_public(NkeyKind::Curve, server_key).ok_or(CalloutError::Unsealed)?;
         let cipher = SalsaBox::new(&PublicKey::from(public), &keys.sealing);
         Ok(ServerBox { cipher, key: server_key.to_owned() })
@@ -128,7 +128,7 @@ impl ServerBox {
     #[must_use]
     pub fn grant(
         &self,
-        keys: &GateKeys,
+        keys: &CalloutKeys,
         request: &Request,
         grant: &Grant<'_>,
         random: [u8; NONCE_BYTES],
@@ -200,7 +200,7 @@ impl Request {
 }
 
 /// Signs claims as the auth callout's issuer.
-fn sign(keys: &GateKeys, mut claims: Value) -> String {
+fn sign(keys: &CalloutKeys, mut claims: Value) -> String {
     claims["iss"] = keys.issuer_text().into();
     let id = Sha256::digest(claims.to_string().as_bytes());
     claims["jti"] = BASE32_NOPAD.encode(&id).into();

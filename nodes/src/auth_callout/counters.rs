@@ -5,7 +5,7 @@ use prometheus_client::metrics::counter::Counter;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
-pub struct GateCounters {
+pub struct CalloutCounters {
     pub(super) admitted: Counter,
     /// Not answered: the server had stopped waiting.
     pub(super) late: Counter,
@@ -14,7 +14,7 @@ pub struct GateCounters {
     outside: [Counter; LoginRefusal::ALL.len()],
 }
 
-impl GateCounters {
+impl CalloutCounters {
     pub(super) fn refuse(&self, outside: LoginRefusal) {
         self.outside[outside as usize].inc();
     }

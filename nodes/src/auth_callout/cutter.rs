@@ -10,7 +10,7 @@
 //! that a server was in the middle of admitting. A source with a static user on the servers can reconnect; nodes then
 //! reject its messages (`ingress/ban_list`).
 
-use super::counters::GateCounters;
+use super::counters::CalloutCounters;
 use crate::shared_projector::SharedProjector;
 use async_nats::{Client, Message};
 use events::ids::{GATE, LogIndex, SourceId};
@@ -36,7 +36,7 @@ pub struct Cutter {
     pub client: Client,
     pub projector: SharedProjector,
     pub entropy: Arc<dyn Entropy>,
-    pub counters: Arc<GateCounters>,
+    pub counters: Arc<CalloutCounters>,
 }
 
 #[derive(Deserialize)]

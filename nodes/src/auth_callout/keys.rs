@@ -3,11 +3,11 @@
 
 use crypto_box::SecretKey;
 use events::identity::nkey::{NatsKey, NkeyKind, public_text, seed_text};
-use events::keyring::{GateSecret, Keyring};
+use events::keyring::{CalloutSecret, Keyring};
 use zeroize::Zeroizing;
 
 /// What a node needs to answer the callout.
-pub struct GateKeys {
+pub struct CalloutKeys {
     /// Signs grants. The servers' configuration contains its public key.
     pub(super) issuer: NatsKey,
     /// Decrypts the server's requests.
@@ -17,7 +17,7 @@ pub struct GateKeys {
 /// The public keys, for the servers' configuration.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct GatePublic {
+pub struct CalloutPublicKeys {
     /// `A…`
     pub issuer: String,
     /// `X…`
@@ -26,12 +26,12 @@ pub struct GatePublic {
     pub nodes: String,
 }
 
-impl GateKeys {
+impl CalloutKeys {
     #[must_use]
     pub fn of(keyring: &Keyring) -> Self {
-        GateKeys {
-            issuer: NatsKey::from_seed(&keyring.gate_secret(GateSecret::Issuer)),
-            sealing: SecretKey::from(*keyring.gate_secret(GateSecret::Sealing)),
+        CalloutKeys {
+            issuer: NatsKey::from_seed(&keyring.gate_secret(CalloutSecret::Issuer)),
+            sealing: SecretKey::from(*keyring.gate_secret(CalloutSecret::Sealing)),
         }
     }
 
@@ -41,14 +41,14 @@ impl GateKeys {
     }
 }
 
-impl GatePublic {
+impl CalloutPublicKeys {
     #[must_use]
     pub fn of(keyring: &Keyring) -> Self {
-        let keys = GateKeys::of(keyring);
-        GatePublic {
+        let keys = CalloutKeys::of(keyring);
+        CalloutPublicKeys {
             issuer: keys.issuer_text(),
             xkey: public_text(NkeyKind::Curve, keys.sealing.public_key().as_bytes()),
-            nodes: NatsKey::from_seed(&keyring.gate_secret(GateSecret::Nodes)).public_text(),
+            nodes: NatsKey::from_seed(&keyring.gate_secret(CalloutSecret::Nodes)).public_text(),
         }
     }
 }
@@ -56,5 +56,5 @@ impl GatePublic {
 /// The nkey seed with which every node logs in.
 #[must_use]
 pub fn nodes_seed(keyring: &Keyring) -> Zeroizing<String> {
-    seed_text(NkeyKind::User, &keyring.gate_secret(GateSecret::Nodes))
+    seed_text(NkeyKind::User, &keyring.gate_secret(CalloutSecret::Nodes))
 }

@@ -3,7 +3,7 @@
 //! After an outage, all terminals of a region log in at once, more than can be admitted within a server's timeout. In
 //! FIFO order, every response would arrive just after the server gave up.
 
-use super::counters::GateCounters;
+use super::counters::CalloutCounters;
 use nodes_common::clock::Clock;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ pub(super) struct LoginQueue<T> {
     line: Mutex<WaitingLogins<T>>,
     changed: Notify,
     clock: Arc<dyn Clock>,
-    counters: Arc<GateCounters>,
+    counters: Arc<CalloutCounters>,
 }
 
 struct WaitingLogins<T> {
@@ -29,7 +29,7 @@ struct WaitingLogins<T> {
 }
 
 impl<T> LoginQueue<T> {
-    pub fn new(clock: Arc<dyn Clock>, counters: Arc<GateCounters>) -> Self {
+    pub fn new(clock: Arc<dyn Clock>, counters: Arc<CalloutCounters>) -> Self {
         let line = Mutex::new(WaitingLogins { logins: VecDeque::new(), closed: false });
         LoginQueue { line, changed: Notify::new(), clock, counters }
     }

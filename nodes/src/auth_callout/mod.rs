@@ -39,21 +39,21 @@ pub use callout::ACCOUNT;
 
 /// The subject on which nodes share from which networks terminals connect. No source may publish on it.
 pub const NETWORKS: &str = "muster.v1.networks";
-pub use counters::GateCounters;
+pub use counters::CalloutCounters;
 pub use cutter::WHO_IS_CONNECTED;
-pub use keys::{GateKeys, GatePublic, nodes_seed};
+pub use keys::{CalloutKeys, CalloutPublicKeys, nodes_seed};
 pub use networks::{Network, Networks};
 pub use service::CALLOUT;
 pub use source_password::{NoToken, SourcePasswords, SpeaksFor};
 
 use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use crate::config::{NatsConfig, NatsLogin, NodeConfig, Secret};
-use crate::health_board::TroubleBoard;
+use crate::health_board::HealthBoard;
 use crate::shared_projector::SharedProjector;
 use crate::supervisor::Supervisor;
 use admission::Admission;
 use cutter::Cutter;
-use events::keyring::{GateSecret, Keyring};
+use events::keyring::{CalloutSecret, Keyring};
 use events::limits::REGION_NAME_BYTES_MAX;
 pub(crate) use networks::NetworkKey;
 use networks::RecentLogins;
@@ -61,7 +61,7 @@ use nodes_api::health_issues::GATE_FAILS;
 use nodes_common::clock::Clock;
 use nodes_common::entropy::Entropy;
 use parking_lot::Mutex;
-use service::GateService;
+use service::CalloutService;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -70,7 +70,7 @@ use tokio::task::AbortHandle;
 const _: () = assert!(REGION_NAME_BYTES_MAX <= 64, "each authorization lists every region of the cluster");
 
 /// The auth callout's dependencies.
-pub struct GateDeps {
+pub struct AuthCalloutDeps {
     pub config: Arc<NodeConfig>,
     pub keyring: Arc<Keyring>,
     pub projector: SharedProjector,
@@ -83,39 +83,39 @@ pub struct GateDeps {
 }
 
 /// A running auth callout service, which stops on drop.
-pub struct Gate {
-    counters: Arc<GateCounters>,
+pub struct AuthCallout {
+    counters: Arc<CalloutCounters>,
     task: AbortHandle,
 }
 
-impl Gate {
+impl AuthCallout {
     /// Starts the service, if it is enabled. It has its own NATS connection, so that a login storm does not delay
     /// heartbeats.
     #[must_use]
-    pub fn start(supervisor: &Supervisor, deps: GateDeps) -> Option<Gate> {
+    pub fn start(supervisor: &Supervisor, deps: AuthCalloutDeps) -> Option<AuthCallout> {
         deps.config.nats.gate.then(|| {
-            let counters = Arc::<GateCounters>::default();
+            let counters = Arc::<CalloutCounters>::default();
             // It returns after reporting unusable NATS options as a health issue.
             let task =
                 supervisor.spawn_finite("auth callout", run(supervisor.clone(), deps, counters.clone()));
-            Gate { task: task.abort_handle(), counters }
+            AuthCallout { task: task.abort_handle(), counters }
         })
     }
 
     #[must_use]
-    pub fn counters(&self) -> Arc<GateCounters> {
+    pub fn counters(&self) -> Arc<CalloutCounters> {
         self.counters.clone()
     }
 }
 
-impl Drop for Gate {
+impl Drop for AuthCallout {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-async fn run(supervisor: Supervisor, deps: GateDeps, counters: Arc<GateCounters>) {
-    let GateDeps { config, keyring, projector, clock, entropy, serving, networks } = deps;
+async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<CalloutCounters>) {
+    let AuthCalloutDeps { config, keyring, projector, clock, entropy, serving, networks } = deps;
     let measures = projector.measures().clone();
     let network_key = Arc::new(NetworkKey::of(&keyring));
     let recent_logins = Arc::<RecentLogins>::default();
@@ -137,8 +137,8 @@ async fn run(supervisor: Supervisor, deps: GateDeps, counters: Arc<GateCounters>
         counters: counters.clone(),
     };
     let admission = Admission {
-        keys: GateKeys::of(&keyring),
-        passwords: SourcePasswords::new(keyring.gate_secret(GateSecret::Passwords)),
+        keys: CalloutKeys::of(&keyring),
+        passwords: SourcePasswords::new(keyring.gate_secret(CalloutSecret::Passwords)),
         projector,
         clock,
         entropy,
@@ -148,13 +148,13 @@ async fn run(supervisor: Supervisor, deps: GateDeps, counters: Arc<GateCounters>
         recent_logins: recent_logins.clone(),
         servers: Mutex::default(),
     };
-    let service = GateService { client: link.client(), admission: Arc::new(admission), serving };
+    let service = CalloutService { client: link.client(), admission: Arc::new(admission), serving };
     let exchange = networks::exchange(link.client(), &network_key, &recent_logins, &networks);
     tokio::join!(service.run(), cutter.run(), exchange, report_link(&link, &measures.troubles));
 }
 
 /// The auth callout's connection can fail while the node's other one works.
-async fn report_link(link: &NatsBus, troubles: &TroubleBoard) {
+async fn report_link(link: &NatsBus, troubles: &HealthBoard) {
     const LOOK_EVERY: Duration = Duration::from_secs(1);
     loop {
         tokio::time::sleep(LOOK_EVERY).await;

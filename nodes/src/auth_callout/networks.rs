@@ -14,7 +14,7 @@ use crate::shared_projector::SharedProjector;
 use async_nats::Client;
 use bytes::Bytes;
 use events::ids::{DeviceId, Slot};
-use events::keyring::{GateSecret, Keyring};
+use events::keyring::{CalloutSecret, Keyring};
 use futures::StreamExt;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
@@ -40,7 +40,7 @@ pub(crate) struct NetworkKey(Zeroizing<[u8; 32]>);
 
 impl NetworkKey {
     pub fn of(keyring: &Keyring) -> Self {
-        NetworkKey(keyring.gate_secret(GateSecret::Networks))
+        NetworkKey(keyring.gate_secret(CalloutSecret::Networks))
     }
 
     /// Addresses with the same /24 (IPv4) or /48 (IPv6) are one network.

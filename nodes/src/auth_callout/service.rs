@@ -33,7 +33,7 @@ const GROUP_MAX: usize = 32;
 /// If a server is silent for this long, the connection is broken.
 const TAKES_WITHIN: Duration = Duration::from_secs(2);
 
-pub struct GateService {
+pub struct CalloutService {
     pub client: Client,
     pub admission: Arc<Admission>,
     /// Whether this node can commit. A node that cannot commit leaves the queue group, since it may not know the latest
@@ -41,7 +41,7 @@ pub struct GateService {
     pub serving: watch::Receiver<bool>,
 }
 
-impl GateService {
+impl CalloutService {
     /// Answers requests while this node can commit, until the NATS client is closed.
     pub async fn run(mut self) {
         while self.serving.wait_for(|serves| *serves).await.is_ok() {

@@ -2,7 +2,7 @@
 
 use events::vocabulary::shared::Legitimacy;
 use projector::Change;
-use projector::view::{FlagSubject, LicenseState, RolloutEnding, RolloutStanding};
+use projector::view::{FlagSubject, LicenseState, RolloutEnding, RolloutStatus};
 use serde::Serialize;
 
 /// All kinds and their names. `docs/webhooks.md` lists them; a test compares the two.
@@ -117,11 +117,11 @@ impl EventKind {
             Change::Code { is_void: true, .. } => EventKind::CodeVoided,
             Change::Code { is_void: false, .. } => EventKind::CodeRestored,
             Change::Update { standing, .. } => match standing {
-                RolloutStanding::Running => EventKind::UpdateRunning,
-                RolloutStanding::Paused => EventKind::UpdatePaused,
-                RolloutStanding::Ended(RolloutEnding::Aborted) => EventKind::UpdateAborted,
-                RolloutStanding::Ended(RolloutEnding::Replaced) => EventKind::UpdateReplaced,
-                RolloutStanding::Ended(RolloutEnding::Expired) => EventKind::UpdateExpired,
+                RolloutStatus::Running => EventKind::UpdateRunning,
+                RolloutStatus::Paused => EventKind::UpdatePaused,
+                RolloutStatus::Ended(RolloutEnding::Aborted) => EventKind::UpdateAborted,
+                RolloutStatus::Ended(RolloutEnding::Replaced) => EventKind::UpdateReplaced,
+                RolloutStatus::Ended(RolloutEnding::Expired) => EventKind::UpdateExpired,
             },
             Change::UpdateStalled { .. } => EventKind::UpdateStalled,
             Change::Notified { .. } => EventKind::DeviceNotified,

@@ -10,25 +10,25 @@ use events::log::recent::RecentTree;
 use events::time::Timestamp;
 use nodes_storage::error::StorageError;
 use nodes_storage::replay_snapshots::{
-    Binding, FoldStart, PointError, PointFile, PointName, Position, Spacing, StartingPoints,
+    Binding, PointError, PointFile, PointName, Position, ReplaySnapshots, ReplayStart, Spacing,
 };
 use nodes_storage::view::LogEntry;
 use projector::{ApplyError, Effect, Projector};
 use std::time::Instant;
 
 /// Maintains the replay snapshots of a log that ends at `through`. All methods block.
-pub struct PointUpkeep<'a> {
+pub struct SnapshotUpkeep<'a> {
     pub log: &'a HistoryReader,
-    pub points: &'a StartingPoints,
+    pub points: &'a ReplaySnapshots,
     pub through: LogIndex,
     /// Called for each entry that is read; returns whether to continue.
     pub goes_on: &'a mut dyn FnMut(LogIndex) -> bool,
 }
 
 /// A projector that verifies its entries against the signed checkpoints among them, and writes replay snapshots.
-struct PointFold<'a> {
+struct SnapshotReplay<'a> {
     log: &'a HistoryReader,
-    points: &'a StartingPoints,
+    points: &'a ReplaySnapshots,
     state: Projector,
     tree: RecentTree,
     /// The leaf of the last entry, if that is a batch.
@@ -36,7 +36,7 @@ struct PointFold<'a> {
     written: Vec<PointName>,
 }
 
-impl<'a> PointUpkeep<'a> {
+impl<'a> SnapshotUpkeep<'a> {
     /// Removes replay snapshots that are damaged, or from another feature level or history, and returns the reasons. A
     /// snapshot whose entry is not available locally is kept, because it could not be rebuilt.
     pub fn remove_unusable(&mut self) -> Result<Vec<String>, HistoryError> {
@@ -142,8 +142,8 @@ impl<'a> PointUpkeep<'a> {
         })
     }
 
-    fn fold_from(&self, FoldStart { state, tree }: FoldStart) -> PointFold<'a> {
-        PointFold {
+    fn fold_from(&self, ReplayStart { state, tree }: ReplayStart) -> SnapshotReplay<'a> {
+        SnapshotReplay {
             log: self.log,
             points: self.points,
             state,
@@ -167,7 +167,7 @@ impl<'a> PointUpkeep<'a> {
     }
 }
 
-impl PointFold<'_> {
+impl SnapshotReplay<'_> {
     fn take(&mut self, entry: &LogEntry) -> Result<(), HistoryError> {
         let (applied, leaf) = (apply(&mut self.state, entry)?, leaf_of(entry)?);
         self.tree.push(leaf);

@@ -9,7 +9,7 @@
 //! A lane is a slot for one proposal in flight. [`super::dispatcher`] decides when a batch is proposed, and in which
 //! lane.
 
-use super::dispatcher::{Dispatcher, ENOUGH_ROWS, LANES};
+use super::dispatcher::{Dispatcher, LANES, LARGE_BATCH_ROWS};
 use super::queue::{Contents, Queue, QueueLimits};
 use crate::proposer::{ProposeError, Proposer};
 use crate::supervisor::Supervisor;
@@ -117,7 +117,7 @@ impl<S: Settle> Batcher<S> {
         let filled = fill(&mut queue);
         // Adding a heartbeat to a batch that is already waiting does not affect the dispatcher.
         let budget = queue.budget();
-        let is_same = before == Some(budget) && !budget.is_zero() && queue.waiting().0 < ENOUGH_ROWS;
+        let is_same = before == Some(budget) && !budget.is_zero() && queue.waiting().0 < LARGE_BATCH_ROWS;
         let wake = !queue.is_empty() && !is_same;
         drop(queue);
         if wake {
@@ -206,8 +206,8 @@ impl<S: Settle> Inner<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ingress::dispatcher::{APART, APART_IN_FLIGHT, ENOUGH_EVENTS};
-    use crate::ingress::queue::{Favour, RateCharge};
+    use crate::ingress::dispatcher::{APART, APART_IN_FLIGHT, LARGE_BATCH_EVENTS};
+    use crate::ingress::queue::{Priority, RateCharge};
     use events::batch::{BatchId, HeartbeatRow, access};
     use events::vocabulary::{Event, Tick};
     use std::time::Duration;
@@ -261,7 +261,7 @@ mod tests {
     impl Bench {
         fn put(&self, name: u32) {
             let tick = Event::from(Tick {});
-            self.batcher.fill(0, |queue| queue.event(&tick, Favour::Favoured, None, name).unwrap());
+            self.batcher.fill(0, |queue| queue.event(&tick, Priority::High, None, name).unwrap());
         }
     }
 
@@ -307,7 +307,7 @@ mod tests {
         let began = Instant::now();
         let (waited, _second) = bench.proposals.recv().await.unwrap();
         assert_eq!(began.elapsed(), APART_IN_FLIGHT);
-        (0..ENOUGH_EVENTS as u32).for_each(|name| bench.put(10 + name));
+        (0..LARGE_BATCH_EVENTS as u32).for_each(|name| bench.put(10 + name));
         let (much, _third) = bench.proposals.recv().await.unwrap();
         assert_eq!(began.elapsed(), APART_IN_FLIGHT, "enough does not wait");
         let boots = [&waited, &much].map(|bytes| access(bytes).unwrap().batch_id().boot);
@@ -365,7 +365,7 @@ mod tests {
                     condition: 0,
                 };
                 bench.batcher.fill(0, |queue| {
-                    queue.row(row, Favour::Favoured, RateCharge { new: || true, again: |(): &()| true }, ());
+                    queue.row(row, Priority::High, RateCharge { new: || true, again: |(): &()| true }, ());
                     queue.limit_budget(budget);
                 });
             }
@@ -407,12 +407,12 @@ mod tests {
             bench.put(name);
             held.push(bench.proposals.recv().await.unwrap());
         }
-        (0..ENOUGH_EVENTS as u32).for_each(|name| bench.put(10 + name));
+        (0..LARGE_BATCH_EVENTS as u32).for_each(|name| bench.put(10 + name));
         tokio::time::sleep(2 * APART_IN_FLIGHT).await;
         assert!(bench.proposals.try_recv().is_err());
         held.pop().unwrap().1.send(Ok(committed())).unwrap();
         let (next, _answer) = bench.proposals.recv().await.unwrap();
-        assert_eq!(access(&next).unwrap().events.len(), ENOUGH_EVENTS);
+        assert_eq!(access(&next).unwrap().events.len(), LARGE_BATCH_EVENTS);
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! State shared by all of ingress: the projector, the keys, the clock, the queue to the log, and the rejection counts.
 
-use super::Patience;
+use super::WaitState;
 use super::batcher::Batcher;
 use super::counters::{Counters, IngressCounters, IngressLevels};
 use super::failures::Failures;
@@ -8,7 +8,7 @@ use super::grant::AnswerBasis;
 use super::in_progress::RequestsInProgress;
 use super::inbound_message::{InboundMessage, MessageRefusal};
 use super::pool::Pool;
-use super::queue::{Favour, MessageTag, NoPlace};
+use super::queue::{MessageTag, NoPlace, Priority};
 use super::recent_digests::RecentDigests;
 use super::rejections::RejectionCounts;
 use super::resume::ResumeWaiter;
@@ -175,13 +175,13 @@ impl IngressContext {
     }
 
     /// Whether a message that this node cannot evaluate yet must keep waiting.
-    pub fn patience(&self, arrived_millis: u64, applied: LogIndex, expired: bool) -> Patience {
+    pub fn patience(&self, arrived_millis: u64, applied: LogIndex, expired: bool) -> WaitState {
         if self.batcher.has_caught_up(arrived_millis, applied) {
-            Patience::CaughtUp
+            WaitState::CaughtUp
         } else if expired {
-            Patience::Over
+            WaitState::Over
         } else {
-            Patience::Waits
+            WaitState::Waits
         }
     }
 
@@ -250,11 +250,11 @@ impl IngressContext {
         let placed = self.batcher.fill(self.applied(), |queue| {
             let is_new = tag.is_none_or(|tag| !queue.is_under_way(&tag));
             for first in first.iter().filter(|_| is_new) {
-                if queue.event(first, Favour::Common, None, EventWaiter::Nobody).is_err() {
+                if queue.event(first, Priority::Normal, None, EventWaiter::Nobody).is_err() {
                     return Err(NoPlace::Full(waiter));
                 }
             }
-            queue.event(&event, Favour::Common, tag, waiter)
+            queue.event(&event, Priority::Normal, tag, waiter)
         });
         self.refuse_unplaced(placed)
     }
@@ -280,7 +280,7 @@ impl IngressContext {
     pub fn propose_for_nobody(&self, event: &Event, tag: Option<MessageTag>) {
         let placed = self
             .batcher
-            .fill(self.applied(), |queue| queue.event(event, Favour::Common, tag, EventWaiter::Nobody));
+            .fill(self.applied(), |queue| queue.event(event, Priority::Normal, tag, EventWaiter::Nobody));
         if placed.is_err() {
             tracing::warn!(event = event.name(), "the queue is full; dropping an event from this node");
         }

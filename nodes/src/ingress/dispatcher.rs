@@ -32,9 +32,9 @@ pub const LANES: usize = 4;
 /// The maximum number of batches that are in flight or being answered.
 const UNDER_WAY_MAX: usize = 2 * LANES;
 /// A batch with at least this many heartbeats is proposed even while others are in flight.
-pub(super) const ENOUGH_ROWS: usize = 1024;
+pub(super) const LARGE_BATCH_ROWS: usize = 1024;
 /// The equivalent threshold for events, which are larger and more expensive than heartbeats.
-pub(super) const ENOUGH_EVENTS: usize = 64;
+pub(super) const LARGE_BATCH_EVENTS: usize = 64;
 /// The minimum time between a small batch and the previous one, while that one is in flight.
 pub(super) const APART_IN_FLIGHT: Duration = Duration::from_millis(20);
 /// The upper limit of that time, which grows with latency. It is capped because a proposal that waited for an election
@@ -154,7 +154,7 @@ impl<S: Settle> Dispatcher<S> {
         if rows + events == 0 || self.idle.is_empty() || self.under_way.len() >= UNDER_WAY_MAX {
             return Due::Never;
         }
-        let is_enough = rows >= ENOUGH_ROWS || events >= ENOUGH_EVENTS;
+        let is_enough = rows >= LARGE_BATCH_ROWS || events >= LARGE_BATCH_EVENTS;
         let is_last = self.work.inner.closed.load(Ordering::Acquire);
         let apart = match self.idle.len() {
             LANES => APART,

@@ -19,11 +19,11 @@ use super::context::IngressContext;
 use super::in_progress::JoinResult;
 use super::inbound_message::InboundMessage;
 use super::parking::WaitCondition;
-use super::queue::{Queue, RateCharge, RowPlace};
+use super::queue::{Queue, RateCharge, RowAdmission};
 use super::sessions::{CachedSession, Session, Sessions};
 use super::settle::EventWaiter;
 use super::verified_heartbeat::VerifiedHeartbeat;
-use super::{AdmissionOutput, Patience};
+use super::{AdmissionOutput, WaitState};
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use decision::{BatchPlacement, Decision, decide};
@@ -199,10 +199,10 @@ impl Heartbeats {
         let applied = self.context.applied();
         let patience = match reason == RejectionReason::NotAuthentic && seen > applied {
             true => self.context.patience(received.arrived_millis, applied, expired),
-            false => Patience::CaughtUp,
+            false => WaitState::CaughtUp,
         };
         let reason = match patience {
-            Patience::Waits => {
+            WaitState::Waits => {
                 // The heartbeat's epoch may have been lost in a restore from a backup. Anyone can claim that, so the
                 // claim is considered only if this cluster was restored. It cannot make the log of any other cluster
                 // grow.
@@ -211,8 +211,8 @@ impl Heartbeats {
                 }
                 return admitted.waiting.push((received, WaitCondition::Applied(seen)));
             }
-            Patience::CaughtUp => reason,
-            Patience::Over => RejectionReason::Unavailable,
+            WaitState::CaughtUp => reason,
+            WaitState::Over => RejectionReason::Unavailable,
         };
         self.context.failures.note(&received, self.context.now_millis());
         self.refuse(received, reason, admitted);
@@ -264,7 +264,7 @@ impl Heartbeats {
         &mut self,
         queue: &mut Queue<VerifiedHeartbeat, EventWaiter>,
         mut heartbeat: VerifiedHeartbeat,
-        BatchPlacement { routine, evidence, beside, favour, rate, budget }: BatchPlacement,
+        BatchPlacement { routine, evidence, beside, priority, rate, budget }: BatchPlacement,
         now: u64,
         admitted: &mut AdmissionOutput,
     ) {
@@ -280,28 +280,28 @@ impl Heartbeats {
                     new: || self.beats.take(slot, bodies, rate, now),
                     again: |again: &VerifiedHeartbeat| self.retries.take(slot, again.received.source(), now),
                 };
-                match queue.row(heartbeat.row(), favour, charge, heartbeat) {
-                    RowPlace::Placed => {
+                match queue.row(heartbeat.row(), priority, charge, heartbeat) {
+                    RowAdmission::Placed => {
                         queue.limit_budget(budget);
                         return self.context.counters.heartbeats_routine.add(1);
                     }
-                    RowPlace::Joined => {
+                    RowAdmission::Joined => {
                         // The agent has a shorter reply timeout than the budget.
                         queue.limit_budget(std::time::Duration::ZERO);
                         return self.context.counters.retries.add(1);
                     }
-                    RowPlace::Settling(index, heartbeat) => {
+                    RowAdmission::Settling(index, heartbeat) => {
                         return admitted.waiting.push((heartbeat.received, WaitCondition::Applied(index)));
                     }
-                    RowPlace::TooOften(heartbeat) => {
+                    RowAdmission::TooOften(heartbeat) => {
                         // Anybody may repeat these bytes: the source is charged, not the device.
                         return self.refuse(heartbeat.received, RejectionReason::RateExceeded, admitted);
                     }
-                    RowPlace::TooFast(heartbeat) => return self.too_fast(heartbeat, admitted),
-                    RowPlace::Full(heartbeat) => {
+                    RowAdmission::TooFast(heartbeat) => return self.too_fast(heartbeat, admitted),
+                    RowAdmission::Full(heartbeat) => {
                         return self.refuse(heartbeat.received, RejectionReason::Unavailable, admitted);
                     }
-                    RowPlace::Contradicts(heartbeat) => {
+                    RowAdmission::Contradicts(heartbeat) => {
                         contradicts = true;
                         heartbeat
                     }
@@ -312,7 +312,7 @@ impl Heartbeats {
         };
         let tag = heartbeat.received.tag();
         let event = match EncodedEvent::of(&heartbeat.event()) {
-            Ok(event) if queue.has_place(event.bytes.len(), favour) => event,
+            Ok(event) if queue.has_place(event.bytes.len(), priority) => event,
             Ok(_) | Err(_) => {
                 return self.refuse(heartbeat.received, RejectionReason::Unavailable, admitted);
             }
@@ -330,7 +330,7 @@ impl Heartbeats {
         if !beats.take(slot, bodies, rate, now) {
             return self.too_fast(heartbeat, admitted);
         }
-        match queue.encoded(event, favour, Some(tag), EventWaiter::Heartbeat(Box::new(heartbeat))) {
+        match queue.encoded(event, priority, Some(tag), EventWaiter::Heartbeat(Box::new(heartbeat))) {
             Ok(()) => self.context.counters.heartbeats_irregular.add(1),
             unplaced => admitted.answers.extend(self.context.refuse_unplaced(unplaced)),
         }

@@ -212,7 +212,7 @@ struct AdmissionOutput {
 
 /// Whether a message that this node cannot evaluate yet must keep waiting (protocol.md rule 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Patience {
+enum WaitState {
     Waits,
     /// This node has applied everything that was committed when the message arrived, so it can evaluate it.
     CaughtUp,

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Invariants: the queued messages fit in one batch (`events::limits`); a message in progress is not added twice, so
-//! that duplicates cannot grow the log; once the queue is half full, only priority messages (`Favour::Favoured`) are
+//! that duplicates cannot grow the log; once the queue is half full, only priority messages (`Priority::High`) are
 //! added, so that a flood of others cannot displace them.
 
 use events::batch::{Batch, BatchId, EncodedEvent, HeartbeatRow};
@@ -47,15 +47,15 @@ impl QueueLimits {
 
 /// Which messages are added when the queue is nearly full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Favour {
-    Common,
+pub enum Priority {
+    Normal,
     /// Heartbeats of licensed devices, and events of this node itself.
-    Favoured,
+    High,
 }
 
 /// The result of adding a row. The waiter is returned if the row was not added.
 #[derive(Debug, PartialEq, Eq)]
-pub enum RowPlace<R> {
+pub enum RowAdmission<R> {
     Placed,
     /// An identical message is in progress, and this one will get the same reply.
     Joined,
@@ -178,22 +178,22 @@ impl<R, E> Queue<R, E> {
     pub fn row(
         &mut self,
         row: HeartbeatRow,
-        favour: Favour,
+        priority: Priority,
         charge: RateCharge<impl FnOnce() -> bool, impl FnOnce(&R) -> bool>,
         waiter: R,
-    ) -> RowPlace<R> {
+    ) -> RowAdmission<R> {
         if self.holds(row.slot, row.sequence) {
             return self.again(row, charge.again, waiter);
         }
-        let max = match favour {
-            Favour::Favoured => self.limits.rows_max,
-            Favour::Common => self.limits.rows_max.div_ceil(2),
+        let max = match priority {
+            Priority::High => self.limits.rows_max,
+            Priority::Normal => self.limits.rows_max.div_ceil(2),
         };
         if self.filling.rows.len() >= max {
-            return RowPlace::Full(waiter);
+            return RowAdmission::Full(waiter);
         }
         if !(charge.new)() {
-            return RowPlace::TooFast(waiter);
+            return RowAdmission::TooFast(waiter);
         }
         let (batch, at) = (self.number, self.filling.rows.len() as u32);
         let first = RowInProgress {
@@ -207,7 +207,7 @@ impl<R, E> Queue<R, E> {
         self.under_way.insert((row.slot, row.sequence), first);
         self.filling.batch.heartbeats.push(row);
         self.filling.rows.push(waiter);
-        RowPlace::Placed
+        RowAdmission::Placed
     }
 
     /// Whether a row of this sequence is in progress.
@@ -218,10 +218,10 @@ impl<R, E> Queue<R, E> {
 
     /// Whether there is space for an event of this size.
     #[must_use]
-    pub fn has_place(&self, bytes: usize, favour: Favour) -> bool {
-        let (events_max, bytes_max) = match favour {
-            Favour::Favoured => (self.limits.events_max, EVENTS_BYTES_MAX),
-            Favour::Common => (self.limits.events_max.div_ceil(2), EVENTS_BYTES_MAX / 2),
+    pub fn has_place(&self, bytes: usize, priority: Priority) -> bool {
+        let (events_max, bytes_max) = match priority {
+            Priority::High => (self.limits.events_max, EVENTS_BYTES_MAX),
+            Priority::Normal => (self.limits.events_max.div_ceil(2), EVENTS_BYTES_MAX / 2),
         };
         let total = self.filling.events_bytes + bytes + EVENT_OVERHEAD_BYTES;
         self.filling.events.len() < events_max && total <= bytes_max
@@ -238,12 +238,12 @@ impl<R, E> Queue<R, E> {
     pub fn event(
         &mut self,
         event: &Event,
-        favour: Favour,
+        priority: Priority,
         tag: Option<MessageTag>,
         waiter: E,
     ) -> Result<(), NoPlace<E>> {
         match EncodedEvent::of(event) {
-            Ok(event) => self.encoded(event, favour, tag, waiter),
+            Ok(event) => self.encoded(event, priority, tag, waiter),
             Err(why) => Err(NoPlace::Malformed(waiter, why)),
         }
     }
@@ -252,14 +252,14 @@ impl<R, E> Queue<R, E> {
     pub fn encoded(
         &mut self,
         event: EncodedEvent,
-        favour: Favour,
+        priority: Priority,
         tag: Option<MessageTag>,
         waiter: E,
     ) -> Result<(), NoPlace<E>> {
         if tag.is_some_and(|tag| self.tags.contains(&tag)) {
             return Err(NoPlace::UnderWay(waiter));
         }
-        if !self.has_place(event.bytes.len(), favour) {
+        if !self.has_place(event.bytes.len(), priority) {
             return Err(NoPlace::Full(waiter));
         }
         self.filling.events_bytes += event.bytes.len() + EVENT_OVERHEAD_BYTES;
@@ -317,25 +317,25 @@ impl<R, E> Queue<R, E> {
         }
     }
 
-    fn again(&mut self, row: HeartbeatRow, token: impl FnOnce(&R) -> bool, waiter: R) -> RowPlace<R> {
+    fn again(&mut self, row: HeartbeatRow, token: impl FnOnce(&R) -> bool, waiter: R) -> RowAdmission<R> {
         let Some(first) = self.under_way.get_mut(&(row.slot, row.sequence)) else {
-            return RowPlace::Full(waiter);
+            return RowAdmission::Full(waiter);
         };
         if first.digest != row.digest || first.epoch_low != row.epoch_low {
-            return RowPlace::Contradicts(waiter);
+            return RowAdmission::Contradicts(waiter);
         }
         if first.index > 0 {
-            return RowPlace::Settling(first.index, waiter);
+            return RowAdmission::Settling(first.index, waiter);
         }
         if self.joined.len() >= JOINED_MAX {
-            return RowPlace::Full(waiter);
+            return RowAdmission::Full(waiter);
         }
         if first.joined >= JOINED_PER_ROW_MAX || !token(&waiter) {
-            return RowPlace::TooOften(waiter);
+            return RowAdmission::TooOften(waiter);
         }
         first.joined += 1;
         self.joined.push((first.batch, first.row, waiter));
-        RowPlace::Joined
+        RowAdmission::Joined
     }
 
     fn joined_of(&mut self, number: u64) -> Vec<(u32, R)> {

@@ -21,7 +21,7 @@ use super::inbound_message::InboundMessage;
 use super::parking::WaitCondition;
 use super::pool::Work;
 use super::settle::{EventWaiter, Moment};
-use super::{AdmissionOutput, Patience};
+use super::{AdmissionOutput, WaitState};
 use crate::bus::Outgoing;
 use bytes::Bytes;
 use events::envelope::refusal::append_proof;
@@ -229,14 +229,14 @@ impl Resumes {
         admitted: &mut AdmissionOutput,
     ) {
         let patience = self.context.patience(received.arrived_millis, applied, expired);
-        let is_caught_up = matches!(patience, Patience::CaughtUp);
+        let is_caught_up = matches!(patience, WaitState::CaughtUp);
         let reason = match patience {
-            Patience::Waits => return admitted.waiting.push((received, WaitCondition::CaughtUp)),
+            WaitState::Waits => return admitted.waiting.push((received, WaitCondition::CaughtUp)),
             // The sender has seen entries that this node has not applied, so this node cannot evaluate the message.
-            Patience::Over if ticket_applied(&received).is_some_and(|ticket| ticket > applied) => {
+            WaitState::Over if ticket_applied(&received).is_some_and(|ticket| ticket > applied) => {
                 RejectionReason::Unavailable
             }
-            Patience::CaughtUp | Patience::Over => RejectionReason::NotAuthentic,
+            WaitState::CaughtUp | WaitState::Over => RejectionReason::NotAuthentic,
         };
         self.context.failures.note(&received, self.context.now_millis());
         let (key, request) = (self.key_for_proof(&received, is_caught_up), received.payload.clone());

@@ -12,7 +12,7 @@ use super::batcher::{BatchResult, Settle};
 use super::context::IngressContext;
 use super::in_progress::JoinResult;
 use super::inbound_message::InboundMessage;
-use super::queue::Favour;
+use super::queue::Priority;
 use super::resume::ResumeWaiter;
 use super::tamper::ACKNOWLEDGEMENT;
 use super::verified_heartbeat::VerifiedHeartbeat;
@@ -222,9 +222,10 @@ impl<'a> AnswerPass<'a> {
             }
             let (event, tag) = (heartbeat.event(), heartbeat.received.tag());
             let waiter = EventWaiter::Heartbeat(Box::new(heartbeat));
-            let placed = self.context.batcher.fill(self.context.applied(), |queue| {
-                queue.event(&event, Favour::Favoured, Some(tag), waiter)
-            });
+            let placed = self
+                .context
+                .batcher
+                .fill(self.context.applied(), |queue| queue.event(&event, Priority::High, Some(tag), waiter));
             self.burst.extend(self.context.refuse_unplaced(placed));
         }
     }

@@ -1,7 +1,7 @@
 //! Summarizes rejections in fixed windows, so that an attack adds one bounded event per window to the log.
 
 use super::context::IngressContext;
-use super::queue::Favour;
+use super::queue::Priority;
 use super::settle::EventWaiter;
 use events::vocabulary::Event;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(super) fn close(context: &IngressContext) {
     let event = Event::from(summary.clone());
     let waiter = EventWaiter::Summary(Box::new(summary));
     let placed =
-        context.batcher.fill(context.applied(), |queue| queue.event(&event, Favour::Favoured, None, waiter));
+        context.batcher.fill(context.applied(), |queue| queue.event(&event, Priority::High, None, waiter));
     // If the queue is full, the counts are added to the next window.
     context.refuse_unplaced(placed);
 }

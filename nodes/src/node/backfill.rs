@@ -16,7 +16,7 @@ use super::ranges::fetch;
 use crate::peers::{PeerTransport, Roster};
 use crate::telemetry::measures::Measures;
 use events::ids::LogIndex;
-use nodes_storage::backfill::BackfillPlace;
+use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::disk_space::DiskSpace;
 use nodes_storage::gaps::GapTracker;
 use nodes_storage::view::LogEntry;
@@ -34,7 +34,7 @@ pub(super) struct BackfillTask {
     pub transport: Arc<dyn PeerTransport>,
     pub roster: Arc<Roster>,
     /// Where fetched entries are written.
-    pub place: BackfillPlace,
+    pub place: BackfillLocation,
     pub gaps: Arc<GapTracker>,
     /// History is not fetched while the disk is nearly full, since the log needs the space.
     pub disk_space: watch::Receiver<DiskSpace>,

@@ -57,7 +57,7 @@ pub(super) async fn open_disk(
 /// The location and encryption keys of this node's log.
 pub(super) fn log_options(config: &NodeConfig, keys: SegmentKeys) -> LogOptions {
     let data = &config.data_directory;
-    let (log, birth) = (data.join(LOG_FOLDER), EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE)));
+    let (log, birth) = (data.join(LOG_FOLDER), EmptyLogPolicy::BootstrapFile(data.join(BIRTH_FILE)));
     LogOptions::new(log, config.cluster, config.node, keys, birth)
 }
 

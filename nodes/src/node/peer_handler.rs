@@ -8,7 +8,7 @@ use crate::leader::home::LeadershipHold;
 use crate::leader::succession::LeaderHeard;
 use crate::leader::transfer;
 use crate::peers::message::{
-    CommittedEntry, ForwardedBatch, LogStanding, RANGE_BYTES_TARGET, SnapshotChunk, SnapshotReceipt,
+    CommittedEntry, ForwardedBatch, LogStatus, RANGE_BYTES_TARGET, SnapshotChunk, SnapshotReceipt,
 };
 use crate::peers::watch::PeerReports;
 use crate::peers::{PeerReply, PeerRequest, PeerService, PeerStatus};
@@ -108,7 +108,7 @@ impl PeerHandler {
                 PeerReply::Held
             }
             PeerRequest::Status => PeerReply::Status(self.status()),
-            PeerRequest::LogStanding => self.log_standing(),
+            PeerRequest::LogStatus => self.log_standing(),
             PeerRequest::LogRange { from } => log_range(self.archive.clone(), from).await,
             PeerRequest::WebhookCursors(theirs) => {
                 self.webhook_cursors.learn(&theirs);
@@ -138,7 +138,7 @@ impl PeerHandler {
         let standing = self.log.standing();
         let leads =
             matches!(standing.vote, Some(vote) if vote.committed && vote.node == *self.raft.node_id());
-        PeerReply::LogStanding(LogStanding {
+        PeerReply::LogStatus(LogStatus {
             term: standing.vote.map_or(0, |vote| vote.term),
             leads,
             committed: standing.committed.map(|at| (at.term, at.index)),
@@ -274,7 +274,7 @@ fn speaks_for(request: &PeerRequest) -> Option<NodeId> {
         | PeerRequest::HandOver { .. }
         | PeerRequest::HoldLeadership { .. }
         | PeerRequest::Status
-        | PeerRequest::LogStanding
+        | PeerRequest::LogStatus
         | PeerRequest::LogRange { .. }
         | PeerRequest::WebhookCursors(_)
         | PeerRequest::Disks(_)

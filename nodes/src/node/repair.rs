@@ -20,7 +20,7 @@ use super::opening::{archive, log_options, segment_keys};
 use super::peer_handler::log_range;
 use super::peer_ranking::PeerRanking;
 use super::{NodeError, ranges};
-use crate::peers::message::LogStanding;
+use crate::peers::message::LogStatus;
 use crate::peers::watch::ASK_EVERY;
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerService};
 use events::ids::{LogIndex, NodeId};
@@ -49,7 +49,7 @@ pub struct Repair {
 pub struct RepairService {
     archive: Arc<NodeHistory>,
     /// `None` if this node does not know its own log status.
-    standing: Option<LogStanding>,
+    standing: Option<LogStatus>,
 }
 
 impl Repair {
@@ -172,7 +172,7 @@ impl Repair {
         }
     }
 
-    async fn begin(&mut self, standings: &BTreeMap<NodeId, LogStanding>) -> Result<Rebuild, AttemptError> {
+    async fn begin(&mut self, standings: &BTreeMap<NodeId, LogStatus>) -> Result<Rebuild, AttemptError> {
         self.ranking.settle();
         let vote = self.vote(standings)?;
         let last_of_others = standings.values().filter_map(|standing| standing.last).max();
@@ -181,10 +181,10 @@ impl Repair {
         Ok(blocking(move || Rebuild::begin(deps.disk, deps.entropy, options, need, vote)).await?)
     }
 
-    async fn ask_all(&self) -> BTreeMap<NodeId, LogStanding> {
+    async fn ask_all(&self) -> BTreeMap<NodeId, LogStatus> {
         let asked = self.peers.iter().map(|peer| async move {
-            match self.deps.transport.call(peer, PeerRequest::LogStanding, ASK_EVERY).await {
-                Ok(PeerReply::LogStanding(standing)) => Some((peer.node, standing)),
+            match self.deps.transport.call(peer, PeerRequest::LogStatus, ASK_EVERY).await {
+                Ok(PeerReply::LogStatus(standing)) => Some((peer.node, standing)),
                 Ok(_) | Err(_) => None,
             }
         });
@@ -194,7 +194,7 @@ impl Repair {
     /// The vote with which the node rejoins. If a vote may have been lost (always the case if the log's tail is lost),
     /// all other members must report their term: a candidate persists its term before it requests votes, so a lost vote
     /// cannot be from a later term.
-    fn vote(&self, standings: &BTreeMap<NodeId, LogStanding>) -> Result<Option<VoteRecord>, AttemptError> {
+    fn vote(&self, standings: &BTreeMap<NodeId, LogStatus>) -> Result<Option<VoteRecord>, AttemptError> {
         let left = self.need.vote.map(|(term, node, committed)| VoteRecord { term, node, committed });
         if self.need.vote_is_known {
             return Ok(left);
@@ -220,7 +220,7 @@ impl Repair {
     async fn fetch(
         &self,
         from: LogIndex,
-        standings: &BTreeMap<NodeId, LogStanding>,
+        standings: &BTreeMap<NodeId, LogStatus>,
         refused: &BTreeSet<NodeId>,
     ) -> Option<(NodeId, Vec<LogEntry>)> {
         let mut peers: Vec<_> = self.peers.iter().filter(|peer| !refused.contains(&peer.node)).collect();
@@ -263,7 +263,7 @@ impl PeerService for RepairService {
                 | PeerRequest::Authorizers(_)
                 | PeerRequest::Announce(_)
                 | PeerRequest::DiskSpace => takes_no_part(),
-                PeerRequest::LogStanding => self.standing.map_or_else(takes_no_part, PeerReply::LogStanding),
+                PeerRequest::LogStatus => self.standing.map_or_else(takes_no_part, PeerReply::LogStatus),
             }
         })
     }
@@ -277,8 +277,8 @@ fn takes_no_part() -> PeerReply {
 
 /// The status of a damaged log, for another member's repair. It is known only if no later vote was lost and nothing
 /// after the reported last entry was acknowledged.
-fn known_standing(need: &RepairPlan) -> Option<LogStanding> {
+fn known_standing(need: &RepairPlan) -> Option<LogStatus> {
     let is_sure = need.vote_is_known && !need.tail_is_lost;
     let term = need.vote.map_or(0, |(term, ..)| term);
-    is_sure.then_some(LogStanding { term, leads: false, committed: None, last: need.acknowledged })
+    is_sure.then_some(LogStatus { term, leads: false, committed: None, last: need.acknowledged })
 }

@@ -2,13 +2,13 @@
 //! Older ones are checked daily, and rebuilt by replaying the log if they are missing.
 
 use crate::applied_tree::split_frontier;
-use crate::history::{HistoryError, HistoryReader, PointUpkeep};
+use crate::history::{HistoryError, HistoryReader, SnapshotUpkeep};
 use crate::raft::snapshot::{SnapshotStore, other_level};
 use crate::shared_projector::SharedProjector;
 use events::ids::LogIndex;
 use events::log::leaf::entry_leaf_hash;
 use nodes_storage::node_history::NodeHistory;
-use nodes_storage::replay_snapshots::{Binding, PointName, Position, Spacing, StartingPoints};
+use nodes_storage::replay_snapshots::{Binding, PointName, Position, ReplaySnapshots, Spacing};
 use projector::SNAPSHOT_LEVEL_BYTES;
 use std::error::Error;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ const FRONTIER_BYTES_MAX: usize = 4096;
 type Failure = Box<dyn Error + Send + Sync>;
 
 #[derive(Clone)]
-pub(super) struct PointKeeper {
-    pub points: StartingPoints,
+pub(super) struct ReplaySnapshotKeeper {
+    pub points: ReplaySnapshots,
     pub history: Arc<NodeHistory>,
     pub snapshots: Arc<SnapshotStore>,
     pub projector: SharedProjector,
@@ -38,11 +38,11 @@ pub(super) struct PointKeeper {
     pub unproven: watch::Receiver<u64>,
 }
 
-impl PointKeeper {
+impl ReplaySnapshotKeeper {
     pub(super) async fn run(self) {
         tokio::join!(
-            self.repeat(COPY_EVERY, COPY_EVERY, PointKeeper::copy_snapshot),
-            self.repeat(UPKEEP_FIRST_AFTER, UPKEEP_EVERY, PointKeeper::keep_past),
+            self.repeat(COPY_EVERY, COPY_EVERY, ReplaySnapshotKeeper::copy_snapshot),
+            self.repeat(UPKEEP_FIRST_AFTER, UPKEEP_EVERY, ReplaySnapshotKeeper::keep_past),
         );
     }
 
@@ -51,7 +51,7 @@ impl PointKeeper {
         &self,
         mut pause: Duration,
         every: Duration,
-        work: fn(&PointKeeper, &HistoryReader) -> Result<(), Failure>,
+        work: fn(&ReplaySnapshotKeeper, &HistoryReader) -> Result<(), Failure>,
     ) {
         // Dropped with this task, which stops the work.
         let asked = Arc::new(());
@@ -110,7 +110,7 @@ impl PointKeeper {
 
     fn keep_past(&self, log: &HistoryReader) -> Result<(), Failure> {
         let (through, _) = self.end();
-        let mut upkeep = PointUpkeep { log, points: &self.points, through, goes_on: &mut |_| true };
+        let mut upkeep = SnapshotUpkeep { log, points: &self.points, through, goes_on: &mut |_| true };
         for why in upkeep.remove_unusable()? {
             tracing::warn!(why, "removed an unusable replay snapshot");
         }

@@ -10,7 +10,7 @@ use super::repair::Repair;
 use super::service_switch::ServiceSwitch;
 use super::{NodeError, archive_watch, backup_watch, certificate_watch, disk_forecast, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
-use crate::auth_callout::{self, Gate, GateDeps, Networks};
+use crate::auth_callout::{self, AuthCallout, AuthCalloutDeps, Networks};
 use crate::bus::{Bus, MemBus, NatsBus, NatsOptions};
 use crate::config::NodeConfig;
 use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
@@ -72,7 +72,7 @@ pub struct Node {
     core: Core,
     peers: PeerServer,
     ingress: Ingress,
-    gate: Option<Gate>,
+    gate: Option<AuthCallout>,
     networks: Networks,
     api: ApiServer,
     api_address: SocketAddr,
@@ -144,7 +144,7 @@ impl Node {
 
         let (networks, gate, ingress) = serve_terminals(&config, &keyring, &deps, &core);
         let (counters, levels) = (ingress.counters_reader(), ingress.levels_reader());
-        let at_gate = gate.as_ref().map(Gate::counters);
+        let at_gate = gate.as_ref().map(AuthCallout::counters);
         early.stop().await;
         let api = ApiServer::start(
             &deps.supervisor,
@@ -281,11 +281,11 @@ fn serve_terminals(
     keyring: &Arc<Keyring>,
     deps: &NodeDeps,
     core: &Core,
-) -> (Networks, Option<Gate>, Ingress) {
+) -> (Networks, Option<AuthCallout>, Ingress) {
     let networks = Networks::new(core.projector().clone(), core.checkpoint_signer().levels.clone());
-    let gate = Gate::start(
+    let gate = AuthCallout::start(
         &deps.supervisor,
-        GateDeps {
+        AuthCalloutDeps {
             networks: networks.clone(),
             config: config.clone(),
             keyring: keyring.clone(),

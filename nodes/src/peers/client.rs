@@ -50,7 +50,7 @@ impl Lane {
             | PeerRequest::HandOver { .. }
             | PeerRequest::HoldLeadership { .. }
             | PeerRequest::Status
-            | PeerRequest::LogStanding
+            | PeerRequest::LogStatus
             | PeerRequest::WebhookCursors(_)
             | PeerRequest::Announce(_)
             | PeerRequest::Disks(_)

@@ -49,7 +49,7 @@ pub enum PeerRequest {
     },
     Status,
     /// Requests the term and the committed index of this member's log, for a member that is repairing its own log.
-    LogStanding,
+    LogStatus,
     /// Requests committed entries starting at this index, for a member that is repairing its log.
     LogRange {
         from: LogIndex,
@@ -90,7 +90,7 @@ pub enum PeerReply {
     Stopped(String),
     /// This member refuses the request.
     Refused(String),
-    LogStanding(LogStanding),
+    LogStatus(LogStatus),
     /// Contiguous entries in order, about [`RANGE_BYTES_TARGET`] in size. Empty if this member does not have the first
     /// one.
     LogRange(Vec<CommittedEntry>),
@@ -141,7 +141,7 @@ pub struct Sighting {
 
 /// The status of a member's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogStanding {
+pub struct LogStatus {
     /// The term of the vote on its disk.
     pub term: u64,
     /// Whether it leads in that term.

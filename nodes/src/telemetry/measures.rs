@@ -4,7 +4,7 @@ use super::disk_calls::DiskCalls;
 use super::heartbeat_rate::HeartbeatRate;
 use crate::authorizers::AuthorizerRegistry;
 use crate::certificate_ends::SeenCertificates;
-use crate::health_board::TroubleBoard;
+use crate::health_board::HealthBoard;
 use nodes_api::ArchiveView;
 use nodes_storage::disk::{Disk, DiskFile, DiskLock};
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ use std::time::Instant;
 #[derive(Debug)]
 pub struct Measures {
     /// The health issues that the node's components detected.
-    pub troubles: TroubleBoard,
+    pub troubles: HealthBoard,
     pub disk_calls: DiskCalls,
     pub certificates: SeenCertificates,
     pub authorizers: Arc<AuthorizerRegistry>,
@@ -99,7 +99,7 @@ impl Measures {
 impl Default for Measures {
     fn default() -> Self {
         Measures {
-            troubles: TroubleBoard::default(),
+            troubles: HealthBoard::default(),
             disk_calls: DiskCalls::default(),
             certificates: SeenCertificates::default(),
             authorizers: Arc::default(),

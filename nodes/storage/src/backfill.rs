@@ -27,13 +27,13 @@ pub struct Backfill {
 
 /// The folder and keys of the backfill log.
 #[derive(Clone)]
-pub struct BackfillPlace {
+pub struct BackfillLocation {
     disk: Arc<dyn Disk>,
     entropy: Arc<dyn Entropy>,
     options: LogOptions,
 }
 
-impl BackfillPlace {
+impl BackfillLocation {
     /// `own` is the node's own log, and `dir` is the directory of the backfill log.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, entropy: Arc<dyn Entropy>, own: &LogOptions, dir: PathBuf) -> Self {
@@ -45,7 +45,7 @@ impl BackfillPlace {
             needs_history: true,
             ..own.clone()
         };
-        BackfillPlace { disk, entropy, options }
+        BackfillLocation { disk, entropy, options }
     }
 
     /// Opens the log. If it is damaged, its gaps are reopened and the damaged part is set aside. Like all functions

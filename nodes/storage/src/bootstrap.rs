@@ -30,7 +30,7 @@ const LABEL: &[u8] = b"muster node birth v1";
 /// The contents of the bootstrap file, which identify one incarnation of a node id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BirthFile {
+pub struct BootstrapFile {
     pub cluster: ClusterId,
     pub node: NodeId,
     /// 32 random hexadecimal digits.
@@ -43,19 +43,19 @@ pub struct BirthFile {
 #[derive(Clone, Debug)]
 pub enum EmptyLogPolicy {
     /// This bootstrap file must exist.
-    BirthFile(PathBuf),
+    BootstrapFile(PathBuf),
     /// No bootstrap file is required. For logs that no cluster depends on: a node started this way could be wiped and
     /// vote twice.
     DangerAlwaysBegin,
 }
 
-impl BirthFile {
+impl BootstrapFile {
     #[must_use]
     pub fn fresh(cluster: ClusterId, node: NodeId, generation: Generation, entropy: &dyn Entropy) -> Self {
         let mut bytes = [0; 16];
         entropy.fill(&mut bytes);
         let birth = data_encoding::HEXLOWER.encode(&bytes);
-        BirthFile { cluster, node, birth, generation }
+        BootstrapFile { cluster, node, birth, generation }
     }
 
     /// Puts the bootstrap file into a data directory, which is created if it is missing and must hold nothing else. When this
@@ -85,10 +85,10 @@ impl BirthFile {
         digest.first_chunk().map_or(1, |first| u64::from_le_bytes(*first)).max(1)
     }
 
-    fn read(disk: &dyn Disk, path: &Path) -> Result<Option<BirthFile>, StorageError> {
+    fn read(disk: &dyn Disk, path: &Path) -> Result<Option<BootstrapFile>, StorageError> {
         let Some(file) = open_if_there(disk, path)? else { return Ok(None) };
         let bytes = read_range(&*file, 0, 4096).map_err(StorageError::io("reading", path))?;
-        let malformed = |error: serde_json::Error| StorageError::BirthMalformed {
+        let malformed = |error: serde_json::Error| StorageError::BootstrapMalformed {
             path: path.to_owned(),
             why: error.to_string(),
         };
@@ -97,7 +97,7 @@ impl BirthFile {
 }
 
 /// The log's bootstrap mark. The bootstrap file is removed once the log contains the mark.
-pub(crate) struct BirthMark {
+pub(crate) struct BootstrapMark {
     pub(crate) mark: u64,
     file: Option<PathBuf>,
 }
@@ -109,16 +109,16 @@ impl EmptyLogPolicy {
         disk: &dyn Disk,
         (cluster, node): (ClusterId, NodeId),
         known: Option<u64>,
-    ) -> Result<BirthMark, StorageError> {
+    ) -> Result<BootstrapMark, StorageError> {
         let path = match self {
-            EmptyLogPolicy::BirthFile(path) => path,
+            EmptyLogPolicy::BootstrapFile(path) => path,
             EmptyLogPolicy::DangerAlwaysBegin => {
-                return Ok(BirthMark { mark: known.unwrap_or(0), file: None });
+                return Ok(BootstrapMark { mark: known.unwrap_or(0), file: None });
             }
         };
-        let Some(found) = BirthFile::read(disk, path)? else {
-            let wiped = || StorageError::NoBirthFile { path: path.clone(), node };
-            return Ok(BirthMark { mark: known.ok_or_else(wiped)?, file: None });
+        let Some(found) = BootstrapFile::read(disk, path)? else {
+            let wiped = || StorageError::NoBootstrapFile { path: path.clone(), node };
+            return Ok(BootstrapMark { mark: known.ok_or_else(wiped)?, file: None });
         };
         if found.cluster != cluster {
             let (path, found) = (path.clone(), found.cluster);
@@ -129,13 +129,13 @@ impl EmptyLogPolicy {
         }
         let mark = found.mark();
         if known.is_some_and(|known| known != mark) {
-            return Err(StorageError::OtherBirthFile { path: path.clone() });
+            return Err(StorageError::OtherBootstrapFile { path: path.clone() });
         }
-        Ok(BirthMark { mark, file: Some(path.clone()) })
+        Ok(BootstrapMark { mark, file: Some(path.clone()) })
     }
 }
 
-impl BirthMark {
+impl BootstrapMark {
     /// Removes the bootstrap file, after the log contains its mark durably.
     pub(crate) fn consume(self, disk: &dyn Disk) -> Result<(), StorageError> {
         let Some(path) = self.file else { return Ok(()) };

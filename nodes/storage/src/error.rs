@@ -2,7 +2,7 @@
 
 use events::ids::{ClusterId, NodeId};
 use events::log::frame::{FrameDamage, FrameRefusal, RecordTooLarge};
-use events::log::hard_state::StandingError;
+use events::log::hard_state::HardStateError;
 use events::log::record::RecordError;
 use events::log::segment::{HeaderError, HeaderKeyError};
 use std::io;
@@ -72,7 +72,7 @@ pub enum StorageError {
     #[error("{0}")]
     Corrupt(#[from] Corruption),
     #[error("the log rejected a record: {0}")]
-    Refused(#[from] StandingError),
+    Refused(#[from] HardStateError),
     #[error(transparent)]
     TooLarge(#[from] RecordTooLarge),
     #[error("entry {index} in the log (term {held}) differs from the purged entry (term {purged})")]
@@ -92,17 +92,17 @@ pub enum StorageError {
          `muster member remove {node}` (docs/members.md). If a majority is lost, or this node was created \
          by `muster cluster replace`, restore it first (docs/recovery.md)"
     )]
-    NoBirthFile { path: PathBuf, node: NodeId },
+    NoBootstrapFile { path: PathBuf, node: NodeId },
     #[error(
         "the bootstrap file {path} does not belong to the log in the same directory: a bootstrap file can \
          only start an empty log. To keep using the log, remove the bootstrap file; a node id cannot be \
          bootstrapped twice"
     )]
-    OtherBirthFile { path: PathBuf },
+    OtherBootstrapFile { path: PathBuf },
     #[error(
         "the bootstrap file {path} is malformed: {why}. Copy it again from where `muster cluster init` wrote it"
     )]
-    BirthMalformed { path: PathBuf, why: String },
+    BootstrapMalformed { path: PathBuf, why: String },
     #[error(
         "the log needs repair, because {file} is damaged at offset {offset} (recorded in {path}). Start the \
          node while its peers are reachable, and it repairs the log automatically; nothing else can open \
@@ -166,7 +166,7 @@ pub enum CorruptionKind {
     #[error(transparent)]
     Refusal(#[from] FrameRefusal),
     #[error("{0}")]
-    Standing(#[from] StandingError),
+    HardState(#[from] HardStateError),
     #[error("the file is missing")]
     Missing,
     #[error("the disk cannot read this offset")]
@@ -184,7 +184,7 @@ pub enum CorruptionKind {
     #[error("its header names segment {found}")]
     Misplaced { found: u64 },
     #[error("it was created from a different bootstrap file than the segments before it")]
-    OtherBirth,
+    OtherBootstrap,
     #[error("the header contradicts the entries before it")]
     Standpoint,
     #[error("expected entry {expected}, found another record")]
@@ -254,9 +254,9 @@ impl From<StorageError> for io::Error {
             StorageError::Io { source, .. } | StorageError::Write { source, .. } => source.kind(),
             StorageError::Corrupt(_)
             | StorageError::SnapshotBelowFloor { .. }
-            | StorageError::NoBirthFile { .. }
-            | StorageError::OtherBirthFile { .. }
-            | StorageError::BirthMalformed { .. }
+            | StorageError::NoBootstrapFile { .. }
+            | StorageError::OtherBootstrapFile { .. }
+            | StorageError::BootstrapMalformed { .. }
             | StorageError::NeedsRepair { .. }
             | StorageError::ManifestMalformed { .. }
             | StorageError::MixedArchive { .. }

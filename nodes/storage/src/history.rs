@@ -1,10 +1,10 @@
 //! The items and the report that a log reader returns.
 
-use super::log_reader::EntryPlace;
+use super::log_reader::EntryLocation;
 use super::segment_file::segment_number_of;
 use super::view::LogEntry;
 use events::ids::{ClusterId, LogIndex, NodeId};
-use events::log::hard_state::Standing;
+use events::log::hard_state::HardState;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,9 +31,9 @@ pub struct HistoryEntry {
 
 impl HistoryEntry {
     #[must_use]
-    pub fn place(&self) -> Option<EntryPlace> {
+    pub fn place(&self) -> Option<EntryLocation> {
         let (at, segment) = (self.entry.at, segment_number_of(&self.file)?);
-        Some(EntryPlace { index: at.index, term: at.term, segment, offset: self.offset.try_into().ok()? })
+        Some(EntryLocation { index: at.index, term: at.term, segment, offset: self.offset.try_into().ok()? })
     }
 }
 
@@ -49,7 +49,7 @@ pub struct LogReport {
     pub entries: u64,
     /// Entries at the end that are not known committed.
     pub uncommitted: u64,
-    pub standing: Standing,
+    pub standing: HardState,
     pub torn_tail: Option<TornTail>,
     /// Retention removed the entries up to this one; an archive has them.
     pub retired_through: Option<LogIndex>,

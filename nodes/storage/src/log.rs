@@ -19,7 +19,7 @@ use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
 use events::limits::SEGMENT_BYTES_TARGET;
 use events::log::frame::frame_length;
-use events::log::hard_state::Standing;
+use events::log::hard_state::HardState;
 use events::log::keys::SegmentKeys;
 use events::log::record::{LogPosition, Record, VoteRecord};
 use nodes_common::entropy::Entropy;
@@ -131,7 +131,7 @@ impl DurableLog {
 
     /// The state of the log, including changes that are not durable yet.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> HardState {
         *self.view.read().standing()
     }
 

@@ -10,7 +10,7 @@ mod manifest_check;
 mod seek;
 
 pub use super::history::{History, HistoryEntry, LogReport, TornTail};
-pub use seek::EntryPlace;
+pub use seek::EntryLocation;
 
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
@@ -38,7 +38,7 @@ pub struct LogReader {
     segment: u64,
     /// The numbers of the files when the reader was opened.
     present: Arc<[u64]>,
-    hint: Option<EntryPlace>,
+    hint: Option<EntryLocation>,
     /// The first segment that is here.
     first_segment: u64,
     last_segment: u64,

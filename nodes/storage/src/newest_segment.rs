@@ -72,7 +72,7 @@ impl NewestSegment {
         }
         match self.birth.is_none_or(|birth| birth == header.birth) {
             true => Ok(()),
-            false => Err(CorruptionKind::OtherBirth),
+            false => Err(CorruptionKind::OtherBootstrap),
         }
     }
 

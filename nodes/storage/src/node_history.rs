@@ -1,13 +1,13 @@
 //! Reads ranges of committed history for peers and proofs. It works while the node writes the files, and if some of
 //! them are damaged.
 
-use crate::replay_snapshots::StartingPoints;
+use crate::replay_snapshots::ReplaySnapshots;
 
 use super::disk::Disk;
 use super::error::StorageError;
 use super::gaps::BACKFILL_FOLDER;
 use super::log::DurableLog;
-use super::log_reader::{EntryPlace, History, LogReader};
+use super::log_reader::{EntryLocation, History, LogReader};
 use super::retention::MissingSegments;
 use super::tree_index::{EntrySink, HistorySource, TreeIndex};
 use super::view::LogEntry;
@@ -33,7 +33,7 @@ pub struct NodeHistory {
     /// Folders of segments; any of them may be missing.
     dirs: Vec<PathBuf>,
     keys: SegmentKeys,
-    starting_points: Option<StartingPoints>,
+    starting_points: Option<ReplaySnapshots>,
     /// The log that this node is writing, if its newest entries are needed too.
     running: Option<Arc<DurableLog>>,
     /// Where the last range ended, since ranges are requested in order.
@@ -46,7 +46,7 @@ struct Cursor {
 }
 
 /// An entry and its place, if it was read from a file.
-pub type PlacedEntry = (LogEntry, Option<EntryPlace>);
+pub type PlacedEntry = (LogEntry, Option<EntryLocation>);
 
 /// The entries that were read, and the reader for the rest if the end was not reached.
 type Read = (Vec<PlacedEntry>, Option<Cursor>);
@@ -58,12 +58,12 @@ impl NodeHistory {
     }
 
     #[must_use]
-    pub fn with_starting_points(self, points: StartingPoints) -> Self {
+    pub fn with_starting_points(self, points: ReplaySnapshots) -> Self {
         NodeHistory { starting_points: Some(points), ..self }
     }
 
     #[must_use]
-    pub fn starting_points(&self) -> Option<&StartingPoints> {
+    pub fn starting_points(&self) -> Option<&ReplaySnapshots> {
         self.starting_points.as_ref()
     }
 
@@ -85,7 +85,7 @@ impl NodeHistory {
     pub fn placed_range(
         &self,
         from: LogIndex,
-        hint: Option<EntryPlace>,
+        hint: Option<EntryLocation>,
         bytes_max: usize,
     ) -> Result<Vec<PlacedEntry>, StorageError> {
         let mut reading = self.reading.lock();
@@ -135,7 +135,7 @@ impl NodeHistory {
         &self,
         dir: &Path,
         from: LogIndex,
-        hint: Option<EntryPlace>,
+        hint: Option<EntryLocation>,
         bytes_max: usize,
     ) -> Result<Read, StorageError> {
         let reader = LogReader::open_past_damage(Arc::clone(&self.disk), dir.to_owned(), self.keys.clone())?;
@@ -204,7 +204,7 @@ impl HistorySource for NodeHistory {
     fn read_span(
         &mut self,
         span: RangeInclusive<LogIndex>,
-        mut hint: Option<EntryPlace>,
+        mut hint: Option<EntryLocation>,
         take: EntrySink<'_>,
     ) -> Result<(), LogIndex> {
         let mut next = *span.start();

@@ -3,7 +3,7 @@
 use super::error::{Corruption, CorruptionKind};
 use super::retention::RetiredSegments;
 use super::segment_file::segment_path;
-use events::log::hard_state::Standing;
+use events::log::hard_state::HardState;
 use events::log::segment::SegmentHeader;
 use std::path::Path;
 
@@ -29,7 +29,7 @@ pub(crate) fn check_follows(
         return (damage, Ok(outline));
     }
     if before.header.birth != outline.header.birth {
-        let damage = corruption(&outline, 0, CorruptionKind::OtherBirth);
+        let damage = corruption(&outline, 0, CorruptionKind::OtherBootstrap);
         return (Ok(before), damage);
     }
     (Ok(before), Ok(outline))
@@ -44,7 +44,7 @@ pub(crate) fn check_begins(
     let SegmentHeader { identity, birth, standing, previous_length, .. } = outline.header;
     let path = segment_path(dir, identity.segment);
     if birth != retired.birth {
-        return Err(Corruption { path, offset: 0, what: CorruptionKind::OtherBirth });
+        return Err(Corruption { path, offset: 0, what: CorruptionKind::OtherBootstrap });
     }
     if standing != retired.standing() || previous_length != retired.length {
         return Err(Corruption { path, offset: 0, what: CorruptionKind::Standpoint });
@@ -54,8 +54,8 @@ pub(crate) fn check_begins(
 
 /// The first segment that must be read when the log is opened: the newest one before which nothing above the purge
 /// floor was written. This cannot be determined for a segment with a damaged header.
-pub(crate) fn first_needed<T>(found: &[T], standing: impl Fn(&T) -> Option<Standing>) -> usize {
+pub(crate) fn first_needed<T>(found: &[T], standing: impl Fn(&T) -> Option<HardState>) -> usize {
     let floor = found.iter().rev().find_map(&standing).and_then(|newest| newest.floor);
-    let begins_below = |standing: Standing| standing.last.map(|last| last.index) <= floor.map(|at| at.index);
+    let begins_below = |standing: HardState| standing.last.map(|last| last.index) <= floor.map(|at| at.index);
     found.iter().rposition(|outline| standing(outline).is_some_and(begins_below)).unwrap_or(0)
 }

@@ -31,7 +31,7 @@ use super::view::LogView;
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::frame::FrameDamage;
-use events::log::hard_state::{Standing, StandingError};
+use events::log::hard_state::{HardState, HardStateError};
 use events::log::record::Record;
 use events::log::segment::{HEADER_BYTES, SegmentHeader};
 use std::io::ErrorKind;
@@ -78,7 +78,7 @@ pub(crate) fn recover(
     }
     let start = first_needed(&found, |outline| outline.as_ref().ok().map(|it| it.header.standing));
     let needed: Vec<Outline> = found.drain(start..).collect::<Result<_, _>>()?;
-    let standing = needed.first().map_or(Standing::default(), |outline| outline.header.standing);
+    let standing = needed.first().map_or(HardState::default(), |outline| outline.header.standing);
     let mut view = LogView::new(standing, cache_bytes_max);
     let mut end = 0;
     for (position, outline) in needed.iter().enumerate() {
@@ -98,12 +98,12 @@ pub(crate) fn recover(
 
 /// The log's state at the end of a segment.
 pub(crate) struct SegmentEnd {
-    pub(crate) standing: Standing,
+    pub(crate) standing: HardState,
     pub(crate) previous_length: u64,
     pub(crate) generation: u64,
     pub(crate) birth: Option<u64>,
     /// The log's state at that segment's beginning, and the previous segment's length.
-    pub(crate) beginning: (Standing, u64),
+    pub(crate) beginning: (HardState, u64),
 }
 
 /// The log's state before `segment`, read from the previous one, which must be intact.
@@ -114,7 +114,7 @@ pub(crate) fn recover_before(
     segment: u64,
 ) -> Result<SegmentEnd, StorageError> {
     let Some(number) = segment.checked_sub(1).filter(|number| *number > 0) else {
-        let standing = Standing::default();
+        let standing = HardState::default();
         return Ok(SegmentEnd {
             standing,
             previous_length: 0,
@@ -341,7 +341,7 @@ fn may_be_missing(last: Option<LogIndex>) -> String {
     )
 }
 
-fn take(view: &mut LogView, record: &Record<Bytes>, place: FrameLocation) -> Result<(), StandingError> {
+fn take(view: &mut LogView, record: &Record<Bytes>, place: FrameLocation) -> Result<(), HardStateError> {
     match *record {
         Record::Vote(vote) => view.save_vote(vote),
         Record::Entry { at, .. } => view.recover(at, place),

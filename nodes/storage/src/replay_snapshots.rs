@@ -22,7 +22,7 @@ pub use spacing::{Position, Spacing};
 use super::disk::{Disk, DiskLock};
 use super::error::StorageError;
 use super::files::remove_if_there;
-use super::log_reader::EntryPlace;
+use super::log_reader::EntryLocation;
 use super::retention::MANIFEST_FILE;
 use super::snapshot_cores::on_all_cores;
 use super::snapshot_file::{SnapshotFiles, SnapshotOptions};
@@ -54,7 +54,7 @@ const LOCK_TRIES: u32 = 600;
 
 /// The replay snapshots of one log. Everything here blocks on disk I/O.
 #[derive(Clone)]
-pub struct StartingPoints {
+pub struct ReplaySnapshots {
     disk: Arc<dyn Disk>,
     entropy: Arc<dyn Entropy>,
     /// New points are written to `options.dir`.
@@ -89,7 +89,7 @@ pub struct Binding {
     /// The tree of all entries up to it.
     pub tree: Frontier,
     /// The entry's location on disk, so that a reader need not read its segment from the beginning.
-    pub place: Option<EntryPlace>,
+    pub place: Option<EntryLocation>,
 }
 
 /// An open replay snapshot with an authenticated header.
@@ -100,7 +100,7 @@ pub struct OpenPoint {
 
 /// The starting state of a replay. The default is the state before the first entry.
 #[derive(Default)]
-pub struct FoldStart {
+pub struct ReplayStart {
     pub state: Projector,
     pub tree: Frontier,
 }
@@ -118,7 +118,7 @@ pub enum PointError {
     OtherHistory,
 }
 
-impl StartingPoints {
+impl ReplaySnapshots {
     /// Creates a handle for the replay snapshots in a data directory and its archives. `reserve_bytes` must stay free
     /// on the disk.
     #[must_use]
@@ -133,7 +133,7 @@ impl StartingPoints {
         // No node has the id 0, so every node can read a replay snapshot, and none mistakes it for its own Raft
         // snapshot.
         let options = SnapshotOptions { dir, cluster, node: 0, keys, reserve_bytes };
-        StartingPoints { disk, entropy, options, archives }
+        ReplaySnapshots { disk, entropy, options, archives }
     }
 
     /// The points up to an entry, oldest first. A folder that cannot be listed has none.
@@ -156,7 +156,7 @@ impl StartingPoints {
     pub fn newest<T, E>(
         &self,
         is_early: impl Fn(LogIndex, Timestamp) -> bool,
-        mut entry_at: impl FnMut(LogIndex, Option<EntryPlace>) -> Result<Option<LogEntry>, E>,
+        mut entry_at: impl FnMut(LogIndex, Option<EntryLocation>) -> Result<Option<LogEntry>, E>,
         read: impl Fn(OpenPoint) -> Result<Option<T>, PointError>,
         mut passed_over: impl FnMut(&PointFile, PointError),
     ) -> Result<Option<T>, E> {
@@ -274,13 +274,13 @@ impl OpenPoint {
     pub fn load(
         self,
         is_early: impl Fn(LogIndex, Timestamp) -> bool,
-    ) -> Result<Option<FoldStart>, PointError> {
+    ) -> Result<Option<ReplayStart>, PointError> {
         let (header, content) = (&self.file.header, self.file.read_all()?);
         let state = Projector::from_snapshot_with(&content[header.meta_length as usize..], &on_all_cores)?;
         if state.applied() != header.index {
             return Err(PointError::Malformed);
         }
-        Ok(is_early(state.applied(), state.stamp()).then_some(FoldStart { state, tree: self.binding.tree }))
+        Ok(is_early(state.applied(), state.stamp()).then_some(ReplayStart { state, tree: self.binding.tree }))
     }
 
     /// Checks the state's level and seals, without the memory that it takes to load it.
@@ -293,7 +293,7 @@ impl OpenPoint {
     }
 }
 
-impl FoldStart {
+impl ReplayStart {
     /// The first entry that the state does not contain.
     #[must_use]
     pub fn next(&self) -> LogIndex {

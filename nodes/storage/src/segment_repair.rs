@@ -28,8 +28,8 @@ use super::segment_file::{Owner, SegmentFile, segment_path};
 use super::unreadable::read_readable;
 use super::view::LogEntry;
 use events::ids::LogIndex;
-use events::log::frame::FramePlace;
-use events::log::hard_state::Standing;
+use events::log::frame::FramePosition;
+use events::log::hard_state::HardState;
 use events::log::keys::{SALT_BYTES, SegmentKeys};
 use events::log::segment::{SegmentHeader, SegmentIdentity};
 use nodes_common::entropy::Entropy;
@@ -45,7 +45,7 @@ pub struct SegmentRepair {
     keys: SegmentKeys,
     header: SegmentHeader,
     /// The log's state at the segment's end, and the segment's length, both from the next segment's header.
-    end: (Standing, u64),
+    end: (HardState, u64),
     pieces: Vec<Piece>,
     /// None if the file is missing.
     damaged: Option<Vec<u8>>,
@@ -173,7 +173,7 @@ impl SegmentRepair {
         for record in pieces::records(&self.pieces, header.standing, self.end.0)? {
             standing.follow(&record).ok()?;
             let offset = u32::try_from(all.len()).ok()?;
-            cipher.seal(FramePlace { offset, counter, durable: offset }, &record, &mut all).ok()?;
+            cipher.seal(FramePosition { offset, counter, durable: offset }, &record, &mut all).ok()?;
             counter += 1;
         }
         (standing == self.end.0 && all.len() as u64 == self.end.1).then_some(all)

@@ -10,8 +10,8 @@ use super::log::LogOptions;
 use super::newest_segment::NewestSegment;
 use super::segment_file::{FrameLocation, SegmentFile, segment_path};
 use bytes::Bytes;
-use events::log::frame::FramePlace;
-use events::log::hard_state::Standing;
+use events::log::frame::FramePosition;
+use events::log::hard_state::HardState;
 use events::log::keys::SALT_BYTES;
 use events::log::record::Record;
 use events::log::segment::{HEADER_BYTES, SegmentHeader, SegmentIdentity};
@@ -36,7 +36,7 @@ pub(crate) struct NextSegment {
 
 pub(crate) struct SegmentWriter {
     options: WriterOptions,
-    standing: Standing,
+    standing: HardState,
     current: Arc<SegmentFile>,
     /// Sealed frames that are not written yet; they begin at offset `written`.
     buffer: Vec<u8>,
@@ -53,7 +53,7 @@ impl SegmentWriter {
     /// Begins the first segment of this open.
     pub(crate) fn begin(
         options: WriterOptions,
-        standing: Standing,
+        standing: HardState,
         next: NextSegment,
     ) -> Result<Self, StorageError> {
         let current = create(&options, standing, next)?;
@@ -80,7 +80,7 @@ impl SegmentWriter {
         let last = self.standing.last.map(|last| last.index);
         self.standing.follow(record)?;
         self.jumped = matches!(record, Record::PurgeFloor(purge) if last < Some(purge.floor.index));
-        let place = FramePlace { offset: self.end(), counter: self.counter, durable: self.durable };
+        let place = FramePosition { offset: self.end(), counter: self.counter, durable: self.durable };
         let length = self.current.cipher.seal(place, record, &mut self.buffer)?;
         self.counter += 1;
         Ok(FrameLocation { segment: Arc::clone(&self.current), offset: place.offset, length })
@@ -162,7 +162,7 @@ impl SegmentWriter {
 /// Creates a segment that holds its header, durable in content and name.
 fn create(
     options: &WriterOptions,
-    standing: Standing,
+    standing: HardState,
     next: NextSegment,
 ) -> Result<Arc<SegmentFile>, StorageError> {
     let WriterOptions { disk, entropy, log, birth } = options;

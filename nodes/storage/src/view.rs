@@ -9,7 +9,7 @@ use super::segment_file::FrameLocation;
 use bytes::Bytes;
 use events::batch::split_stamp;
 use events::ids::LogIndex;
-use events::log::hard_state::{Standing, StandingError};
+use events::log::hard_state::{HardState, HardStateError};
 use events::log::record::{EntryBody, LogPosition, PurgeFloor, Record, VoteRecord};
 use events::time::Timestamp;
 use std::collections::VecDeque;
@@ -35,7 +35,7 @@ impl LogEntry {
 pub(crate) type Ticket = u64;
 
 pub(crate) struct LogView {
-    standing: Standing,
+    standing: HardState,
     first: u64,
     slots: VecDeque<Slot>,
     cached_from: u64,
@@ -62,7 +62,7 @@ const CACHED_OVERHEAD_BYTES: usize = 64;
 
 impl LogView {
     /// A log in this state, whose earlier entries are hidden.
-    pub(crate) fn new(standing: Standing, cache_bytes_max: usize) -> Self {
+    pub(crate) fn new(standing: HardState, cache_bytes_max: usize) -> Self {
         let first = standing.last.map_or(0, |last| last.index + 1);
         LogView {
             standing,
@@ -75,16 +75,16 @@ impl LogView {
         }
     }
 
-    pub(crate) fn standing(&self) -> &Standing {
+    pub(crate) fn standing(&self) -> &HardState {
         &self.standing
     }
 
-    pub(crate) fn save_vote(&mut self, vote: VoteRecord) -> Result<(), StandingError> {
+    pub(crate) fn save_vote(&mut self, vote: VoteRecord) -> Result<(), HardStateError> {
         self.standing.follow(&Record::<Bytes>::Vote(vote))
     }
 
     /// Records the committed index; false if it is not new.
-    pub(crate) fn commit(&mut self, position: LogPosition) -> Result<bool, StandingError> {
+    pub(crate) fn commit(&mut self, position: LogPosition) -> Result<bool, HardStateError> {
         if self.standing.committed >= Some(position) {
             return Ok(false);
         }
@@ -92,7 +92,7 @@ impl LogView {
     }
 
     /// Adds all of `entries`, or none if they do not follow the last one.
-    pub(crate) fn append(&mut self, entries: &[LogEntry]) -> Result<Ticket, StandingError> {
+    pub(crate) fn append(&mut self, entries: &[LogEntry]) -> Result<Ticket, HardStateError> {
         let mut standing = self.standing;
         for entry in entries {
             standing.follow(&Record::<Bytes>::Entry { at: entry.at, body: EntryBody::Blank })?;
@@ -115,7 +115,7 @@ impl LogView {
     }
 
     /// Takes an entry that was found on disk.
-    pub(crate) fn recover(&mut self, at: LogPosition, place: FrameLocation) -> Result<(), StandingError> {
+    pub(crate) fn recover(&mut self, at: LogPosition, place: FrameLocation) -> Result<(), HardStateError> {
         self.standing.follow(&Record::<Bytes>::Entry { at, body: EntryBody::Blank })?;
         self.push(at, Slot { term: at.term, ticket: 0, place: Some(place), body: None });
         self.cached_from = self.end();
@@ -131,7 +131,7 @@ impl LogView {
     }
 
     /// Removes every entry after `keep`; returns whether there was any.
-    pub(crate) fn truncate(&mut self, keep: Option<LogPosition>) -> Result<bool, StandingError> {
+    pub(crate) fn truncate(&mut self, keep: Option<LogPosition>) -> Result<bool, HardStateError> {
         if keep.map(|keep| keep.index) > self.standing.last.map(|last| last.index)
             || keep == self.standing.last
         {
@@ -139,14 +139,14 @@ impl LogView {
         }
         let known = keep.is_none_or(|keep| self.standing.floor == Some(keep) || self.holds(keep));
         if !known {
-            return Err(StandingError::TruncationMissing { keep: keep.map(|keep| (keep.term, keep.index)) });
+            return Err(HardStateError::TruncationMissing { keep: keep.map(|keep| (keep.term, keep.index)) });
         }
         self.recover_truncation(keep)?;
         Ok(true)
     }
 
     /// Follows a truncation that was found on disk.
-    pub(crate) fn recover_truncation(&mut self, keep: Option<LogPosition>) -> Result<(), StandingError> {
+    pub(crate) fn recover_truncation(&mut self, keep: Option<LogPosition>) -> Result<(), HardStateError> {
         self.standing.follow(&Record::<Bytes>::Truncation { keep })?;
         self.drop_after(keep.map(|keep| keep.index));
         Ok(())
@@ -188,7 +188,7 @@ impl LogView {
     }
 
     /// Follows a purge floor that was found on disk.
-    pub(crate) fn recover_floor(&mut self, purge: PurgeFloor) -> Result<(), StandingError> {
+    pub(crate) fn recover_floor(&mut self, purge: PurgeFloor) -> Result<(), HardStateError> {
         self.standing.follow(&Record::<Bytes>::PurgeFloor(purge))?;
         while self.first <= purge.floor.index
             && let Some(slot) = self.slots.pop_front()

@@ -7,8 +7,8 @@ use events::license::code::ActivationCode;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::Legitimacy;
 use nodes_api::{
-    CodePage, DevicePage, Done, ImportReport, IssueCodes, LotPage, OrderAnswer, PlainCode, Refusal,
-    RefusalCode, Role, Status, Story,
+    CodePage, DeviceHistory, DevicePage, Done, ImportReport, IssueCodes, LotPage, OrderAnswer, PlainCode,
+    Refusal, RefusalCode, Role, Status,
 };
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::BreakerView;
@@ -63,7 +63,7 @@ async fn rule_22_a_manifest_import_adds_lot_station_and_devices_and_can_be_repea
     assert_eq!(rest.devices[0].legitimacy, Legitimacy::Provisioned);
     let none: DevicePage = served.get("/v1/devices?legitimacy=revoked").await;
     assert!(none.devices.is_empty());
-    let story: Story = served.get(&format!("/v1/devices/{}/story", page.devices[0].device)).await;
+    let story: DeviceHistory = served.get(&format!("/v1/devices/{}/story", page.devices[0].device)).await;
     assert!(!story.lines.is_empty());
 }
 

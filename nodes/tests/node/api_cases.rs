@@ -7,8 +7,8 @@ use events::ids::DeviceId;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use nodes_api::roles::AccessRole;
 use nodes_api::{
-    CaseDetail, CasePage, DecidedCases, DeviceDetail, Done, FlagDetail, HeldPage, HeldStepsAnswer, Policies,
-    PolicyReport, RefusalCode, Status, Story,
+    CaseDetail, CasePage, DecidedCases, DeviceDetail, DeviceHistory, Done, FlagDetail, HeldPage,
+    HeldStepsAnswer, Policies, PolicyReport, RefusalCode, Status,
 };
 use projector::view::FlagSubject;
 use reqwest::StatusCode;
@@ -65,7 +65,7 @@ async fn a_restriction_has_a_case_number_that_support_looks_up_and_a_decision_re
     let CaseDetail { case, legitimacy, ladders } = case_of(&served, device).await;
     assert_eq!((legitimacy, case.policy.as_deref()), (Some(Legitimacy::Restricted), Some("clone")));
     assert!(ladders[0].next.contains("it ends at"), "{ladders:?}");
-    let story: Story = served.get(&format!("/v1/devices/{device}/story")).await;
+    let story: DeviceHistory = served.get(&format!("/v1/devices/{device}/story")).await;
     assert_eq!((&story.cases[0], &story.ladders), (&case, &ladders));
 
     let support = token_of(AccessRole::Support);

@@ -7,8 +7,8 @@ use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
 use nodes_api::{
-    CodeFate, CodeFound, DeviceDetail, DevicePage, Done, ImportReport, LicenseDone, LicensePage, Refusal,
-    RefusalCode, Story,
+    CodeFate, CodeFound, DeviceDetail, DeviceHistory, DevicePage, Done, ImportReport, LicenseDone,
+    LicensePage, Refusal, RefusalCode,
 };
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView};
@@ -67,7 +67,7 @@ async fn every_change_of_a_license_works_and_the_history_has_its_author_and_reas
     assert_eq!(transferred.license.device, sold.spare);
     let detail: DeviceDetail = sold.served.get(&format!("/v1/devices/{}", sold.owner)).await;
     assert_eq!(detail.license, None);
-    let story: Story = sold.served.get(&format!("/v1/devices/{}/story", sold.owner)).await;
+    let story: DeviceHistory = sold.served.get(&format!("/v1/devices/{}/story", sold.owner)).await;
     let told = format!("license {} transferred to {} by admin admin: broken board", sold.license, sold.spare);
     assert!(story.lines.iter().any(|line| line.what == told), "{:?}", story.lines);
 }

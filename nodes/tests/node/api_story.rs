@@ -8,7 +8,7 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{Event, OperationOrdered};
-use nodes_api::{Refusal, RefusalCode, Story};
+use nodes_api::{DeviceHistory, Refusal, RefusalCode};
 
 /// More than a state keeps of one device.
 const ORDERS: usize = 100;
@@ -29,7 +29,7 @@ async fn looked_at_often(served: &Served, at_once: usize) -> DeviceId {
     device.id()
 }
 
-fn orders(story: &Story) -> usize {
+fn orders(story: &DeviceHistory) -> usize {
     story.lines.iter().filter(|line| line.what.contains("notify ordered")).count()
 }
 
@@ -37,9 +37,9 @@ fn orders(story: &Story) -> usize {
 async fn a_node_keeps_part_of_a_long_device_history_in_memory_and_reads_the_log_for_all_of_it() {
     let served = served().await;
     let device = looked_at_often(&served, 10).await;
-    let kept: Story = served.get(&format!("/v1/devices/{device}/story")).await;
+    let kept: DeviceHistory = served.get(&format!("/v1/devices/{device}/story")).await;
     assert!(kept.lines.iter().any(|line| line.left_out.is_some()) && orders(&kept) < ORDERS);
-    let whole: Story = served.get(&format!("/v1/devices/{device}/story/whole")).await;
+    let whole: DeviceHistory = served.get(&format!("/v1/devices/{device}/story/whole")).await;
     assert_eq!(orders(&whole), ORDERS);
     assert!(!whole.lines.iter().any(|line| line.left_out.is_some()));
     assert_eq!(whole.summary, kept.summary);
@@ -51,7 +51,7 @@ async fn a_node_keeps_part_of_a_long_device_history_in_memory_and_reads_the_log_
 async fn history_lines_of_one_entry_beyond_the_limit_are_replaced_by_a_count() {
     let served = served().await;
     let device = looked_at_often(&served, ORDERS).await;
-    let whole: Story = served.get(&format!("/v1/devices/{device}/story/whole")).await;
+    let whole: DeviceHistory = served.get(&format!("/v1/devices/{device}/story/whole")).await;
     // Each was ordered and obeyed.
     let missing = 2 * (ORDERS - orders(&whole));
     assert!(missing > 0);

@@ -8,7 +8,7 @@ use events::limits::UPDATE_CHOSEN_MAX;
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
 use nodes_api::{Base64, Cursor, DeviceGroups, Done, RefusalCode, UpdateDone, UpdateList};
-use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
+use projector::view::{RolloutEnding, RolloutStatus, RolloutView};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -63,13 +63,13 @@ async fn a_rollout_is_started_paused_resumed_and_aborted_and_each_is_done_once()
     let why = json!({ "reason": "look" });
     let paused: UpdateDone = served.done(&format!("{path}/pause"), &why).await;
     let paused = paused.update.unwrap();
-    assert_eq!((paused.standing, paused.by.as_str()), (RolloutStanding::Paused, "admin admin"));
+    assert_eq!((paused.standing, paused.by.as_str()), (RolloutStatus::Paused, "admin admin"));
     let resumed: UpdateDone = served.done(&format!("{path}/resume"), &why).await;
-    assert_eq!(resumed.update.unwrap().standing, RolloutStanding::Running);
+    assert_eq!(resumed.update.unwrap().standing, RolloutStatus::Running);
     let aborted: UpdateDone = served.done(&format!("{path}/abort"), &why).await;
     assert!(!aborted.duplicate);
     let view: RolloutView = served.get(&path).await;
-    assert_eq!(view.standing, RolloutStanding::Ended(RolloutEnding::Aborted));
+    assert_eq!(view.standing, RolloutStatus::Ended(RolloutEnding::Aborted));
     assert_eq!((view.firmware, view.rules.phases.len(), view.offered), (2, 2, 0));
     let (status, refusal) = served.refused(&format!("{path}/resume"), &why).await;
     assert_eq!((status, refusal.code), (StatusCode::CONFLICT, RefusalCode::Declined));

@@ -4,7 +4,7 @@ use crate::support::authority::Authority;
 use crate::support::members::roster;
 use crate::support::{CLUSTER, in_time};
 use futures::future::BoxFuture;
-use nodes::peers::message::LogStanding;
+use nodes::peers::message::LogStatus;
 use nodes::peers::tls::PeerTls;
 use nodes::peers::{
     PeerAddress, PeerCounters, PeerError, PeerReply, PeerRequest, PeerServer, PeerService, TonicTransport,
@@ -21,7 +21,7 @@ use tokio::sync::{Notify, Semaphore};
 
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Answers each `LogRange` only once it was asked for a `LogStanding`.
+/// Answers each `LogRange` only once it was asked for a `LogStatus`.
 struct Patient {
     asked: Semaphore,
     holding: Semaphore,
@@ -46,9 +46,9 @@ impl PeerService for Patient {
                     self.asked.acquire().await.unwrap().forget();
                     PeerReply::LogRange(Vec::new())
                 }
-                PeerRequest::LogStanding => {
+                PeerRequest::LogStatus => {
                     self.asked.add_permits(1);
-                    PeerReply::LogStanding(LogStanding { term: 1, leads: false, committed: None, last: None })
+                    PeerReply::LogStatus(LogStatus { term: 1, leads: false, committed: None, last: None })
                 }
                 _ => PeerReply::Status(PeerStatus::default()),
             }
@@ -122,7 +122,7 @@ async fn a_slow_response_blocks_no_other_on_its_connection() {
     });
     service.holds_another().await;
     for _ in 0..2 {
-        pair.caller.call(&at, PeerRequest::LogStanding, WITHIN).await.unwrap();
+        pair.caller.call(&at, PeerRequest::LogStatus, WITHIN).await.unwrap();
     }
     for call in [first, second] {
         assert!(matches!(in_time("its answer", call).await.unwrap(), Ok(PeerReply::LogRange(_))));
@@ -146,8 +146,8 @@ async fn clients_of_a_node_that_stops_are_notified_and_reconnect_when_it_is_back
 
     let listener = TcpListener::bind(&at.address).await.unwrap();
     let _server = pair.serve(listener, service);
-    let answer = in_time("an answer", pair.caller.call(&at, PeerRequest::LogStanding, WITHIN)).await;
-    assert!(matches!(answer, Ok(PeerReply::LogStanding(_))), "{answer:?}");
+    let answer = in_time("an answer", pair.caller.call(&at, PeerRequest::LogStatus, WITHIN)).await;
+    assert!(matches!(answer, Ok(PeerReply::LogStatus(_))), "{answer:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ use crate::support::served::served_among;
 use events::ids::NodeId;
 use events::vocabulary::{Event, MemberAdded, MemberPlace, MemberRemoved};
 use nodes::node::core::Core;
-use nodes_api::{Done, MemberStanding, RefusalCode, Status};
+use nodes_api::{Done, MembershipStatus, RefusalCode, Status};
 use projector::{Decline, Outcome};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -182,8 +182,8 @@ async fn operators_add_and_remove_members_and_impossible_changes_are_refused() {
     assert!(again.duplicate);
     let status: Status = served.get("/v1/status").await;
     let standing = |status: &Status| status.members.iter().map(|m| (m.id, m.standing)).collect::<Vec<_>>();
-    let voter = Some(MemberStanding::Voter);
-    let joining = (4, Some(MemberStanding::Joining));
+    let voter = Some(MembershipStatus::Voter);
+    let joining = (4, Some(MembershipStatus::Joining));
     assert_eq!(standing(&status), [(1, voter), (2, voter), (3, voter), joining]);
 
     let _: Done = served.done("/v1/members/4/remove", &reason).await;

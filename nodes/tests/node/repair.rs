@@ -10,7 +10,7 @@ use events::ids::NodeId;
 use futures::future::BoxFuture;
 use nodes::node::core::Core;
 use nodes::node::repair::Repair;
-use nodes::peers::message::LogStanding;
+use nodes::peers::message::LogStatus;
 use nodes::peers::{PeerAddress, PeerReply, PeerRequest, PeerService};
 use nodes_storage::damage_note::{DAMAGE_NOTE_FILE, DamageNote};
 use nodes_storage::disk::OsDisk;
@@ -106,8 +106,8 @@ impl PeerService for OneLie {
     fn answer(&self, from: NodeId, request: PeerRequest) -> BoxFuture<'_, PeerReply> {
         Box::pin(async move {
             match self.honest.answer(from, request).await {
-                PeerReply::LogStanding(standing) => {
-                    PeerReply::LogStanding(LogStanding { committed: Some((u64::MAX, u64::MAX)), ..standing })
+                PeerReply::LogStatus(standing) => {
+                    PeerReply::LogStatus(LogStatus { committed: Some((u64::MAX, u64::MAX)), ..standing })
                 }
                 PeerReply::LogRange(entries) => {
                     let told = entries.into_iter();
@@ -241,7 +241,7 @@ async fn a_recovering_member_that_knows_its_vote_unblocks_one_that_needs_replies
     let repair = repair_of(&members, unsure).await;
     assert!(!repair.need().vote_is_known && repair.need().tail_is_lost);
     members.board.plug_in(unsure, repair.service().unwrap());
-    let ask = PeerRequest::LogStanding;
+    let ask = PeerRequest::LogStatus;
     let to = PeerAddress { node: unsure, address: String::new() };
     let reply = members.transport(sure).call(&to, ask, crate::support::PATIENCE).await.unwrap();
     assert!(matches!(reply, PeerReply::Refused(_)), "it does not know it itself: {reply:?}");

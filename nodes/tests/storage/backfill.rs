@@ -6,7 +6,7 @@ use crate::support::mem_disk::{Left, MemDisk};
 use crate::support::{LOG_DIR, append_range, at, entry, keys, open, segment, wait};
 use events::ids::LogIndex;
 use events::log::segment::HEADER_BYTES;
-use nodes_storage::backfill::{Backfill, BackfillPlace};
+use nodes_storage::backfill::{Backfill, BackfillLocation};
 use nodes_storage::damage_note::DamageNote;
 use nodes_storage::error::StorageError;
 use nodes_storage::gaps::{Gap, GapTracker};
@@ -170,7 +170,7 @@ fn damage_in_fetched_history_is_detected_and_only_the_entries_after_it_are_refet
 }
 
 /// Reads entries from quarantined files, or else from a peer. Counts the peer fetches.
-fn set_aside_or_fetched(place: &BackfillPlace, from: LogIndex, from_peers: &Cell<usize>) -> Vec<LogEntry> {
+fn set_aside_or_fetched(place: &BackfillLocation, from: LogIndex, from_peers: &Cell<usize>) -> Vec<LogEntry> {
     match place.salvage(from).unwrap() {
         none if none.is_empty() => {
             from_peers.set(from_peers.get() + 1);

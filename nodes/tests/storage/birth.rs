@@ -10,15 +10,15 @@ use events::ids::ClusterId;
 use events::log::keys::KeyEncryptionKey;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
 use nodes_common::entropy::OsEntropy;
-use nodes_storage::bootstrap::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
+use nodes_storage::bootstrap::{BIRTH_FILE, BootstrapFile, EmptyLogPolicy};
 use nodes_storage::error::{CorruptionKind, StorageError};
 use nodes_storage::log::{DurableLog, LogOptions};
 use std::path::{Path, PathBuf};
 
 const DATA: &str = "/data";
 
-fn birth() -> BirthFile {
-    BirthFile::fresh(CLUSTER, NODE, 1, &OsEntropy)
+fn birth() -> BootstrapFile {
+    BootstrapFile::fresh(CLUSTER, NODE, 1, &OsEntropy)
 }
 
 fn birth_path() -> PathBuf {
@@ -26,14 +26,14 @@ fn birth_path() -> PathBuf {
 }
 
 /// A disk as `muster cluster init` leaves it for a node.
-fn laid_out(birth: &BirthFile) -> MemDisk {
+fn laid_out(birth: &BootstrapFile) -> MemDisk {
     let disk = MemDisk::default();
     birth.write_to(&disk, Path::new(DATA)).unwrap();
     disk.after_power_cut(Left::Nothing)
 }
 
 fn born() -> LogOptions {
-    LogOptions { beginning: EmptyLogPolicy::BirthFile(birth_path()), ..options(Path::new(LOG_DIR)) }
+    LogOptions { beginning: EmptyLogPolicy::BootstrapFile(birth_path()), ..options(Path::new(LOG_DIR)) }
 }
 
 fn open(disk: &MemDisk) -> Result<DurableLog, StorageError> {
@@ -69,7 +69,7 @@ fn a_bootstrap_file_starts_only_one_log_and_a_wiped_log_is_refused() {
     for path in disk.files() {
         disk.lose(&path);
     }
-    assert!(matches!(open(&disk).err(), Some(StorageError::NoBirthFile { node: 1, .. })));
+    assert!(matches!(open(&disk).err(), Some(StorageError::NoBootstrapFile { node: 1, .. })));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_bootstrap_file_is_written_atomically_across_a_power_cut() {
             let disk = disk.after_power_cut(left);
             match open(&disk) {
                 Ok(_) => {}
-                Err(StorageError::NoBirthFile { .. }) => assert!(!laid, "it was durable: {left:?}"),
+                Err(StorageError::NoBootstrapFile { .. }) => assert!(!laid, "it was durable: {left:?}"),
                 Err(other) => panic!("{power_fails_at}, {left:?}: {other}"),
             }
         }
@@ -145,17 +145,20 @@ fn a_bootstrap_file_is_written_atomically_across_a_power_cut() {
 fn a_bootstrap_file_of_another_cluster_node_or_incarnation_is_refused_with_a_specific_error() {
     let mine = birth();
     let other = ClusterId::from_bytes([9; 16]);
-    let refused = |birth: &BirthFile| open(&laid_out(birth)).err();
+    let refused = |birth: &BootstrapFile| open(&laid_out(birth)).err();
     assert!(matches!(
-        refused(&BirthFile { cluster: other, ..mine.clone() }),
+        refused(&BootstrapFile { cluster: other, ..mine.clone() }),
         Some(StorageError::OtherCluster { .. })
     ));
-    assert!(matches!(refused(&BirthFile { node: 2, ..mine.clone() }), Some(StorageError::OtherNode { .. })));
+    assert!(matches!(
+        refused(&BootstrapFile { node: 2, ..mine.clone() }),
+        Some(StorageError::OtherNode { .. })
+    ));
 
     let disk = laid_out(&mine);
     first_start(&disk).unwrap();
     birth().write_to(&disk, Path::new(DATA)).unwrap();
-    assert!(matches!(open(&disk).err(), Some(StorageError::OtherBirthFile { .. })));
+    assert!(matches!(open(&disk).err(), Some(StorageError::OtherBootstrapFile { .. })));
 
     let disk = MemDisk::default();
     disk.put(&birth_path(), b"{ \"cluster\": 1 }".to_vec());
@@ -188,7 +191,7 @@ fn a_segment_from_another_incarnation_of_the_same_node_is_corruption() {
 }
 
 /// A node that was never restarted after bootstrap, so one segment holds all acknowledged writes.
-fn young(birth: &BirthFile) -> MemDisk {
+fn young(birth: &BootstrapFile) -> MemDisk {
     let disk = laid_out(birth);
     let log = open(&disk).unwrap();
     wait(|done| log.save_vote(vote(3, 1), done)).unwrap();
@@ -248,7 +251,7 @@ fn a_lone_segment_from_another_incarnation_is_not_accepted() {
     let peer = committed(&mine);
     mine.put(&segment(1), other.bytes(&segment(1)));
     let Err(StorageError::Corrupt(damage)) = open(&mine) else { panic!("another life was believed") };
-    assert_eq!((damage.path, damage.what), (segment(1), CorruptionKind::OtherBirth));
+    assert_eq!((damage.path, damage.what), (segment(1), CorruptionKind::OtherBootstrap));
     repair(&mine, &peer, Some(3));
     let log = open(&mine).unwrap();
     assert_eq!(all(&log), peer);

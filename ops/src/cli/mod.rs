@@ -101,16 +101,16 @@ enum Command {
     Operation(operation::OperationCommand),
     /// List, approve and undo bulk changes that affect many terminals
     #[command(subcommand)]
-    LargeChange(bulk_change::LargeChangeCommand),
+    LargeChange(bulk_change::BulkChangeCommand),
     /// Show, back-test and adopt detection rules (scenarios)
     #[command(subcommand)]
-    Scenario(rule::ScenarioCommand),
+    Scenario(rule::RuleCommand),
     /// Manage NATS users (sources), their permissions and bans
     #[command(subcommand)]
     Source(source::SourceCommand),
     /// Sign software updates and manage their rollouts
     #[command(subcommand)]
-    Update(rollout::UpdateCommand),
+    Update(rollout::RolloutCommand),
     /// Create webhook signing secrets and test receivers
     #[command(subcommand)]
     Webhook(webhook::WebhookCommand),

@@ -18,7 +18,7 @@ use nodes_api::{
 };
 use nodes_client::exit::REFUSED;
 use projector::view::RolloutView;
-use projector::{CaseStanding, CaseView};
+use projector::{CaseStatus, CaseView};
 use serde_json::{Value, json};
 
 /// The number of concurrent requests for decisions. A node allows each caller only a few.
@@ -181,7 +181,7 @@ async fn every(console: &Console, form: &Form) -> Result<(Vec<String>, Vec<FlagI
     let (mut cases, mut findings) = undecided_items(&console.api, kind).await?;
     let list = form.get("every");
     ensure!(["asking", "taken", "findings"].contains(&list), "unknown list");
-    let list_of = |case: &CaseView| if case.standing == CaseStanding::Asks { "asking" } else { "taken" };
+    let list_of = |case: &CaseView| if case.standing == CaseStatus::Asks { "asking" } else { "taken" };
     cases.retain(|case| case.opened <= newest && list_of(case) == list);
     findings.retain(|flag| flag.raised <= newest && list == "findings");
     ensure!(

@@ -18,7 +18,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use data_encoding::BASE64URL_NOPAD;
 use events::ids::LogIndex;
-use nodes_api::{LargeChangeDecision, LargeChangeDone};
+use nodes_api::{BulkChangeDecision, BulkChangeDone};
 use nodes_client::confirmation::{Confirmation, Stop, is_number};
 
 /// The first field of the confirmation form. It contains the original form.
@@ -85,8 +85,8 @@ pub(super) async fn decide(State(console): Shared, Path(id): Path<LogIndex>, bod
             _ => bail!("choose one of the buttons"),
         };
         let decision =
-            LargeChangeDecision { by: Some(console.by.clone()), reason: form.get("reason").to_owned() };
-        let done: LargeChangeDone =
+            BulkChangeDecision { by: Some(console.by.clone()), reason: form.get("reason").to_owned() };
+        let done: BulkChangeDone =
             console.api.post(&format!("/v1/large-changes/{id}/{verb}"), &decision).await?;
         let left_alone: String =
             done.left_alone.iter().take(20).map(|what| format!(" Skipped: {what}.")).collect();

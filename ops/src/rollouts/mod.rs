@@ -15,7 +15,7 @@ use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, in_words, usage};
 use phases::{Phases, parse_phases};
 use projector::Decline;
-use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStanding, RolloutView};
+use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStatus, RolloutView};
 use provisioning::armor::{self, Kind};
 use std::path::Path;
 
@@ -111,20 +111,18 @@ pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
 /// As [`standing`], but `complete` once every terminal has installed it.
 pub(crate) const fn progress(view: &projector::view::RolloutView) -> &'static str {
     match view.standing {
-        RolloutStanding::Running | RolloutStanding::Ended(RolloutEnding::Expired) if view.complete => {
-            "complete"
-        }
+        RolloutStatus::Running | RolloutStatus::Ended(RolloutEnding::Expired) if view.complete => "complete",
         other => standing(other),
     }
 }
 
-pub(crate) const fn standing(standing: RolloutStanding) -> &'static str {
+pub(crate) const fn standing(standing: RolloutStatus) -> &'static str {
     match standing {
-        RolloutStanding::Running => "running",
-        RolloutStanding::Paused => "paused",
-        RolloutStanding::Ended(RolloutEnding::Aborted) => "aborted",
-        RolloutStanding::Ended(RolloutEnding::Replaced) => "replaced",
-        RolloutStanding::Ended(RolloutEnding::Expired) => "expired",
+        RolloutStatus::Running => "running",
+        RolloutStatus::Paused => "paused",
+        RolloutStatus::Ended(RolloutEnding::Aborted) => "aborted",
+        RolloutStatus::Ended(RolloutEnding::Replaced) => "replaced",
+        RolloutStatus::Ended(RolloutEnding::Expired) => "expired",
     }
 }
 

@@ -10,7 +10,7 @@ use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
 use events::vocabulary::{CheckpointSigned, Event};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
-use nodes_storage::backfill::BackfillPlace;
+use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::bootstrap::EmptyLogPolicy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::gaps::{Gap, GapTracker};
@@ -160,7 +160,7 @@ impl Author {
         let own = LogOptions::new(self.data().join("log"), self.keyring.cluster, self.node, keys(), begin);
         let (disk, dir) = (Arc::new(OsDisk), self.data().join("backfill"));
         let gaps = GapTracker::open(disk.clone(), dir.clone()).unwrap();
-        let backfill = BackfillPlace::new(disk, Arc::new(OsEntropy), &own, dir).open(&gaps).unwrap();
+        let backfill = BackfillLocation::new(disk, Arc::new(OsEntropy), &own, dir).open(&gaps).unwrap();
         let reader = LogReader::open(Arc::new(OsDisk), other.data().join("log"), keys()).unwrap();
         let entries = reader.filter_map(|item| match item.unwrap() {
             History::Entry(held) if held.entry.at.index >= gap.from => Some(held.entry),

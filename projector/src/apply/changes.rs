@@ -3,9 +3,7 @@
 use crate::state::license::{LicenseChange, license_id};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::subject::FlagSubject;
-use crate::vocabulary::{
-    BreakerPeriod, DirectiveView, FleetPart, LicenseMove, LicenseState, RolloutStanding,
-};
+use crate::vocabulary::{BreakerPeriod, DirectiveView, FleetPart, LicenseMove, LicenseState, RolloutStatus};
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use events::time::Timestamp;
@@ -75,7 +73,7 @@ pub enum Change {
     Update {
         rollout: RolloutId,
         phase: u8,
-        standing: RolloutStanding,
+        standing: RolloutStatus,
     },
     /// A phase's duration has elapsed, but the next phase cannot start automatically. An operator must retry, start the
     /// next phase, or abort.

@@ -13,7 +13,7 @@ use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::scenario::ScenarioSet;
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, LogIndex};
@@ -340,15 +340,18 @@ impl Step<'_> {
             return;
         }
         let subject = FlagSubject::Device(device);
-        let is_asked = |(key, climb): &(&ClimbKey, &Climb)| {
-            climb.phase == Phase::Running
-                && self.state.rung_of(key).is_some_and(|rung| rung.kind == OperationKind::Challenge)
+        let is_asked = |(key, escalation): &(&EscalationKey, &Escalation)| {
+            escalation.phase == Phase::Running
+                && self
+                    .state
+                    .escalation_step_of(key)
+                    .is_some_and(|rung| rung.kind == OperationKind::Challenge)
                 && self.state.policy(&key.1).is_some_and(|policy| !policy.simulate)
         };
-        let asked = self.state.climbs_of(&subject).filter(is_asked);
-        let asked: Vec<_> = asked.map(|(key, climb)| (key.clone(), climb.clone())).collect();
-        for (key, climb) in asked {
-            self.state.set_climb(key, Some(Climb { until: Timestamp::ZERO, ..climb }));
+        let asked = self.state.escalations_of(&subject).filter(is_asked);
+        let asked: Vec<_> = asked.map(|(key, escalation)| (key.clone(), escalation.clone())).collect();
+        for (key, escalation) in asked {
+            self.state.set_escalation(key, Some(Escalation { until: Timestamp::ZERO, ..escalation }));
         }
     }
 
@@ -408,8 +411,9 @@ impl Step<'_> {
 impl WorkingState {
     /// Steps that wait for a breaker, and devices that wait for software which answers challenges.
     fn waiting(&self) -> (usize, usize) {
-        let is_challenge =
-            |key: &&ClimbKey| self.rung_of(key).is_some_and(|rung| rung.kind == OperationKind::Challenge);
+        let is_challenge = |key: &&EscalationKey| {
+            self.escalation_step_of(key).is_some_and(|rung| rung.kind == OperationKind::Challenge)
+        };
         let challenges = self.index.reactions.wanted.iter().filter(is_challenge).count();
         (self.index.reactions.wanted.len() - challenges, challenges)
     }

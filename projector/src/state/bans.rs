@@ -54,8 +54,8 @@ impl State {
             _ => false,
         };
         // Outside the auth callout, a connection has only one name.
-        let climbs = source.at_gate().map(|_| self.reactions.climbs.keys());
-        let others = climbs.into_iter().flatten().map(|(subject, _)| subject).filter(is_same);
+        let escalations = source.at_gate().map(|_| self.reactions.escalations.keys());
+        let others = escalations.into_iter().flatten().map(|(subject, _)| subject).filter(is_same);
         others.cloned().chain([own]).collect()
     }
 }

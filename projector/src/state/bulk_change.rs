@@ -7,7 +7,7 @@
 
 use super::level::Since;
 use super::pages::Pages;
-use crate::vocabulary::LargeChangeStanding;
+use crate::vocabulary::BulkChangeStatus;
 use events::ids::{LogIndex, Slot};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -104,9 +104,9 @@ impl Hits {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LargeChange {
+pub(crate) struct BulkChange {
     pub id: LogIndex,
-    pub standing: LargeChangeStanding,
+    pub standing: BulkChangeStatus,
     /// The authenticated name, in lower case.
     pub author: String,
     pub is_person: bool,
@@ -143,9 +143,9 @@ pub(crate) struct Signature {
     pub at: Timestamp,
 }
 
-impl LargeChange {
+impl BulkChange {
     pub(crate) fn waits(&self) -> bool {
-        self.standing == LargeChangeStanding::Waiting
+        self.standing == BulkChangeStatus::Waiting
     }
 
     pub(crate) fn waits_until(&self) -> Timestamp {
@@ -158,7 +158,7 @@ impl LargeChange {
         self.hits.total() > FEW || self.entries.is_empty() || self.confirmed.is_some()
     }
 
-    pub(crate) fn stop_waiting(&mut self, standing: LargeChangeStanding) {
+    pub(crate) fn stop_waiting(&mut self, standing: BulkChangeStatus) {
         (self.standing, self.held) = (standing, Pages::default());
     }
 
@@ -173,30 +173,30 @@ impl LargeChange {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LargeChanges {
+pub(crate) struct BulkChanges {
     /// Ascending by ID.
-    pub all: Vec<LargeChange>,
+    pub all: Vec<BulkChange>,
     /// No change is due before this time.
     next_due: Option<Timestamp>,
 }
 
-impl LargeChanges {
+impl BulkChanges {
     pub(crate) fn position(&self, id: LogIndex) -> Option<usize> {
         self.all.binary_search_by_key(&id, |change| change.id).ok()
     }
 
-    pub(crate) fn get(&self, id: LogIndex) -> Option<&LargeChange> {
+    pub(crate) fn get(&self, id: LogIndex) -> Option<&BulkChange> {
         self.all.get(self.position(id)?)
     }
 
-    pub(crate) fn get_mut(&mut self, id: LogIndex) -> Option<&mut LargeChange> {
+    pub(crate) fn get_mut(&mut self, id: LogIndex) -> Option<&mut BulkChange> {
         let at = self.position(id)?;
         self.all.get_mut(at)
     }
 
     /// The changes that were undone completely.
-    pub(crate) fn undone(&self) -> impl Iterator<Item = &LargeChange> {
-        self.all.iter().filter(|change| change.standing == LargeChangeStanding::Undone)
+    pub(crate) fn undone(&self) -> impl Iterator<Item = &BulkChange> {
+        self.all.iter().filter(|change| change.standing == BulkChangeStatus::Undone)
     }
 
     /// The number of targets that this author affected without a second approver in the last hour.
@@ -216,13 +216,13 @@ impl LargeChanges {
         for change in self.all.iter_mut().filter(|change| change.due().is_some_and(|due| due <= now)) {
             (change.is_counted, change.may_grow) = (false, false);
             if change.waits() {
-                change.stop_waiting(LargeChangeStanding::Expired);
+                change.stop_waiting(BulkChangeStatus::Expired);
             }
         }
         self.all.retain(|change| change.due().is_some() || change.is_large());
         // Each kind has its own capacity, so that billing runs do not evict changes that took service away.
         for is_gift in [false, true] {
-            let is_of_kind = |change: &LargeChange| {
+            let is_of_kind = |change: &BulkChange| {
                 change.due().is_none() && (change.hits.count() == 0 && change.hits.total() > 0) == is_gift
             };
             let mut surplus =
@@ -233,6 +233,6 @@ impl LargeChanges {
                 !is_dropped
             });
         }
-        self.next_due = self.all.iter().filter_map(LargeChange::due).min();
+        self.next_due = self.all.iter().filter_map(BulkChange::due).min();
     }
 }

@@ -1,6 +1,6 @@
 //! The cold record of a device: factory data, session, license, directives and history.
 
-use super::device_history::Story;
+use super::device_history::DeviceHistory;
 use super::incidents::{Incidents, LazyBox};
 use super::inline_list::InlineList;
 use super::numbers::Numbers;
@@ -49,7 +49,7 @@ pub(crate) struct Record {
     /// Incomplete directives, in ascending order of ID.
     pub directives: RareList<OpenDirective>,
     pub incidents: LazyBox<Incidents>,
-    pub story: Story,
+    pub story: DeviceHistory,
 }
 
 /// The latest lease whose token is known to have reached the device, because the device used the epoch that was granted
@@ -131,7 +131,7 @@ impl Record {
             held: HeldLease::default(),
             directives: RareList::default(),
             incidents: LazyBox::default(),
-            story: Story::default(),
+            story: DeviceHistory::default(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The device history (`Story`), in bounded space: its first lines and its latest lines.
+//! The device history (`DeviceHistory`), in bounded space: its first lines and its latest lines.
 
 use super::packed_list::{DeltaEncoded, PackedList};
 use events::ids::{DeviceId, Epoch, FlagId, LicenseId, LogIndex, StationId};
@@ -19,7 +19,7 @@ const EVIDENCE: u8 = condition::RESTRICTED | condition::CLOCK_ROLLBACK;
 
 /// Stored as its three parts: first lines, last lines, and how many were dropped between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Story {
+pub(crate) struct DeviceHistory {
     pub first: PackedList<StoredHistoryLine>,
     /// None for most devices, which have only first lines.
     end: Option<Box<End>>,
@@ -204,7 +204,7 @@ impl SpoolSummary {
     }
 }
 
-impl Story {
+impl DeviceHistory {
     pub(crate) fn add_history(&mut self, index: LogIndex, stamp: Timestamp, what: HistoryEvent) {
         let line = StoredHistoryLine { index, stamp, what };
         if self.first.len() < FIRST_KEPT {
@@ -261,19 +261,19 @@ impl Story {
     }
 }
 
-impl Serialize for Story {
+impl Serialize for DeviceHistory {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let none = PackedList::default();
         (&self.first, self.last().unwrap_or(&none), self.dropped()).serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for Story {
+impl<'de> Deserialize<'de> for DeviceHistory {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (first, last, dropped): (_, PackedList<StoredHistoryLine>, _) =
             Deserialize::deserialize(deserializer)?;
         let is_short = last.is_empty() && dropped == 0;
-        Ok(Story { first, end: (!is_short).then(|| Box::new(End { last, dropped })) })
+        Ok(DeviceHistory { first, end: (!is_short).then(|| Box::new(End { last, dropped })) })
     }
 }
 
@@ -283,10 +283,10 @@ mod tests {
 
     #[test]
     fn a_device_history_is_stored_as_three_parts_and_round_trips() {
-        let mut story = Story::default();
+        let mut story = DeviceHistory::default();
         for index in 0..=100 {
             let stored = postcard::to_stdvec(&story).unwrap();
-            assert_eq!(postcard::from_bytes::<Story>(&stored).unwrap(), story);
+            assert_eq!(postcard::from_bytes::<DeviceHistory>(&stored).unwrap(), story);
             let parts: (Vec<StoredHistoryLine>, Vec<StoredHistoryLine>, u64) =
                 postcard::from_bytes(&stored).unwrap();
             let kept = (index as usize).min(FIRST_KEPT + LAST_KEPT);
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn a_long_device_history_keeps_its_first_and_last_entries() {
-        let mut story = Story::default();
+        let mut story = DeviceHistory::default();
         for index in 1..=100 {
             story.add_history(index, Timestamp::ZERO, HistoryEvent::Imported);
         }

@@ -1,4 +1,4 @@
-//! The escalation state (`Climb`) of each subject under each policy, and an index of the escalations that are due.
+//! The escalation state (`Escalation`) of each subject under each policy, and an index of the escalations that are due.
 
 use super::State;
 use super::breaker::Parts;
@@ -14,21 +14,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The subject of a flag, and the policy that applies.
-pub(crate) type ClimbKey = (FlagSubject, String);
+pub(crate) type EscalationKey = (FlagSubject, String);
 
 /// The adopted policies and their current escalations. Empty until policies are first adopted; until then the projector
 /// behaves as at older feature levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reactions {
     pub adopted: Option<Adoption>,
-    pub climbs: BTreeMap<ClimbKey, Climb>,
+    pub escalations: BTreeMap<EscalationKey, Escalation>,
     /// What simulated policies would have done, by policy and step.
     pub simulated: BTreeMap<String, BTreeMap<OperationKind, u64>>,
     pub parts: Parts,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Climb {
+pub(crate) struct Escalation {
     /// Index of the flag that led here.
     pub flag: u32,
     /// The step, counted from 0, and how often it was repeated.
@@ -49,7 +49,7 @@ pub(crate) struct Climb {
     pub resumed_at: Timestamp,
 }
 
-impl Climb {
+impl Escalation {
     /// The next step, and its repetitions, if this one only notified or challenged.
     pub(crate) fn next(&self, policy: &Policy) -> (usize, u8) {
         match self.reached {
@@ -75,8 +75,8 @@ pub(crate) enum Phase {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReactionIndex {
     pub policies: Option<Arc<Vec<Policy>>>,
-    pub wanted: BTreeSet<ClimbKey>,
-    pub due: BTreeSet<(Timestamp, ClimbKey)>,
+    pub wanted: BTreeSet<EscalationKey>,
+    pub due: BTreeSet<(Timestamp, EscalationKey)>,
     /// The case of each flag that has one.
     pub cases: BTreeMap<u32, u32>,
 }
@@ -87,26 +87,26 @@ impl ReactionIndex {
         // The adopted text was parsed before, so it is valid.
         let policies = adopted.and_then(|adopted| policy::read_adopted(&adopted.text).ok()).map(Arc::new);
         let mut index = ReactionIndex { policies, ..ReactionIndex::default() };
-        state.reactions.climbs.iter().for_each(|(key, climb)| index.add(key, climb));
+        state.reactions.escalations.iter().for_each(|(key, escalation)| index.add(key, escalation));
         index.cases.extend(state.cases.numbered().map(|(at, case)| (case.flag, at)));
         index
     }
 
-    pub(crate) fn add(&mut self, key: &ClimbKey, climb: &Climb) {
-        if climb.phase == Phase::Wanted {
+    pub(crate) fn add(&mut self, key: &EscalationKey, escalation: &Escalation) {
+        if escalation.phase == Phase::Wanted {
             self.wanted.insert(key.clone());
         }
-        if climb.until > Timestamp::ZERO {
-            self.due.insert((climb.until, key.clone()));
+        if escalation.until > Timestamp::ZERO {
+            self.due.insert((escalation.until, key.clone()));
         }
     }
 
-    pub(crate) fn remove(&mut self, key: &ClimbKey, climb: &Climb) {
-        if climb.phase == Phase::Wanted {
+    pub(crate) fn remove(&mut self, key: &EscalationKey, escalation: &Escalation) {
+        if escalation.phase == Phase::Wanted {
             self.wanted.remove(key);
         }
-        if climb.until > Timestamp::ZERO {
-            self.due.remove(&(climb.until, key.clone()));
+        if escalation.until > Timestamp::ZERO {
+            self.due.remove(&(escalation.until, key.clone()));
         }
     }
 }

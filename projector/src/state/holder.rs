@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 /// The other terminals with a device's identity, and their challenge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Contest {
+pub(crate) struct OwnershipDispute {
     /// The last challenge for this identity.
     pub challenge: Option<Challenge>,
     /// The proof of the terminal in the row.
@@ -33,9 +33,10 @@ pub(crate) struct Contest {
     pub coded: Epoch,
 }
 
-static NONE: Contest = Contest { challenge: None, proof: Proof::NONE, holders: RareList::EMPTY, coded: 0 };
+static NONE: OwnershipDispute =
+    OwnershipDispute { challenge: None, proof: Proof::NONE, holders: RareList::EMPTY, coded: 0 };
 
-impl EmptyValue for Contest {
+impl EmptyValue for OwnershipDispute {
     fn unset() -> &'static Self {
         &NONE
     }

@@ -2,7 +2,7 @@
 //! pointer.
 
 use super::hardware_key::KeyRecord;
-use super::holder::Contest;
+use super::holder::OwnershipDispute;
 use super::level::Since;
 use super::rare_list::RareList;
 use super::service_addresses::ServiceAddresses;
@@ -35,7 +35,7 @@ pub(crate) struct Incidents {
     /// Index of the automated operation that suspended the license, while the suspension lasts.
     pub license_held_by: Option<u32>,
     pub throttle: Option<Throttle>,
-    pub contest: LazyBox<Contest>,
+    pub contest: LazyBox<OwnershipDispute>,
     /// Bit n is set if the component of kind n differed from its provisioned value at the last activation or re-key.
     #[serde(with = "Since::<11>")]
     pub differing_parts: u16,

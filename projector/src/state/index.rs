@@ -1,7 +1,7 @@
 //! The index of the state. It is derived, rebuilt when a snapshot is read, and neither stored nor compared.
 
 use super::State;
-use super::command::Order;
+use super::command::Command;
 use super::device::Records;
 use super::escalation::ReactionIndex;
 use super::hash_index::HashIndex;
@@ -159,7 +159,7 @@ impl Index {
         }
     }
 
-    pub(crate) fn add_operation(&mut self, at: u32, operation: &Order) {
+    pub(crate) fn add_operation(&mut self, at: u32, operation: &Command) {
         let DirectiveView { id, kind, .. } = operation.directive;
         self.operations.insert((id.index, id.ordinal), at);
         self.operations_of.entry(operation.device).or_default().push(at);

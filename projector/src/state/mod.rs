@@ -71,12 +71,12 @@ use bans::Bans;
 use batches::Batches;
 use breaker::Breaker;
 use bucket::Buckets;
-use bulk_change::LargeChanges;
+use bulk_change::BulkChanges;
 use case::Case;
 use census::Census;
 use charts::Charts;
 use checkpoints::Checkpoints;
-use command::Order;
+use command::Command;
 use detection::Detection;
 use device::{Record, Records};
 use escalation::Reactions;
@@ -130,7 +130,7 @@ pub(crate) struct State {
     pub sources: Pages<Source>,
     pub flags: Pages<Flag>,
     /// In the order in which they were issued.
-    pub operations: Pages<Order>,
+    pub operations: Pages<Command>,
     pub buckets: Buckets,
     pub timers: Timers,
     pub batches: Batches,
@@ -175,7 +175,7 @@ pub(crate) struct Additions {
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,
     #[serde(with = "Since::<11>")]
-    pub large_changes: LargeChanges,
+    pub large_changes: BulkChanges,
     #[serde(with = "Since::<11>")]
     pub log_times: LogTimes,
     #[serde(with = "Since::<11>")]

@@ -21,7 +21,7 @@ const ARRIVES_WITHIN_HOURS: u32 = 1;
 /// A device's current and previous networks. If a terminal was copied, its identity is used on both, and the copy is on
 /// the network where the identity appeared later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Places {
+pub(crate) struct RecentNetworks {
     here: Network,
     other: Network,
     /// Hours since 1970.
@@ -36,9 +36,9 @@ pub(crate) struct Places {
     roams: u8,
 }
 
-impl Places {
+impl RecentNetworks {
     pub(crate) fn at(here: Network) -> Self {
-        Places { here, ..Places::default() }
+        RecentNetworks { here, ..RecentNetworks::default() }
     }
 
     /// The network from which the device connected last.
@@ -111,8 +111,8 @@ mod tests {
     const FARM: Network = [2; 8];
     const ANOTHER: Network = [3; 8];
 
-    fn after(visits: &[(Network, u64)]) -> (Places, Timestamp) {
-        let (mut places, mut now) = (Places::default(), Timestamp::from_millis(1_800_000_000_000));
+    fn after(visits: &[(Network, u64)]) -> (RecentNetworks, Timestamp) {
+        let (mut places, mut now) = (RecentNetworks::default(), Timestamp::from_millis(1_800_000_000_000));
         for (network, days_later) in visits {
             now = now.plus_millis(days_later * 24 * HOUR_MILLIS);
             places.arrive(*network, now);
@@ -148,7 +148,8 @@ mod tests {
         let (places, now) = after(&[]);
         assert_eq!(places.newer(now), &Network::default());
         let hours = hours(now);
-        let places = Places { here: SHOP, left_other: hours, arrived: hours, ..Places::default() };
+        let places =
+            RecentNetworks { here: SHOP, left_other: hours, arrived: hours, ..RecentNetworks::default() };
         assert_eq!(after(&[(SHOP, 0)]).0, places);
     }
 

@@ -23,7 +23,7 @@ const REPORT_MILLIS: u64 = 10 * 60_000;
 const REPORTS_AT_ONCE: u8 = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Steering {
+pub(crate) struct RolloutProgress {
     pub plan: RolloutPlan,
     pub in_first: bool,
     /// Counts up with each retry; the first attempt is 1.
@@ -71,14 +71,14 @@ impl State {
     }
 }
 
-impl Steering {
+impl RolloutProgress {
     pub(crate) fn of(plan: RolloutPlan) -> Self {
-        Steering { in_first: plan.first.is_some(), plan, attempt: 1, ..Steering::default() }
+        RolloutProgress { in_first: plan.first.is_some(), plan, attempt: 1, ..RolloutProgress::default() }
     }
 
     /// The default plan state for a rollout that was created before rollout plans existed.
     pub(crate) fn late() -> Self {
-        Steering::of(RolloutPlan::default())
+        RolloutProgress::of(RolloutPlan::default())
     }
 
     pub(crate) fn chose(&self, device: &DeviceId) -> bool {

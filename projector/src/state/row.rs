@@ -1,6 +1,6 @@
 //! The hot row of a device: the data that a routine heartbeat needs, by slot.
 
-use super::networks::Places;
+use super::networks::RecentNetworks;
 use super::window::Window;
 use events::ids::{Epoch, Generation, LogIndex, Sequence};
 use events::time::Timestamp;
@@ -27,7 +27,7 @@ pub(crate) struct Row {
     pub firmware: u32,
     pub boot_count: u32,
     /// See `ConnectionSeen`.
-    pub places: Places,
+    pub places: RecentNetworks,
     pub legitimacy: Legitimacy,
     pub condition: u8,
     /// Bit set of [`marks`].
@@ -72,7 +72,7 @@ impl Row {
             source: NO_SOURCE,
             firmware: 0,
             boot_count: 0,
-            places: Places::default(),
+            places: RecentNetworks::default(),
             legitimacy: Legitimacy::Provisioned,
             condition: 0,
             marks: 0,

@@ -5,8 +5,8 @@
 //! - `offered` counts the devices that got the offer; each has at most one result. An ended rollout is no longer
 //!   offered.
 
-use super::rollout_progress::Steering;
-use crate::vocabulary::{RolloutEnding, RolloutStanding};
+use super::rollout_progress::RolloutProgress;
+use crate::vocabulary::{RolloutEnding, RolloutStatus};
 use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
 use events::time::{MINUTE_MILLIS, Timestamp};
 use events::update::{Offer, SignedOffer, cohort};
@@ -25,7 +25,7 @@ pub(crate) struct Rollout {
     pub created_at: Timestamp,
     pub by: String,
     pub reason: String,
-    pub standing: RolloutStanding,
+    pub standing: RolloutStatus,
     /// Counted from 0.
     pub phase: u8,
     pub phase_began: Timestamp,
@@ -42,7 +42,7 @@ pub(crate) struct Rollout {
     /// The lots that another rollout took over from this one, in ascending order.
     pub without: Vec<LotId>,
     /// The operator's plan; none if the rollout was created before there were plans.
-    pub steering: Option<Box<Steering>>,
+    pub steering: Option<Box<RolloutProgress>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +110,7 @@ impl Rollout {
     /// Whether a terminal gets the offer now, because it was selected for the first phase or falls within the current
     /// phase's share.
     pub(crate) fn includes(&self, subject: &[u8; 16]) -> bool {
-        let chosen = |steering: &Steering| steering.chose(&DeviceId::from_bytes(*subject));
+        let chosen = |steering: &RolloutProgress| steering.chose(&DeviceId::from_bytes(*subject));
         self.steering.as_deref().is_some_and(chosen) || cohort(&self.id(), subject) < self.permille()
     }
 
@@ -212,7 +212,7 @@ impl Rollout {
 
 impl Rollout {
     pub(crate) fn is_running(&self) -> bool {
-        self.is_active() && self.standing == RolloutStanding::Running
+        self.is_active() && self.standing == RolloutStatus::Running
     }
 
     /// None only in a forged snapshot, since offers are parsed before they are stored.
@@ -233,10 +233,10 @@ impl Rollout {
     }
 
     /// Running or paused, or how it ended.
-    pub(crate) fn shown_standing(&self) -> RolloutStanding {
+    pub(crate) fn shown_standing(&self) -> RolloutStatus {
         match &self.end {
             None => self.standing,
-            Some(end) => RolloutStanding::Ended(end.how),
+            Some(end) => RolloutStatus::Ended(end.how),
         }
     }
 }

@@ -4,7 +4,7 @@ use super::device::service::Service;
 use super::scenario::ScenarioFinding;
 use crate::apply::changes::{LicenseMoveView, PlanChange};
 use crate::vocabulary::subject::FlagSubject;
-use crate::vocabulary::{CodeKind, DirectiveView, LicenseState, RolloutEnding, RolloutStanding};
+use crate::vocabulary::{CodeKind, DirectiveView, LicenseState, RolloutEnding, RolloutStatus};
 use events::ids::{
     CodeBatchId, DeviceId, Epoch, FlagId, LicenseId, LogIndex, LotId, RecordDigest, RolloutId, Slot,
     SourceId, StationId,
@@ -194,7 +194,7 @@ pub struct RolloutEndView {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct RolloutView {
     pub rollout: RolloutId,
-    pub standing: RolloutStanding,
+    pub standing: RolloutStatus,
     pub scope: UpdateScope,
     pub firmware: u32,
     pub floor: u32,

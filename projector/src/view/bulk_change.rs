@@ -3,8 +3,8 @@
 use super::impact::Impact;
 use crate::apply::projector::Projector;
 use crate::apply::writes::held_terms::{Overlap, overlap};
-use crate::state::bulk_change::{Hits, LargeChange, Signature};
-use crate::vocabulary::LargeChangeStanding;
+use crate::state::bulk_change::{BulkChange, Hits, Signature};
+use crate::vocabulary::BulkChangeStatus;
 use events::ids::{LogIndex, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::{Event, WriteGuarded};
@@ -15,21 +15,21 @@ const CHECKED_MAX: u32 = 2_000;
 
 /// A bulk change: a write that affects more than a few terminals, or that had to wait for a second approver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct LargeChangeView {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = LargeChangeView))]
+pub struct BulkChangeView {
     /// The log index of its first entry.
     pub id: LogIndex,
-    pub standing: LargeChangeStanding,
+    pub standing: BulkChangeStatus,
     /// Such as `ban eu.shop-7 without end`.
     pub what: String,
     /// Its impact. If it was not applied, the impact that it would have had when it was requested.
     pub impact: Impact,
     /// The authenticated name of the requester, in lower case.
     pub author: String,
-    pub asked: LargeChangeStep,
-    pub confirmed: Option<LargeChangeStep>,
+    pub asked: BulkChangeStep,
+    pub confirmed: Option<BulkChangeStep>,
     /// Who rejected or undid it.
-    pub ended: Option<LargeChangeStep>,
+    pub ended: Option<BulkChangeStep>,
     /// While it is pending: when it expires.
     pub waits_until: Option<Timestamp>,
     /// At least part of the change can be undone.
@@ -57,30 +57,30 @@ pub struct LargeChangeView {
 
 /// An action on a bulk change: who took it, why and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct LargeChangeStep {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = LargeChangeStep))]
+pub struct BulkChangeStep {
     pub by: String,
     pub reason: String,
     pub at: Timestamp,
 }
 
-impl From<&Signature> for LargeChangeStep {
+impl From<&Signature> for BulkChangeStep {
     fn from(Signature { by, reason, at }: &Signature) -> Self {
-        LargeChangeStep { by: by.clone(), reason: reason.clone(), at: *at }
+        BulkChangeStep { by: by.clone(), reason: reason.clone(), at: *at }
     }
 }
 
 impl Projector {
     /// The ids and states of the retained bulk changes, newest first, with the time of their last part.
-    pub fn large_changes(&self) -> impl Iterator<Item = (LogIndex, LargeChangeStanding, Timestamp)> + '_ {
+    pub fn large_changes(&self) -> impl Iterator<Item = (LogIndex, BulkChangeStatus, Timestamp)> + '_ {
         let all = self.state.additions.large_changes.all.iter().rev().filter(|change| change.is_large());
         all.map(|change| (change.id, change.standing, change.changed_at))
     }
 
     #[must_use]
-    pub fn large_change(&self, id: LogIndex) -> Option<LargeChangeView> {
+    pub fn large_change(&self, id: LogIndex) -> Option<BulkChangeView> {
         let change = self.state.additions.large_changes.get(id).filter(|change| change.is_large())?;
-        let was_made = matches!(change.standing, LargeChangeStanding::Done | LargeChangeStanding::Undone);
+        let was_made = matches!(change.standing, BulkChangeStatus::Done | BulkChangeStatus::Undone);
         let impact = self.state.impact(&change.hits, was_made);
         let is_unchecked = impact.count > CHECKED_MAX && impact.takes_service() && !self.is_ban(change);
         let rules = |event| match event {
@@ -88,7 +88,7 @@ impl Projector {
             Event::ScenariosAdopted(event) => Some(event.text),
             _ => None,
         };
-        Some(LargeChangeView {
+        Some(BulkChangeView {
             id,
             standing: change.standing,
             what: change.what.clone(),
@@ -97,7 +97,7 @@ impl Projector {
             confirmed: change.confirmed.as_ref().map(Into::into),
             ended: change.ended.as_ref().map(Into::into),
             waits_until: change.waits().then(|| change.waits_until()),
-            can_be_undone: change.standing == LargeChangeStanding::Done
+            can_be_undone: change.standing == BulkChangeStatus::Done
                 && (is_unchecked || self.undo_of(id, "", "").next().is_some()),
             right: change.right.clone(),
             rules: (change.hit_by_rules() > 0)
@@ -114,11 +114,11 @@ impl Projector {
     /// Like [`Projector::large_change`], with the details that a second approver needs. For a ban or a rollout, this
     /// scans all devices.
     #[must_use]
-    pub fn large_change_in_detail(&self, id: LogIndex) -> Option<LargeChangeView> {
+    pub fn large_change_in_detail(&self, id: LogIndex) -> Option<BulkChangeView> {
         let view = self.large_change(id)?;
         let Some((events, now)) = self.held_events(id) else { return Some(view) };
         let has_changed = (&now.effects, &now.devices) != (&view.impact.effects, &view.impact.devices);
-        Some(LargeChangeView {
+        Some(BulkChangeView {
             steps: self.steps_of(&events),
             impact_now: has_changed.then_some(now),
             changed_since: self.changed_since(id, &view.author, &events),
@@ -129,7 +129,7 @@ impl Projector {
     /// Whether this write would be recorded as a further part of a change that was just made.
     #[must_use]
     pub fn continues_large_change(&self, write: &WriteGuarded) -> bool {
-        let part = LargeChange::of(write, Hits::default(), None, (0, self.state.stamp));
+        let part = BulkChange::of(write, Hits::default(), None, (0, self.state.stamp));
         self.state.additions.large_changes.all.iter().any(|change| change.is_continued_by(&part))
     }
 
@@ -141,7 +141,7 @@ impl Projector {
     }
 
     /// A ban is a single event, however many terminals it affects.
-    fn is_ban(&self, change: &LargeChange) -> bool {
+    fn is_ban(&self, change: &BulkChange) -> bool {
         change.hits.findings.is_empty() && self.orders_of_change(change).next().is_none()
     }
 
@@ -152,10 +152,10 @@ impl Projector {
         write: &WriteGuarded,
         list: Option<&str>,
         events: &[Event],
-    ) -> Option<LargeChangeView> {
+    ) -> Option<BulkChangeView> {
         let own =
             || self.state.additions.large_changes.all.iter().rev().filter(|it| it.waits() && it.is_by(write));
-        let is_repeated = |change: &&LargeChange| {
+        let is_repeated = |change: &&BulkChange| {
             let found = overlap((&change.held_events(), change.asked.at), (events, self.state.stamp));
             found == Overlap::Repeats
         };
@@ -184,7 +184,7 @@ impl Projector {
     }
 
     /// The bulk change that this entry applied.
-    pub(crate) fn large_change_at(&self, index: LogIndex) -> Option<&LargeChange> {
+    pub(crate) fn large_change_at(&self, index: LogIndex) -> Option<&BulkChange> {
         let earlier = self.state.additions.large_changes.all.iter().take_while(|change| change.id <= index);
         earlier.filter(|change| change.entries.binary_search(&index).is_ok()).find(|change| change.is_large())
     }

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct CaseView {
     pub case: CaseNumber,
-    pub standing: CaseStanding,
+    pub standing: CaseStatus,
     /// The subject of the flag.
     pub subject: FlagSubject,
     /// The affected device, even if only its own connection is banned.
@@ -59,9 +59,9 @@ pub struct CaseView {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = CaseStanding))]
 #[serde(rename_all = "snake_case")]
-pub enum CaseStanding {
+pub enum CaseStatus {
     /// A step is waiting for approval.
     Asks,
     /// A restriction is in force.
@@ -69,13 +69,13 @@ pub enum CaseStanding {
     Ended,
 }
 
-impl CaseStanding {
+impl CaseStatus {
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
-            CaseStanding::Asks => "asks",
-            CaseStanding::InForce => "in force",
-            CaseStanding::Ended => "ended",
+            CaseStatus::Asks => "asks",
+            CaseStatus::InForce => "in force",
+            CaseStatus::Ended => "ended",
         }
     }
 }
@@ -169,11 +169,11 @@ impl Case {
             && !matches!(legitimacy, Legitimacy::Restricted | Legitimacy::Revoked)
     }
 
-    fn standing(&self) -> CaseStanding {
+    fn standing(&self) -> CaseStatus {
         match (&self.ask, self.is_open()) {
-            (_, false) => CaseStanding::Ended,
-            (Some(ask), true) if !ask.settled => CaseStanding::Asks,
-            (_, true) => CaseStanding::InForce,
+            (_, false) => CaseStatus::Ended,
+            (Some(ask), true) if !ask.settled => CaseStatus::Asks,
+            (_, true) => CaseStatus::InForce,
         }
     }
 }

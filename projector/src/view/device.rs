@@ -41,7 +41,7 @@ pub struct DeviceView<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochView<'a> {
     pub epoch: Epoch,
-    pub standing: EpochStanding,
+    pub standing: EpochStatus,
     pub suite: Suite,
     pub generation: Generation,
     pub server_nonce: &'a [u8; 32],
@@ -56,7 +56,7 @@ pub struct EpochView<'a> {
 
 /// The state of an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EpochStanding {
+pub enum EpochStatus {
     Current,
     Pending,
     Superseded,
@@ -365,9 +365,9 @@ impl<'a> EpochView<'a> {
         EpochView {
             epoch: link.epoch,
             standing: match standing {
-                EpochState::Current(_) => EpochStanding::Current,
-                EpochState::Pending(_) => EpochStanding::Pending,
-                EpochState::Superseded(_) => EpochStanding::Superseded,
+                EpochState::Current(_) => EpochStatus::Current,
+                EpochState::Pending(_) => EpochStatus::Pending,
+                EpochState::Superseded(_) => EpochStatus::Superseded,
             },
             suite: link.suite,
             generation: link.generation,

@@ -1,6 +1,6 @@
 //! Renders a device's history as text. Released consoles parse some of these lines.
 
-use crate::state::device_history::{HistoryEvent, SpoolSummary, StoredHistoryLine, Story};
+use crate::state::device_history::{DeviceHistory, HistoryEvent, SpoolSummary, StoredHistoryLine};
 use crate::state::packed_list::PackedList;
 use crate::vocabulary::LicenseMove;
 use events::ids::{FlagId, LicenseId, LogIndex};
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 /// One line of a device's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct StoryLine {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = StoryLine))]
+pub struct DeviceHistoryLine {
     pub index: LogIndex,
     pub stamp: Timestamp,
     pub what: String,
@@ -35,21 +35,21 @@ pub struct StoryLine {
 pub(crate) enum ReasonIn {
     Flag(FlagId),
     /// The command that the line's entry issued.
-    Order(OperationKind),
+    Command(OperationKind),
     /// What the line's entry did to this license.
     License(LicenseId),
     /// One change of this license. An entry may make several: a pause suspends the license and moves its end.
     LicenseChange(LicenseId, LicenseMove),
     /// The bulk change that the line's entry applied.
-    LargeChange,
+    BulkChange,
 }
 
 impl HistoryEvent {
     fn reason(&self) -> Option<ReasonIn> {
         match *self {
             HistoryEvent::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
-            HistoryEvent::Ordered { kind, .. } => Some(ReasonIn::Order(kind)),
-            HistoryEvent::SourceBanned { .. } => Some(ReasonIn::LargeChange),
+            HistoryEvent::Ordered { kind, .. } => Some(ReasonIn::Command(kind)),
+            HistoryEvent::SourceBanned { .. } => Some(ReasonIn::BulkChange),
             HistoryEvent::LicenseSuspended { license } => {
                 Some(ReasonIn::LicenseChange(license, LicenseMove::Suspended))
             }
@@ -153,9 +153,9 @@ impl std::fmt::Display for HistoryEvent {
     }
 }
 
-impl From<StoredHistoryLine> for StoryLine {
+impl From<StoredHistoryLine> for DeviceHistoryLine {
     fn from(StoredHistoryLine { index, stamp, what }: StoredHistoryLine) -> Self {
-        StoryLine {
+        DeviceHistoryLine {
             index,
             stamp,
             what: what.to_string(),
@@ -167,10 +167,10 @@ impl From<StoredHistoryLine> for StoryLine {
     }
 }
 
-impl Story {
+impl DeviceHistory {
     /// The lines in order, without their reasons; one line says how many were left out.
-    pub(crate) fn lines(&self) -> Vec<StoryLine> {
-        let gap = self.first.last().filter(|_| self.dropped() > 0).map(|line| StoryLine {
+    pub(crate) fn lines(&self) -> Vec<DeviceHistoryLine> {
+        let gap = self.first.last().filter(|_| self.dropped() > 0).map(|line| DeviceHistoryLine {
             index: line.index,
             stamp: line.stamp,
             what: format!("({} lines left out; the log has them)", self.dropped()),
@@ -180,11 +180,16 @@ impl Story {
             reason: None,
         });
         let last = self.last().into_iter().flat_map(PackedList::iter);
-        self.first.iter().map(StoryLine::from).chain(gap).chain(last.map(StoryLine::from)).collect()
+        self.first
+            .iter()
+            .map(DeviceHistoryLine::from)
+            .chain(gap)
+            .chain(last.map(DeviceHistoryLine::from))
+            .collect()
     }
 
     /// The last line in its present form.
-    pub(crate) fn end_line(&self) -> Option<StoryLine> {
+    pub(crate) fn end_line(&self) -> Option<DeviceHistoryLine> {
         let line = self.last().filter(|last| !last.is_empty()).unwrap_or(&self.first).last()?;
         Some(line.into())
     }

@@ -7,9 +7,9 @@ use crate::apply::decide::may_step;
 use crate::apply::outcome::Decline;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::rules::policy::{Finding, Policy, Rung, answering, takes};
+use crate::rules::policy::{EscalationStep, Finding, Policy, answering, takes};
 use crate::rules::scenario::{Scenario, Status};
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::FleetPart;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, LogIndex};
@@ -20,15 +20,15 @@ use std::collections::BTreeMap;
 
 /// The position of one subject in the escalation steps of one policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct LadderView {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = LadderView))]
+pub struct EscalationView {
     pub policy: String,
     /// The policy is simulated.
     pub simulate: bool,
     /// The flag that triggered the escalation.
     pub flag: FlagId,
     pub kind: FlagKind,
-    pub steps: Vec<LadderStep>,
+    pub steps: Vec<EscalationStepView>,
     /// The present state and its reason.
     pub now: String,
     /// What comes next, and when.
@@ -38,8 +38,8 @@ pub struct LadderView {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct LadderStep {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = LadderStep))]
+pub struct EscalationStepView {
     pub kind: OperationKind,
     /// The duration, such as `1h` or `2days`. It is `good` for a revocation, which has no end.
     pub lasts: String,
@@ -82,9 +82,12 @@ impl Projector {
 
     /// The positions of a subject in the escalation steps of all policies.
     #[must_use]
-    pub fn ladders_of(&self, subject: &FlagSubject) -> Vec<LadderView> {
+    pub fn ladders_of(&self, subject: &FlagSubject) -> Vec<EscalationView> {
         let state = &self.state;
-        state.climbs_of(subject).filter_map(|(key, climb)| state.ladder_view(key, climb)).collect()
+        state
+            .escalations_of(subject)
+            .filter_map(|(key, escalation)| state.ladder_view(key, escalation))
+            .collect()
     }
 
     /// Lots and regions in which automation restricted devices within an hour, or is stopped.
@@ -118,36 +121,36 @@ impl Projector {
 }
 
 impl WorkingState {
-    fn ladder_view(&self, key: &ClimbKey, climb: &Climb) -> Option<LadderView> {
-        let (policy, flag) = (self.policy(&key.1)?, self.flags.get(climb.flag)?);
-        let here = usize::from(climb.rung);
-        let steps = policy.ladder.iter().enumerate().map(|(at, rung)| LadderStep {
+    fn ladder_view(&self, key: &EscalationKey, escalation: &Escalation) -> Option<EscalationView> {
+        let (policy, flag) = (self.policy(&key.1)?, self.flags.get(escalation.flag)?);
+        let here = usize::from(escalation.rung);
+        let steps = policy.ladder.iter().enumerate().map(|(at, rung)| EscalationStepView {
             kind: rung.kind,
-            lasts: lasts(rung, if at == here { climb.repeats } else { 0 }),
+            lasts: lasts(rung, if at == here { escalation.repeats } else { 0 }),
             approvals: rung.approvals,
-            is_here: at == here && climb.phase != Phase::Over,
+            is_here: at == here && escalation.phase != Phase::Over,
         });
-        Some(LadderView {
+        Some(EscalationView {
             policy: policy.name.clone(),
             simulate: policy.simulate,
             flag: flag.id,
             kind: flag.kind,
             steps: steps.collect(),
-            now: self.now_in_words(key, climb, policy),
-            next: self.next_in_words(key, climb, policy),
-            until: climb.until,
+            now: self.now_in_words(key, escalation, policy),
+            next: self.next_in_words(key, escalation, policy),
+            until: escalation.until,
         })
     }
 
-    fn now_in_words(&self, key: &ClimbKey, climb: &Climb, policy: &Policy) -> String {
-        let Some(rung) = policy.ladder.get(usize::from(climb.rung)) else { return String::new() };
+    fn now_in_words(&self, key: &EscalationKey, escalation: &Escalation, policy: &Policy) -> String {
+        let Some(rung) = policy.ladder.get(usize::from(escalation.rung)) else { return String::new() };
         let kind = rung.kind;
-        let time = match climb.repeats {
+        let time = match escalation.repeats {
             0 => String::new(),
             repeats => format!(", occurrence {}", repeats + 1),
         };
-        match climb.phase {
-            _ if self.undecided_until(key, climb).is_some() => {
+        match escalation.phase {
+            _ if self.undecided_until(key, escalation).is_some() => {
                 "a terminal's software does not support challenges, so the activation code or an operator must decide"
                     .to_owned()
             }
@@ -157,7 +160,7 @@ impl WorkingState {
             Phase::Running => format!("under `{kind}`{time}"),
             Phase::Asking => format!("`{kind}` is waiting for approval"),
             Phase::Over => format!("`{kind}` is over"),
-            Phase::Wanted => match self.held_by(key, climb, rung) {
+            Phase::Wanted => match self.held_by(key, escalation, rung) {
                 Some(guard) => format!("`{kind}` is held{time}: {guard}"),
                 None => format!("`{kind}` is being issued{time}"),
             },
@@ -165,16 +168,16 @@ impl WorkingState {
     }
 
     /// Describes the guard that prevents a due step from being issued.
-    fn held_by(&self, key: &ClimbKey, climb: &Climb, rung: &Rung) -> Option<String> {
-        if self.is_outdated(key, climb) {
-            let seen = self.flags.get(climb.flag)?.last_seen();
+    fn held_by(&self, key: &EscalationKey, escalation: &Escalation, rung: &EscalationStep) -> Option<String> {
+        if self.is_outdated(key, escalation) {
+            let seen = self.flags.get(escalation.flag)?.last_seen();
             return Some(format!(
                 "the flag's latest evidence is from {seen}, which is too old for a new step"
             ));
         }
-        let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(&key.0, climb) };
+        let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(&key.0, escalation) };
         let slot = self.slot_of(device)?;
-        if let Err(decline) = may_step(self, slot, rung.kind, climb.approved) {
+        if let Err(decline) = may_step(self, slot, rung.kind, escalation.approved) {
             return Some(match decline {
                 Decline::CoolingDown => {
                     let until = self.records.get(slot).map(|record| record.incidents.hands_off_until);
@@ -191,7 +194,7 @@ impl WorkingState {
                 "its software does not support challenges; update it, or decide manually".to_owned(),
             );
         }
-        self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !climb.approved)
+        self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !escalation.approved)
     }
 
     /// Describes the limit that stops automation for a subject in these parts of the fleet.
@@ -217,31 +220,31 @@ impl WorkingState {
         Some(format!("{why}; run `muster operation reset-breaker` to resume automation"))
     }
 
-    fn next_in_words(&self, key: &ClimbKey, climb: &Climb, policy: &Policy) -> String {
-        let here = usize::from(climb.rung);
+    fn next_in_words(&self, key: &EscalationKey, escalation: &Escalation, policy: &Policy) -> String {
+        let here = usize::from(escalation.rung);
         let Some(rung) = policy.ladder.get(here) else { return String::new() };
-        let (from, repeats) = climb.next(policy);
+        let (from, repeats) = escalation.next(policy);
         let mut later = policy.ladder.iter().enumerate().skip(from);
         let next = later.find(|(_, rung)| self.fits(&key.0, rung));
         let next = next.map(|(at, rung)| (rung, if at == from { repeats } else { 0 }));
-        let after = |(rung, repeats): (&Rung, u8)| match rung.approvals {
+        let after = |(rung, repeats): (&EscalationStep, u8)| match rung.approvals {
             0 if rung.kind == OperationKind::Revoke => format!("`{}`", rung.kind),
             0 => format!("`{}` for {}", rung.kind, events::span::millis_in_words(rung.lasts_at(repeats))),
             people => format!("`{}`, if {people} approve it", rung.kind),
         };
         let again = match next {
-            _ if rung.grows_after(climb.repeats) => after((rung, climb.repeats + 1)),
+            _ if rung.grows_after(escalation.repeats) => after((rung, escalation.repeats + 1)),
             Some(next) => after(next),
             None => format!("`{}` again", rung.kind),
         };
         let is_asked_first = policy.challenge_before(here + 1).is_some();
         let again = if is_asked_first { format!("`challenge`, then {again}") } else { again };
-        let asks = climb.asks.and_then(|at| policy.ladder.get(usize::from(at)));
-        match climb.phase {
-            Phase::Asking => format!("no action, unless the step is approved by {}", climb.until),
+        let asks = escalation.asks.and_then(|at| policy.ladder.get(usize::from(at)));
+        match escalation.phase {
+            Phase::Asking => format!("no action, unless the step is approved by {}", escalation.until),
             _ if asks.is_some() => {
                 let kind = asks.map_or(rung.kind, |rung| rung.kind);
-                let by_itself = self.undecided_until(key, climb).map(|from| {
+                let by_itself = self.undecided_until(key, escalation).map(|from| {
                     format!(
                         "; without a decision, the policy continues at {from} if two terminals are still active"
                     )
@@ -257,36 +260,36 @@ impl WorkingState {
                 }
                 None => "waiting for the terminal to answer the challenge".to_owned(),
             },
-            Phase::Running if climb.until == Timestamp::ZERO => {
+            Phase::Running if escalation.until == Timestamp::ZERO => {
                 "no further step: this step does not expire".to_owned()
             }
             Phase::Running if rung.takes() || rung.kind == OperationKind::Throttle => {
-                format!("it ends at {}; if it happens again: {again}", climb.until)
+                format!("it ends at {}; if it happens again: {again}", escalation.until)
             }
             Phase::Running => match next {
-                Some(next) => format!("{} at {}, if the flag is still open", after(next), climb.until),
+                Some(next) => format!("{} at {}, if the flag is still open", after(next), escalation.until),
                 None => {
                     "no further automatic step; the flag stays open until an operator clears it".to_owned()
                 }
             },
-            Phase::Wanted if self.is_outdated(key, climb) => {
+            Phase::Wanted if self.is_outdated(key, escalation) => {
                 format!("`{}` if there is new evidence; otherwise an operator can clear the flag", rung.kind)
             }
-            Phase::Wanted => match self.held_by(key, climb, rung) {
+            Phase::Wanted => match self.held_by(key, escalation, rung) {
                 Some(_) => format!("`{}` as soon as it is no longer blocked", rung.kind),
                 None => "the terminal receives the command with its next heartbeat".to_owned(),
             },
             Phase::Over => format!(
                 "if it happens again: {again}; the escalation level drops by one step at {}",
-                climb.until
+                escalation.until
             ),
         }
     }
 
     /// Describes the guard that prevents a due ban from being issued.
-    pub(crate) fn ban_held_by(&self, subject: &FlagSubject, climb: &Climb) -> Option<String> {
+    pub(crate) fn ban_held_by(&self, subject: &FlagSubject, escalation: &Escalation) -> Option<String> {
         let FlagSubject::Source(source) = subject else { return None };
-        self.ban_guard(source).filter(|_| !climb.approved).and_then(|guard| match guard {
+        self.ban_guard(source).filter(|_| !escalation.approved).and_then(|guard| match guard {
             BanGuard::CoolDown(until) => Some(format!(
                 "automation is paused for this source until {until}, after an operator's decision"
             )),
@@ -295,7 +298,7 @@ impl WorkingState {
     }
 }
 
-fn lasts(rung: &Rung, repeats: u8) -> String {
+fn lasts(rung: &EscalationStep, repeats: u8) -> String {
     match rung.kind {
         OperationKind::Revoke => "good".to_owned(),
         _ => humantime::format_duration(std::time::Duration::from_millis(rung.lasts_at(repeats))).to_string(),

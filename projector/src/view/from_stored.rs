@@ -7,7 +7,7 @@ use super::scenario::{AdoptionView, Member, ScenarioFinding};
 use crate::state::bans::Ban;
 use crate::state::case::{Approval, Ask, CaseDecision};
 use crate::state::charts::RegionCount;
-use crate::state::command::{Order, OrderResult};
+use crate::state::command::{Command, CommandResult};
 use crate::state::detection::Adoption;
 use crate::state::flag::{Flag, Participant, Review, ScenarioMatch};
 use crate::state::update::RolloutEnd;
@@ -36,11 +36,11 @@ view_of!(found: ScenarioMatch => ScenarioFinding {
     members: found.members.iter().map(Into::into).collect()
 });
 view_of!(participant: Participant => Member { who, index });
-view_of!(order: Order => OperationView {
+view_of!(order: Command => OperationView {
     directive, device, cause, ordered_at;
     settled: order.settled.as_ref().map(Into::into)
 });
-view_of!(result: OrderResult => OrderEnd { index, stamp, settlement });
+view_of!(result: CommandResult => OrderEnd { index, stamp, settlement });
 view_of!(ban: Ban => BanView { source, until, cause, index, at });
 view_of!(decided: CaseDecision => DecisionView { decision, index, at, by, reason });
 view_of!(approval: Approval => ApprovalView { by, reason, at });

@@ -1,24 +1,24 @@
 //! The complete history of a device. The state keeps only the first and latest lines; this module collects all of them
 //! during a replay of the log.
 
-use super::device_history::StoryLine;
+use super::device_history::DeviceHistoryLine;
 use crate::apply::projector::Projector;
 use events::ids::{DeviceId, LogIndex};
 
 /// Collects the history of one device during a replay of the log.
-pub struct WholeStory {
+pub struct FullHistory {
     device: DeviceId,
-    lines: Vec<StoryLine>,
+    lines: Vec<DeviceHistoryLine>,
     /// The total number of lines that the state has produced so far, including hidden ones.
     told: u64,
     /// The last line of the state, hidden or not.
-    last: Option<StoryLine>,
+    last: Option<DeviceHistoryLine>,
 }
 
-impl WholeStory {
+impl FullHistory {
     #[must_use]
     pub fn of(device: DeviceId) -> Self {
-        WholeStory { device, lines: Vec::new(), told: 0, last: None }
+        FullHistory { device, lines: Vec::new(), told: 0, last: None }
     }
 
     /// Collects the new lines of the last applied entry; hidden ones are only counted. To be called after each entry.
@@ -34,13 +34,13 @@ impl WholeStory {
 
     /// All lines, with the reasons that `state` knows by now.
     #[must_use]
-    pub fn end(mut self, state: &Projector) -> Vec<StoryLine> {
+    pub fn end(mut self, state: &Projector) -> Vec<DeviceHistoryLine> {
         state.add_reasons(&self.device, &mut self.lines);
         self.lines
     }
 
     /// Adds the last `new` lines of `story`, which the entry at `index` added.
-    fn add(&mut self, mut story: Vec<StoryLine>, new: u64, index: LogIndex, is_shown: bool) {
+    fn add(&mut self, mut story: Vec<DeviceHistoryLine>, new: u64, index: LogIndex, is_shown: bool) {
         let before = usize::try_from(new).ok().and_then(|new| story.len().checked_sub(new)).unwrap_or(0);
         let mut lines = story.split_off(before);
         // The entry may have changed the previous line too.
@@ -57,9 +57,9 @@ impl WholeStory {
     }
 
     /// Replaces the last line if its text changed. A spool arrives in many heartbeats, which share one line.
-    fn retell(&mut self, line: Option<StoryLine>, is_shown: bool) {
+    fn retell(&mut self, line: Option<DeviceHistoryLine>, is_shown: bool) {
         let Some(line) = line else { return };
-        let is_other = |last: &StoryLine| last.index == line.index && last.what != line.what;
+        let is_other = |last: &DeviceHistoryLine| last.index == line.index && last.what != line.what;
         if !self.last.as_ref().is_some_and(is_other) {
             return;
         }
@@ -72,7 +72,7 @@ impl WholeStory {
 }
 
 /// The entry added more lines than the state keeps.
-fn one_entry_told_too_much(gap: StoryLine, index: LogIndex, lost: u64) -> Option<StoryLine> {
+fn one_entry_told_too_much(gap: DeviceHistoryLine, index: LogIndex, lost: u64) -> Option<DeviceHistoryLine> {
     let what = format!("({lost} more lines of this entry)");
-    (lost > 0).then_some(StoryLine { index, what, left_out: Some(lost), ..gap })
+    (lost > 0).then_some(DeviceHistoryLine { index, what, left_out: Some(lost), ..gap })
 }

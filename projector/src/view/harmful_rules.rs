@@ -1,7 +1,7 @@
 //! Finds rules in force that harm legitimate customers. Earlier versions shipped them, and an upgrade changes no rule.
 
 use crate::apply::projector::Projector;
-use crate::rules::policy::{Policy, Rung};
+use crate::rules::policy::{EscalationStep, Policy};
 use crate::rules::scenario::{Scenario, Status};
 use crate::rules::signal::{Field, SignalKind};
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -40,7 +40,7 @@ fn takes_cards_for_guesses(scenario: &Scenario) -> bool {
 
 /// A policy that names its scenarios, or requires approval, is assumed to be the operator's deliberate choice.
 fn bans_for_guesses(policy: &Policy) -> bool {
-    let bans = |rung: &Rung| rung.kind == OperationKind::BanSource && rung.approvals == 0;
+    let bans = |rung: &EscalationStep| rung.kind == OperationKind::BanSource && rung.approvals == 0;
     !policy.simulate
         && policy.scenarios.is_none()
         && policy.flags.contains(&FlagKind::CodeBruteforce)

@@ -2,7 +2,7 @@
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::state::escalation::{Climb, ClimbKey};
+use crate::state::escalation::{Escalation, EscalationKey};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::FlagId;
 use events::time::Timestamp;
@@ -32,11 +32,11 @@ pub struct HeldStep {
 
 impl WorkingState {
     /// A held step with the number of its flag. [`Projector::held_steps`] fills in `licensed` for all steps at once.
-    fn held_step(&self, key: &ClimbKey, climb: &Climb) -> Option<(u32, HeldStep)> {
-        let flag = self.flags.get(climb.flag)?;
+    fn held_step(&self, key: &EscalationKey, escalation: &Escalation) -> Option<(u32, HeldStep)> {
+        let flag = self.flags.get(escalation.flag)?;
         let held = HeldStep {
             subject: key.0.clone(),
-            step: self.rung_of(key)?.kind,
+            step: self.escalation_step_of(key)?.kind,
             policy: key.1.clone(),
             flag: flag.id,
             kind: flag.kind,
@@ -45,7 +45,7 @@ impl WorkingState {
             found_at: flag.raised_at,
             licensed: false,
         };
-        Some((climb.flag, held))
+        Some((escalation.flag, held))
     }
 }
 
@@ -53,7 +53,7 @@ impl Projector {
     /// The steps that a circuit breaker is holding back, each with the number of its flag, oldest first.
     #[must_use]
     pub fn held_steps(&self) -> Vec<(u32, HeldStep)> {
-        let held = self.state.held().filter_map(|(key, climb)| self.state.held_step(key, climb));
+        let held = self.state.held().filter_map(|(key, escalation)| self.state.held_step(key, escalation));
         let mut held: Vec<_> = held.collect();
         let licensed =
             self.state.with_customers(&self.state.held().map(|(key, _)| &key.0).collect::<Vec<_>>());

@@ -43,18 +43,18 @@ pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::checkpoints::CheckpointView;
 pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
-    BreakerPeriod, CodeKind, LargeChangeStanding, LicenseMove, LicenseState, LostPeriod, RolloutEnding,
-    RolloutStanding, SessionStart,
+    BreakerPeriod, BulkChangeStatus, CodeKind, LicenseMove, LicenseState, LostPeriod, RolloutEnding,
+    RolloutStatus, SessionStart,
 };
 pub use api_types::*;
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
 pub use breaker::{BreakerCount, BreakerView};
-pub use bulk_change::{LargeChangeStep, LargeChangeView};
+pub use bulk_change::{BulkChangeStep, BulkChangeView};
 pub use charts::{ChartBar, Charts, RegionBar};
 pub use codes::{CodeUse, ResellerView};
 pub use device::authorization::Authorization;
 pub use device::service::{BannedDevices, PLAYS, Service};
-pub use device_history::StoryLine;
+pub use device_history::DeviceHistoryLine;
 pub use events::service::{CustomerAction, ServiceReason};
 pub use explanation::{
     Explanation, HardwareKeyView, HolderView, KeyRefusalView, NextAction, NextActionKind, RefusedView,

@@ -8,7 +8,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::{Policy, answering, takes};
 use crate::rules::scenario::{ScenarioSet, Status};
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::state::flag::Flag;
 use crate::state::index::Index;
 use crate::vocabulary::subject::FlagSubject;
@@ -125,16 +125,17 @@ impl TrialCopy {
 
     fn after(mut self, adopt: impl FnOnce(&mut Step<'_>)) -> AdoptionPreview {
         // An escalation whose position is only renamed or renumbered starts no step.
-        let course = |key: &ClimbKey, climb: &Climb, state: &WorkingState| {
+        let course = |key: &EscalationKey, escalation: &Escalation, state: &WorkingState| {
             let step = state
                 .policy(&key.1)
-                .zip(state.rung_of(key))
+                .zip(state.escalation_step_of(key))
                 .map(|(policy, rung)| (policy.simulate, rung.kind));
-            (climb.flag, step, climb.phase as u8, climb.until, climb.asks.is_some())
+            (escalation.flag, step, escalation.phase as u8, escalation.until, escalation.asks.is_some())
         };
-        let climbs = self.state.reactions.climbs.iter();
-        let before: BTreeSet<_> = climbs.map(|(key, climb)| course(key, climb, &self.state)).collect();
-        let unchanged = self.state.reactions.climbs.clone();
+        let escalations = self.state.reactions.escalations.iter();
+        let before: BTreeSet<_> =
+            escalations.map(|(key, escalation)| course(key, escalation, &self.state)).collect();
+        let unchanged = self.state.reactions.escalations.clone();
         let (index, now) = (self.state.applied, self.state.stamp);
         adopt(&mut Step::begin(&mut self.state, index, now));
         let state = &self.state;
@@ -144,11 +145,11 @@ impl TrialCopy {
             ..AdoptionPreview::default()
         };
         let (mut begins, mut loses) = (BTreeMap::<_, BTreeSet<&FlagSubject>>::new(), BTreeSet::new());
-        let is_new = |(key, climb): &(&ClimbKey, &Climb)| {
-            unchanged.get(*key) != Some(*climb) && !before.contains(&course(key, climb, state))
+        let is_new = |(key, escalation): &(&EscalationKey, &Escalation)| {
+            unchanged.get(*key) != Some(*escalation) && !before.contains(&course(key, escalation, state))
         };
-        for (key, climb) in state.reactions.climbs.iter().filter(is_new) {
-            for (kind, how) in state.beginning(key, climb) {
+        for (key, escalation) in state.reactions.escalations.iter().filter(is_new) {
+            for (kind, how) in state.beginning(key, escalation) {
                 begins.entry((&key.1, kind, how)).or_default().insert(&key.0);
                 if how == StepStart::Taken && takes(kind) {
                     loses.insert(&key.0);
@@ -185,7 +186,7 @@ impl WorkingState {
     }
 
     /// The steps that start when an escalation reaches a new position.
-    fn beginning(&self, key: &ClimbKey, climb: &Climb) -> Vec<(OperationKind, StepStart)> {
+    fn beginning(&self, key: &EscalationKey, escalation: &Escalation) -> Vec<(OperationKind, StepStart)> {
         let Some(policy) = self.policy(&key.1) else { return Vec::new() };
         let kind_at = |rung: u8| policy.ladder.get(usize::from(rung)).map(|rung| rung.kind);
         let slot = self.slot_of_subject(&key.0);
@@ -194,12 +195,12 @@ impl WorkingState {
             FlagSubject::Source(source) => matches!(self.ban_guard(source), Some(BanGuard::CoolDown(_))),
             _ => slot.is_some_and(|slot| may_enter(self, slot, kind).is_err()),
         };
-        let now = kind_at(climb.rung).and_then(|kind| {
-            let how = match climb.phase {
+        let now = kind_at(escalation.rung).and_then(|kind| {
+            let how = match escalation.phase {
                 Phase::Asking | Phase::Over => return None,
                 Phase::Running if policy.simulate => StepStart::Simulated,
                 Phase::Running => StepStart::Taken,
-                Phase::Wanted if self.is_outdated(key, climb) => return None,
+                Phase::Wanted if self.is_outdated(key, escalation) => return None,
                 Phase::Wanted if slot.is_some_and(|slot| self.waits_for_software(slot, kind)) => {
                     StepStart::LeftToPeople
                 }
@@ -208,7 +209,7 @@ impl WorkingState {
             };
             Some((kind, how))
         });
-        let asked = climb.asks.and_then(kind_at).map(|kind| (kind, StepStart::Asked));
+        let asked = escalation.asks.and_then(kind_at).map(|kind| (kind, StepStart::Asked));
         now.into_iter().chain(asked).collect()
     }
 

@@ -4,14 +4,14 @@ use super::api_types::{Counts, LicenseView, LotView, SourceView, StationView};
 use super::breaker::BreakerView;
 use super::charts::Charts;
 use super::device::DeviceView;
-use super::device_history::StoryLine;
+use super::device_history::DeviceHistoryLine;
 use super::scenario::{AdoptionView, AllowanceView};
 use crate::apply::projector::Projector;
 use crate::apply::sessions::judgement::Judgement;
 use crate::rules::policy::select::PolicyTargets;
 use crate::state::bans::Ban;
 use crate::state::checkpoints::CheckpointView;
-use crate::state::command::Order;
+use crate::state::command::Command;
 use crate::state::device::Record;
 use crate::state::factory::{Lot, Station};
 use crate::state::flag::Flag;
@@ -208,12 +208,12 @@ impl Projector {
     }
 
     /// All commands, including completed ones, in order of issue.
-    pub fn operations(&self) -> impl DoubleEndedIterator<Item = &Order> + '_ {
+    pub fn operations(&self) -> impl DoubleEndedIterator<Item = &Command> + '_ {
         self.state.operations.iter()
     }
 
     /// All commands for a device, including completed ones, in order of issue.
-    pub fn operations_of(&self, device: &DeviceId) -> impl DoubleEndedIterator<Item = &Order> + '_ {
+    pub fn operations_of(&self, device: &DeviceId) -> impl DoubleEndedIterator<Item = &Command> + '_ {
         let theirs = self.state.index.operations_of.get(device).map(Vec::as_slice).unwrap_or_default();
         theirs.iter().filter_map(|&at| self.state.operations.get(at))
     }
@@ -263,13 +263,13 @@ impl Projector {
 
     /// The first and the latest lines of a device's history. Empty for an unknown device.
     #[must_use]
-    pub fn story(&self, device: &DeviceId) -> Vec<StoryLine> {
+    pub fn story(&self, device: &DeviceId) -> Vec<DeviceHistoryLine> {
         let mut lines = self.story_without_reasons(device);
         self.add_reasons(device, &mut lines);
         lines
     }
 
-    pub(crate) fn story_without_reasons(&self, device: &DeviceId) -> Vec<StoryLine> {
+    pub(crate) fn story_without_reasons(&self, device: &DeviceId) -> Vec<DeviceHistoryLine> {
         let record = self.slot_of(device).and_then(|slot| self.state.records.get(slot));
         record.map(|record| record.story.lines()).unwrap_or_default()
     }
@@ -282,7 +282,7 @@ impl Projector {
 
     /// The last line of a device's history. An event that spans many messages, such as a spool upload, is one line
     /// whose text changes.
-    pub(crate) fn story_end(&self, slot: Slot) -> Option<StoryLine> {
+    pub(crate) fn story_end(&self, slot: Slot) -> Option<DeviceHistoryLine> {
         self.state.records.get(slot)?.story.end_line()
     }
 
@@ -306,7 +306,7 @@ impl Projector {
 
     /// The command that was issued as number `at`, counted from 0.
     #[must_use]
-    pub fn operation_numbered(&self, at: u32) -> Option<&Order> {
+    pub fn operation_numbered(&self, at: u32) -> Option<&Command> {
         self.state.operations.get(at)
     }
 

@@ -2,7 +2,7 @@
 //! cause of commands and the author of license changes.
 
 use super::api_types::FlagView;
-use super::device_history::{ReasonIn, StoryLine};
+use super::device_history::{DeviceHistoryLine, ReasonIn};
 use crate::apply::changes::LicenseMoveView;
 use crate::apply::projector::Projector;
 use crate::rules::signal::SignalKind;
@@ -89,17 +89,17 @@ sentences!(Flag);
 sentences!(FlagView);
 
 impl Projector {
-    pub(crate) fn add_reasons(&self, device: &DeviceId, lines: &mut [StoryLine]) {
+    pub(crate) fn add_reasons(&self, device: &DeviceId, lines: &mut [DeviceHistoryLine]) {
         for line in lines {
             let change = line.reason.and_then(|_| self.large_change_at(line.index));
             let reason = line.reason.take().and_then(|reason| match reason {
-                ReasonIn::LargeChange => {
+                ReasonIn::BulkChange => {
                     change.map(|it| format!(": {}, by {}: {}", it.what, it.asked.by, it.asked.reason))
                 }
                 ReasonIn::Flag(flag) => {
                     self.flag(&flag).map(|flag| format!(", {}", evidence(&flag.evidence)))
                 }
-                ReasonIn::Order(kind) => self.cause_of(device, line.index, kind),
+                ReasonIn::Command(kind) => self.cause_of(device, line.index, kind),
                 ReasonIn::License(license) => self.who_changed(license, line.index),
                 ReasonIn::LicenseChange(license, what) => {
                     if let Some(operation) = self.describe_operation(license, line.index, what) {

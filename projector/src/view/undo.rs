@@ -2,8 +2,8 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
-use crate::state::bulk_change::{Harm, LargeChange};
-use crate::state::command::Order;
+use crate::state::bulk_change::{BulkChange, Harm};
+use crate::state::command::Command;
 use crate::state::license::LicenseChange;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
@@ -109,8 +109,8 @@ impl Projector {
 
     pub(crate) fn orders_of_change<'a>(
         &'a self,
-        change: &'a LargeChange,
-    ) -> impl Iterator<Item = (u32, &'a Order)> {
+        change: &'a BulkChange,
+    ) -> impl Iterator<Item = (u32, &'a Command)> {
         let of_entry = |index: &LogIndex| self.state.index.operations.range((*index, 0)..=(*index, u16::MAX));
         change
             .entries
@@ -127,7 +127,7 @@ impl Projector {
 
     /// One `LicenseChangeUndone` reverts all changes to a license in an entry, so only the first of those is listed.
     /// Later entries come last.
-    fn moves_of_change<'a>(&'a self, change: &'a LargeChange) -> impl Iterator<Item = &'a LicenseChange> {
+    fn moves_of_change<'a>(&'a self, change: &'a BulkChange) -> impl Iterator<Item = &'a LicenseChange> {
         let mut listed = BTreeSet::new();
         let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
         moves.filter(move |done| !done.has_terms() || listed.insert((done.index, done.license)))
@@ -135,7 +135,7 @@ impl Projector {
 }
 
 impl<'a> Undo<'a> {
-    fn bans_and_rollouts(self, change: &'a LargeChange) -> impl Iterator<Item = Event> + 'a {
+    fn bans_and_rollouts(self, change: &'a BulkChange) -> impl Iterator<Item = Event> + 'a {
         let state = &self.fold.state;
         let is_own = |index: LogIndex| change.entries.binary_search(&index).is_ok();
         let bans = state.bans.iter().filter(move |ban| is_own(ban.index)).map(move |ban| {
@@ -161,7 +161,7 @@ impl<'a> Undo<'a> {
     }
 
     /// A list may name a device twice.
-    fn has_later_order_in(self, change: &LargeChange, order: &Order) -> bool {
+    fn has_later_order_in(self, change: &BulkChange, order: &Command) -> bool {
         let last = self.orders(&order.device, &[OperationKind::Restrict, OperationKind::Revoke]).next();
         last.is_some_and(|last| {
             last.directive.id != order.directive.id && change.entries.contains(&last.directive.id.index)
@@ -181,7 +181,7 @@ impl<'a> Undo<'a> {
     }
 
     /// Reverts the bindings and unbindings that are still the latest of their devices.
-    fn bindings(self, change: &'a LargeChange) -> impl Iterator<Item = Event> + 'a {
+    fn bindings(self, change: &'a BulkChange) -> impl Iterator<Item = Event> + 'a {
         self.changed_bindings(change).filter_map(move |(device, latest)| {
             let (by, reason) = self.signature();
             Some(BindingChangeUndone { device, change: latest?, by, reason }.into())
@@ -192,7 +192,7 @@ impl<'a> Undo<'a> {
     /// every device.
     fn changed_bindings(
         self,
-        change: &'a LargeChange,
+        change: &'a BulkChange,
     ) -> impl Iterator<Item = (DeviceId, Option<LogIndex>)> + 'a {
         let state = &self.fold.state;
         let has_any =
@@ -212,7 +212,7 @@ impl<'a> Undo<'a> {
             .then(|| CaseDecided { case: number, decision: Decision::Reversed, by, reason }.into())
     }
 
-    fn order(self, at: u32, order: &Order) -> Option<Vec<Event>> {
+    fn order(self, at: u32, order: &Command) -> Option<Vec<Event>> {
         let (state, device) = (&self.fold.state, order.device);
         let slot = state.slot_of(&device)?;
         match order.directive.kind {
@@ -230,7 +230,7 @@ impl<'a> Undo<'a> {
                         OperationKind::Restrict | OperationKind::Revoke | OperationKind::Reinstate
                     )
                 });
-                let is_reverted = |later: &Order| {
+                let is_reverted = |later: &Command| {
                     self.is_undone(later.directive.id.index, later.directive.kind != OperationKind::Reinstate)
                 };
                 let last = orders.find(|it| it.directive.id == order.directive.id || !is_reverted(it))?;
@@ -267,7 +267,7 @@ impl<'a> Undo<'a> {
 
     /// Reinstating also ends a suspension and an earlier restriction, which the change did not cause, so both are
     /// issued again.
-    fn reinstate(self, device: DeviceId, earlier: Option<&Order>) -> Vec<Event> {
+    fn reinstate(self, device: DeviceId, earlier: Option<&Command>) -> Vec<Event> {
         let order = |kind, expires| {
             let (name, reason) = self.signature();
             OperationOrdered { kind, device, cause: Cause::Operator { name, reason }, expires }.into()
@@ -359,7 +359,7 @@ impl<'a> Undo<'a> {
         self,
         device: &DeviceId,
         kinds: &'a [OperationKind],
-    ) -> impl Iterator<Item = &'a Order> + use<'a> {
+    ) -> impl Iterator<Item = &'a Command> + use<'a> {
         let state = &self.fold.state;
         let all = state.index.operations_of.get(device).into_iter().flatten().rev();
         let all = all.filter_map(|at| state.operations.get(*at));
@@ -367,7 +367,7 @@ impl<'a> Undo<'a> {
         since.filter(|order| kinds.contains(&order.directive.kind))
     }
 
-    fn lasts(self, order: &Order) -> bool {
+    fn lasts(self, order: &Command) -> bool {
         let (state, end) = (&self.fold.state, order.directive.expires);
         let has_cause = match &order.cause {
             Cause::Flag(flag) => state.index.flags.get(flag).is_some_and(|at| state.is_open(*at)),

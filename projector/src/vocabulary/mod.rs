@@ -82,9 +82,9 @@ pub enum LicenseMove {
 
 /// The state of a software update rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = RolloutStanding))]
 #[serde(rename_all = "snake_case")]
-pub enum RolloutStanding {
+pub enum RolloutStatus {
     Running,
     /// No further device gets the offer; those that have it continue.
     Paused,
@@ -169,9 +169,9 @@ pub struct DirectiveView {
 
 /// The state of a bulk change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = LargeChangeStanding))]
 #[serde(rename_all = "snake_case")]
-pub enum LargeChangeStanding {
+pub enum BulkChangeStatus {
     /// Waiting for a second approver.
     Waiting,
     Done,

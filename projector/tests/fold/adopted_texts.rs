@@ -8,7 +8,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test that keeps texts; the library touches no file")]
 
 use events::vocabulary::shared::FlagKind;
-use projector::policy::{self, Policy, Rung};
+use projector::policy::{self, EscalationStep, Policy};
 use projector::scenario::{Conditions, Scenario, ScenarioSet};
 use projector::signal::{self, Field};
 use serde_json::{Value, json};
@@ -88,7 +88,7 @@ fn of_scenario(scenario: &Scenario) -> Value {
 }
 
 fn of_policy(policy: &Policy) -> Value {
-    let step = |rung: &Rung| {
+    let step = |rung: &EscalationStep| {
         json!({
             "kind": rung.kind.as_str(),
             "lasts_ms": rung.lasts_ms,

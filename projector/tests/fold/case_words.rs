@@ -7,7 +7,7 @@ use events::vocabulary::CaseDecided;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::Legitimacy;
-use projector::{CaseStanding, CaseView};
+use projector::{CaseStatus, CaseView};
 
 const DAY_LONG: &str = "{ restrict = \"24h\" }";
 
@@ -47,7 +47,7 @@ fn the_owner_of_a_cloned_terminal_is_told_to_type_the_code_and_nothing_more_afte
     both_speak(&mut world, &mut honest, &mut copy, 2);
     assert_eq!(standing(&world, &honest), Legitimacy::Legitimate);
     let case = the_case(&world, &honest);
-    assert_eq!((case.standing, case.way_back.as_str()), (CaseStanding::InForce, ""));
+    assert_eq!((case.standing, case.way_back.as_str()), (CaseStatus::InForce, ""));
     assert!(case.effect.contains("only the other one"), "{case:?}");
 }
 
@@ -58,5 +58,5 @@ fn a_case_that_only_awaits_approval_shows_no_recovery_instructions() {
     lose_a_challenge(&mut world, &mut honest);
     world.obey_wants();
     let case = the_case(&world, &honest);
-    assert_eq!((case.standing, case.step, case.way_back.as_str()), (CaseStanding::Asks, None, ""));
+    assert_eq!((case.standing, case.step, case.way_back.as_str()), (CaseStatus::Asks, None, ""));
 }

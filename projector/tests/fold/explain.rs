@@ -16,7 +16,7 @@ use events::vocabulary::{
 };
 use projector::scenario::ScenarioSet;
 use projector::view::{Explanation, FlagSubject};
-use projector::{CaseStanding, CaseView, Decline, Outcome, WantBan};
+use projector::{CaseStatus, CaseView, Decline, Outcome, WantBan};
 
 fn explain(world: &World, terminal: &Terminal) -> Explanation {
     world.fold.device(terminal.slot).unwrap().explain()
@@ -232,11 +232,11 @@ fn a_terminal_shows_its_case_until_it_is_reinstated_whoever_extends_the_restrict
     world.wait(2 * DAY);
     assert_eq!(notice(&world, &terminal), Some(CaseNotice { until: Timestamp::ZERO, ..first }));
     let case = the_case(&world, &terminal);
-    assert_eq!((case.standing, case.until), (CaseStanding::InForce, Timestamp::ZERO));
+    assert_eq!((case.standing, case.until), (CaseStatus::InForce, Timestamp::ZERO));
     assert!(case.way_back.contains("muster device reinstate"), "its case was decided: {case:?}");
     world.by_hand(OperationKind::Reinstate, terminal.id, "receipt");
     assert_eq!(notice(&world, &terminal), None);
-    assert_eq!(the_case(&world, &terminal).standing, CaseStanding::Ended);
+    assert_eq!(the_case(&world, &terminal).standing, CaseStatus::Ended);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 /// A fault that can affect a terminal or its messages.
 #[derive(Clone, Debug)]
-enum Trouble {
+enum HealthIssue {
     Beat,
     /// Committed, but the verdict is lost: the terminal sends the same bytes again, later.
     VerdictLost,
@@ -34,19 +34,19 @@ enum Trouble {
     Wait(u64),
 }
 
-fn trouble(lying_flash: bool) -> impl Strategy<Value = Trouble> {
+fn trouble(lying_flash: bool) -> impl Strategy<Value = HealthIssue> {
     prop_oneof![
-        6 => Just(Trouble::Beat),
-        2 => Just(Trouble::VerdictLost),
-        1 => Just(Trouble::HeartbeatLost),
-        3 => Just(Trouble::Reboot),
-        2 => Just(Trouble::ResumeLost),
-        1 => Just(Trouble::ResumeHeldBack),
-        1 => Just(Trouble::RekeyDemanded),
-        1 => Just(Trouble::RekeyLost),
-        3 => any::<prop::sample::Index>().prop_map(Trouble::Duplicate),
-        1 => Just(if lying_flash { Trouble::FlashLies } else { Trouble::Beat }),
-        1 => (0..3 * DAY).prop_map(Trouble::Wait),
+        6 => Just(HealthIssue::Beat),
+        2 => Just(HealthIssue::VerdictLost),
+        1 => Just(HealthIssue::HeartbeatLost),
+        3 => Just(HealthIssue::Reboot),
+        2 => Just(HealthIssue::ResumeLost),
+        1 => Just(HealthIssue::ResumeHeldBack),
+        1 => Just(HealthIssue::RekeyDemanded),
+        1 => Just(HealthIssue::RekeyLost),
+        3 => any::<prop::sample::Index>().prop_map(HealthIssue::Duplicate),
+        1 => Just(if lying_flash { HealthIssue::FlashLies } else { HealthIssue::Beat }),
+        1 => (0..3 * DAY).prop_map(HealthIssue::Wait),
     ]
 }
 
@@ -65,37 +65,37 @@ impl Life {
         Life { before: terminal.clone(), terminal, unanswered: None, wire: Vec::new() }
     }
 
-    fn suffer(&mut self, world: &mut World, trouble: &Trouble) {
+    fn suffer(&mut self, world: &mut World, trouble: &HealthIssue) {
         match trouble {
-            Trouble::Beat => self.beat(world, true),
-            Trouble::VerdictLost => self.beat(world, false),
-            Trouble::HeartbeatLost => self.terminal.sequence += 1,
-            Trouble::Reboot => self.reboot(world),
-            Trouble::ResumeLost => {
+            HealthIssue::Beat => self.beat(world, true),
+            HealthIssue::VerdictLost => self.beat(world, false),
+            HealthIssue::HeartbeatLost => self.terminal.sequence += 1,
+            HealthIssue::Reboot => self.reboot(world),
+            HealthIssue::ResumeLost => {
                 let event = self.terminal.resumption(world);
                 self.wire.push(event.clone().into());
                 let _ = world.tell(event);
             }
-            Trouble::ResumeHeldBack => {
+            HealthIssue::ResumeHeldBack => {
                 let event = self.terminal.resumption(world);
                 self.wire.push(event.into());
             }
-            Trouble::RekeyDemanded => {
+            HealthIssue::RekeyDemanded => {
                 demand_rekey(world, self.terminal.id);
                 self.rekey(world);
             }
-            Trouble::RekeyLost => {
+            HealthIssue::RekeyLost => {
                 demand_rekey(world, self.terminal.id);
                 let event = self.terminal.activation(world, None);
                 self.wire.push(event.clone().into());
                 let _ = world.tell(event);
             }
-            Trouble::Duplicate(index) => self.duplicate(world, index),
-            Trouble::FlashLies => {
+            HealthIssue::Duplicate(index) => self.duplicate(world, index),
+            HealthIssue::FlashLies => {
                 self.terminal = Terminal { entropy: self.terminal.entropy, ..self.before.clone() };
                 self.reboot(world);
             }
-            Trouble::Wait(millis) => world.wait(*millis),
+            HealthIssue::Wait(millis) => world.wait(*millis),
         }
     }
 

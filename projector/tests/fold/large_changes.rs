@@ -10,7 +10,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::*;
 use projector::bulk_change::{KEPT, WAITING_OF_AUTHOR_MAX};
-use projector::view::{LargeChangeStanding as Standing, LargeChangeView, LicenseState};
+use projector::view::{BulkChangeStatus as Standing, BulkChangeView, LicenseState};
 use projector::{Decline, Outcome};
 
 pub(crate) const WAITS: Outcome = Outcome::Declined(Decline::NeedsSecondPerson);
@@ -39,7 +39,7 @@ pub(crate) fn ask(world: &mut World, author: &str, reason: &str, events: &[Event
 }
 
 /// Applies the change as a program without a limit.
-pub(crate) fn make(world: &mut World, events: &[Event]) -> LargeChangeView {
+pub(crate) fn make(world: &mut World, events: &[Event]) -> BulkChangeView {
     let head = WriteGuarded { alone_max: None, is_person: false, ..guard("shop", "a test", events) };
     assert_eq!(write(world, head, events), Outcome::Accepted);
     latest(world)
@@ -72,7 +72,7 @@ pub(crate) fn undo(world: &mut World, id: LogIndex) {
     assert_eq!(world.fold.large_change(id).unwrap().standing, Standing::Undone);
 }
 
-pub(crate) fn latest(world: &World) -> LargeChangeView {
+pub(crate) fn latest(world: &World) -> BulkChangeView {
     world.fold.large_change(world.fold.large_changes().next().unwrap().0).unwrap()
 }
 

@@ -12,7 +12,7 @@ use events::vocabulary::{
     RequestKeyed,
 };
 use projector::view::{CodeState, LicenseState};
-use projector::{CaseStanding, Change, Decline, Outcome};
+use projector::{CaseStatus, Change, Decline, Outcome};
 
 fn license_of(world: &World, device: DeviceId) -> Option<LicenseId> {
     world.fold.device(world.fold.slot_of(&device)?)?.license()
@@ -285,7 +285,7 @@ fn operator_actions_on_a_license_override_an_automatic_suspension() {
             _ => transfer(license, terminal.id, new.id),
         });
         assert_eq!(state(&world, license), expected, "{act}");
-        assert_eq!(world.fold.case_numbered(0).unwrap().standing, CaseStanding::Ended, "{act}");
+        assert_eq!(world.fold.case_numbered(0).unwrap().standing, CaseStatus::Ended, "{act}");
         world.wait(DAY);
         assert_eq!(state(&world, license), expected, "{act}: the end of the step changes nothing any more");
     }

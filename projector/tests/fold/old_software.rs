@@ -8,7 +8,7 @@ use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::Legitimacy::{self, Legitimate, Restricted, Suspect};
 use events::vocabulary::shared::{Factors, OperationKind};
 use events::vocabulary::{AbilitiesSeen, LevelRaised, StepApproved, StepRejected};
-use projector::{CaseStanding, CaseView, Change, Effect, Outcome};
+use projector::{CaseStatus, CaseView, Change, Effect, Outcome};
 
 const STEPS: &str = "{ restrict = \"24h\", again = \"double\" }";
 
@@ -74,7 +74,7 @@ fn with_an_old_agent_operators_are_asked_at_once_and_only_the_copy_is_restricted
     for old in [Old::Copy, Old::Honest, Old::Both] {
         let mut scene = Scene::new(11, old);
         let case = scene.case();
-        assert_eq!((case.standing, case.asks.unwrap().kind), (CaseStanding::Asks, OperationKind::Restrict));
+        assert_eq!((case.standing, case.asks.unwrap().kind), (CaseStatus::Asks, OperationKind::Restrict));
         assert!(scene.world.changes.iter().any(|change| matches!(change, Change::ApprovalAsked { .. })));
         for terminal in [&scene.honest, &scene.copy] {
             let wanted = if terminal.abilities == 0 { Factors::NONE } else { Factors::CODE };
@@ -86,7 +86,7 @@ fn with_an_old_agent_operators_are_asked_at_once_and_only_the_copy_is_restricted
 
         assert_eq!(scene.pass(23 * HOUR), (Suspect, Suspect), "{old:?}");
         assert_eq!(scene.pass(HOUR), (Legitimate, Restricted), "{old:?}");
-        assert_eq!(scene.case().standing, CaseStanding::InForce);
+        assert_eq!(scene.case().standing, CaseStatus::InForce);
     }
 }
 
@@ -137,7 +137,7 @@ fn operator_decisions_take_precedence() {
         (scene.pass(2 * DAY), scene.pass(8 * DAY)),
         ((Legitimate, Restricted), (Legitimate, Restricted))
     );
-    assert_eq!(scene.case().standing, CaseStanding::Ended, "nobody is asked any more");
+    assert_eq!(scene.case().standing, CaseStatus::Ended, "nobody is asked any more");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn one_terminal_that_changes_between_two_versions_with_their_own_state_is_never_
     }
     world.wait(DAY);
     assert_eq!(world.flags(), [], "the finding is closed after a week");
-    assert_eq!(world.fold.cases_of(&about(&honest))[0].standing, CaseStanding::Ended);
+    assert_eq!(world.fold.cases_of(&about(&honest))[0].standing, CaseStatus::Ended);
     world.wait(DAY);
     assert_eq!(world.legitimacy(honest.id), Legitimate);
 }

@@ -6,7 +6,7 @@ use events::vocabulary::operation::{Cause, OperationOrdered, OperationSettled, S
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{BreakerReset, BreakerTripped};
 use projector::view::{FlagSubject, LicenseState};
-use projector::{Decline, Effect, HeartbeatStatus, Notice, Order, Outcome};
+use projector::{Command, Decline, Effect, HeartbeatStatus, Notice, Outcome};
 
 /// Makes the projector raise `clone` for this terminal.
 fn convict(world: &mut World, terminal: &mut Terminal) {
@@ -229,7 +229,7 @@ fn a_restriction_that_expires_with_an_open_flag_leaves_the_device_suspect_and_is
 }
 
 fn settlements(world: &World) -> Vec<(OperationKind, Option<Settlement>)> {
-    let settled = |o: &Order| (o.directive.kind, o.settled.map(|settled| settled.settlement));
+    let settled = |o: &Command| (o.directive.kind, o.settled.map(|settled| settled.settlement));
     world.fold.operations().map(settled).collect()
 }
 

@@ -10,7 +10,7 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Factor, FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{ChallengeOrdered, PoliciesAdopted, ScenariosAdopted};
-use projector::{CaseStanding, Decline, Outcome};
+use projector::{CaseStatus, Decline, Outcome};
 
 fn adopt(world: &mut World, name: &str, ladder: &str) {
     let text = format!("[policy.{name}]\nwhen = {{ flag = \"clone\" }}\nladder = [{ladder}]\n");
@@ -34,7 +34,7 @@ fn restrict_until(world: &mut World, terminal: &Terminal, expires: Timestamp) ->
     world.tell(OperationOrdered { kind: OperationKind::Restrict, device: terminal.id, cause, expires })
 }
 
-fn cases(world: &World, terminal: &Terminal) -> Vec<(CaseStanding, Timestamp, Option<Decision>)> {
+fn cases(world: &World, terminal: &Terminal) -> Vec<(CaseStatus, Timestamp, Option<Decision>)> {
     let cases = world.fold.cases_of(&about(terminal)).into_iter();
     cases.map(|case| (case.standing, case.until, case.decision.map(|decided| decided.decision))).collect()
 }
@@ -50,11 +50,11 @@ fn a_manual_indefinite_restriction_lasts_until_an_operator_ends_it() {
     world.wait(40 * DAY);
     assert_eq!((world.legitimacy(terminal.id), world.obey_wants()), (Legitimacy::Restricted, vec![]));
     let upheld = Some(Decision::Upheld);
-    assert_eq!(cases(&world, &terminal), [(CaseStanding::InForce, Timestamp::ZERO, upheld)]);
+    assert_eq!(cases(&world, &terminal), [(CaseStatus::InForce, Timestamp::ZERO, upheld)]);
 
     world.by_hand(OperationKind::Reinstate, terminal.id, "a receipt");
     assert_eq!((world.legitimacy(terminal.id), world.flags()), (Legitimacy::Legitimate, vec![]));
-    assert_eq!(cases(&world, &terminal)[0].0, CaseStanding::Ended);
+    assert_eq!(cases(&world, &terminal)[0].0, CaseStatus::Ended);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_restriction_and_its_flag_end_at_the_time_an_operator_set_even_if_the_policy
         world.wait(DAY);
         assert_eq!(world.legitimacy(terminal.id), Legitimacy::Suspect, "renamed: {renamed}");
         assert_eq!((world.flags(), world.obey_wants()), (vec![], vec![]), "renamed: {renamed}");
-        assert_eq!(cases(&world, &terminal)[0].0, CaseStanding::Ended);
+        assert_eq!(cases(&world, &terminal)[0].0, CaseStatus::Ended);
     }
 }
 

@@ -11,7 +11,7 @@ use events::vocabulary::{
     PoliciesAdopted, StepApproved, StepRejected, SubjectAllowed,
 };
 use projector::view::{FlagSubject, LicenseState};
-use projector::{CaseStanding, Change, Decline, FleetPart, Outcome};
+use projector::{CaseStatus, Change, Decline, FleetPart, Outcome};
 
 const MINUTE: u64 = 60_000;
 const CLONES: &str = "[policy.clone]\nwhen = { flag = \"clone\" }\n";
@@ -61,7 +61,7 @@ fn a_restriction_ends_by_itself_and_the_next_one_lasts_twice_as_long() {
         assert_eq!(world.legitimacy(terminal.id), Legitimacy::Legitimate, "time {nth}");
     }
     let cases = world.fold.cases_of(&about(&terminal));
-    assert_eq!(cases.iter().map(|case| case.standing).collect::<Vec<_>>(), [CaseStanding::Ended; 3]);
+    assert_eq!(cases.iter().map(|case| case.standing).collect::<Vec<_>>(), [CaseStatus::Ended; 3]);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_device_is_revoked_only_after_two_approvals_and_stays_restricted_meanwhile()
     convict(&mut world, &mut terminal);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted, "the step before holds");
     let case = world.fold.cases_of(&about(&terminal)).pop().unwrap();
-    assert_eq!((case.standing, case.asks.unwrap().kind), (CaseStanding::Asks, OperationKind::Revoke));
+    assert_eq!((case.standing, case.asks.unwrap().kind), (CaseStatus::Asks, OperationKind::Revoke));
     let case = case.case.at();
     let allow = |approver: &str| {
         let (approver, by) = (approver.to_owned(), "whoever".to_owned());
@@ -178,7 +178,7 @@ fn a_manual_reinstatement_also_decides_the_case() {
     convict(&mut world, &mut terminal);
     world.by_hand(OperationKind::Reinstate, terminal.id, "receipt");
     let case = world.fold.cases_of(&about(&terminal)).pop().unwrap();
-    assert_eq!((case.standing, case.decision.unwrap().decision), (CaseStanding::Ended, Decision::Reversed));
+    assert_eq!((case.standing, case.decision.unwrap().decision), (CaseStatus::Ended, Decision::Reversed));
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn a_license_that_automation_suspended_comes_back() {
     assert_eq!(state(&world), LicenseState::Suspended);
     world.wait(6 * HOUR);
     assert_eq!(state(&world), LicenseState::Active);
-    assert_eq!(world.fold.cases_of(&about(&terminal))[0].standing, CaseStanding::Ended);
+    assert_eq!(world.fold.cases_of(&about(&terminal))[0].standing, CaseStatus::Ended);
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn adopting_policies_starts_escalation_for_open_flags_and_keeps_old_restrictions
     assert_eq!(world.legitimacy(old.id), Legitimacy::Restricted, "nobody undid it");
     assert_ne!(world.legitimacy(new.id), Legitimacy::Restricted);
     let case = world.fold.cases_of(&about(&old)).pop().unwrap();
-    assert_eq!((case.policy, case.standing), (None, CaseStanding::InForce));
+    assert_eq!((case.policy, case.standing), (None, CaseStatus::InForce));
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn a_pending_step_needs_the_approvals_of_newly_adopted_policies() {
     world.wait(HOUR);
     assert_eq!(world.obey_wants(), []);
     let case = world.fold.cases_of(&about(&terminal)).pop().unwrap();
-    assert_eq!(case.standing, CaseStanding::Asks);
+    assert_eq!(case.standing, CaseStatus::Asks);
 }
 
 #[test]
@@ -407,7 +407,7 @@ fn no_approval_is_requested_for_a_flag_that_an_operator_closed() {
     let flag = world.the_flag(FlagKind::Clone, &about(&terminal)).id;
     world.accept(FlagCleared { flag, by: "ada".into(), reason: "a spare board".into() });
     let case = world.fold.cases_of(&about(&terminal)).pop().unwrap();
-    assert_eq!(case.standing, CaseStanding::Ended);
+    assert_eq!(case.standing, CaseStatus::Ended);
     let (case, approver, by) = (case.case.at(), "kim".to_owned(), "kim".to_owned());
     let late = StepApproved { case, approver, by, reason: "seen".into() };
     assert_eq!(world.tell(late), Outcome::Declined(Decline::NothingAsked));

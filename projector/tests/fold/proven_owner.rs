@@ -7,7 +7,7 @@ use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::{Factor, Legitimacy, OperationKind};
 use events::vocabulary::{ChallengeOrdered, FlagCleared, PoliciesAdopted, StepApproved};
 use projector::view::LicenseState;
-use projector::{CaseStanding, Change, Outcome};
+use projector::{CaseStatus, Change, Outcome};
 
 fn license(world: &World, terminal: &Terminal) -> LicenseState {
     let license = world.fold.device(terminal.slot).unwrap().license().unwrap();
@@ -105,5 +105,5 @@ fn a_case_ends_when_an_operator_closes_the_flag_for_which_only_the_copy_was_rest
     world.obey_wants();
     let flag = world.fold.flags().next().unwrap().id;
     world.accept(FlagCleared { flag, by: "ada".into(), reason: "our own test rig".into() });
-    assert_eq!(world.fold.cases_of(&about(&honest))[0].standing, CaseStanding::Ended);
+    assert_eq!(world.fold.cases_of(&about(&honest))[0].standing, CaseStatus::Ended);
 }

@@ -7,9 +7,9 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{DeviceActivated, SessionResumed};
 use projector::view::CodeState;
-use projector::{EpochStanding, HeartbeatStatus, Judgement, Outcome};
+use projector::{EpochStatus, HeartbeatStatus, Judgement, Outcome};
 
-fn standing(world: &World, terminal: &Terminal, epoch: u32) -> Option<EpochStanding> {
+fn standing(world: &World, terminal: &Terminal, epoch: u32) -> Option<EpochStatus> {
     world.fold.device(terminal.slot).unwrap().epoch_view(epoch).map(|view| view.standing)
 }
 
@@ -25,7 +25,7 @@ fn rule_5_the_first_message_under_a_pending_epoch_confirms_it_and_discards_the_o
     assert_eq!(world.epoch(terminal.id), 1);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert_eq!(world.epoch(terminal.id), 4);
-    assert_eq!(standing(&world, &terminal, 1), Some(EpochStanding::Superseded));
+    assert_eq!(standing(&world, &terminal, 1), Some(EpochStatus::Superseded));
     assert_eq!((standing(&world, &terminal, 2), standing(&world, &terminal, 3)), (None, None));
 }
 
@@ -36,7 +36,7 @@ fn rule_5_a_resume_under_a_pending_epoch_confirms_it_too() {
     assert!(terminal.resume(&mut world));
     assert!(terminal.resume(&mut world));
     assert_eq!(world.epoch(terminal.id), 2);
-    assert_eq!(standing(&world, &terminal, 3), Some(EpochStanding::Pending));
+    assert_eq!(standing(&world, &terminal, 3), Some(EpochStatus::Pending));
     assert_eq!(world.flags(), []);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Legitimate);
 }

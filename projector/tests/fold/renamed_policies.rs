@@ -5,7 +5,7 @@ use crate::world::{DAY, HOUR, World};
 use events::vocabulary::PoliciesAdopted;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use projector::view::{FlagSubject, LicenseState};
-use projector::{CaseStanding, Outcome};
+use projector::{CaseStatus, Outcome};
 
 fn adopt(world: &mut World, name: &str, ladder: &str) {
     let text = format!("[policy.{name}]\nwhen = {{ flag = \"clone\" }}\nladder = [{ladder}]\n");
@@ -43,7 +43,7 @@ fn a_device_is_restricted_once_per_flag_even_if_the_policy_is_renamed() {
         assert!(!is_open(&world, &terminal), "{again}");
         assert_eq!(world.obey_wants(), [], "{again}");
         let cases = world.fold.cases_of(&FlagSubject::Device(terminal.id));
-        assert_eq!(cases.iter().map(|case| case.standing).collect::<Vec<_>>(), [CaseStanding::Ended]);
+        assert_eq!(cases.iter().map(|case| case.standing).collect::<Vec<_>>(), [CaseStatus::Ended]);
     }
 }
 

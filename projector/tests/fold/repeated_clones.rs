@@ -8,7 +8,7 @@ use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, World, code};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::{Factor, Legitimacy};
-use projector::{CaseStanding, Outcome};
+use projector::{CaseStatus, Outcome};
 
 const DOUBLING: &str = "{ restrict = \"24h\", again = \"double\" }";
 
@@ -131,5 +131,5 @@ fn a_copy_is_restricted_once_per_flag_even_if_the_policy_is_renamed() {
     assert_eq!((world.flags(), world.obey_wants()), (vec![], vec![]));
     assert_eq!(world.legitimacy(honest.id), Legitimacy::Legitimate);
     let cases = world.fold.cases_of(&about(&honest));
-    assert_eq!(cases.iter().map(|case| case.standing).collect::<Vec<_>>(), [CaseStanding::Ended]);
+    assert_eq!(cases.iter().map(|case| case.standing).collect::<Vec<_>>(), [CaseStatus::Ended]);
 }

@@ -16,7 +16,7 @@ use events::vocabulary::{
     DeviceGroupChanged, DeviceProvisioned, LevelRaised, LicenseTransferred, UpdateAborted, UpdatePaused,
     UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried,
 };
-use projector::view::{DownloadFault, RolloutDeviceState, RolloutEnding, RolloutStanding};
+use projector::view::{DownloadFault, RolloutDeviceState, RolloutEnding, RolloutStatus};
 use projector::{Decline, Effect, Notice, Outcome};
 
 const OTHER_LOT: LotId = LotId::from_bytes([9; 4]);
@@ -170,7 +170,7 @@ fn a_lot_rollout_removes_that_lot_from_the_sku_rollout_which_continues_with_othe
     assert_eq!(view(&world, 1).offered, 2);
     world.accept(planned(&world, 2, 3, &[(1000, 0)], RolloutPlan::default()));
     let of_sku = view(&world, 1);
-    assert_eq!((of_sku.standing, of_sku.offered), (RolloutStanding::Running, 1));
+    assert_eq!((of_sku.standing, of_sku.offered), (RolloutStatus::Running, 1));
     assert_eq!(of_sku.without, [LOT]);
     assert_eq!(told(&mut world, &mut here, 0), Some(rollout(2)));
     assert_eq!(told(&mut world, &mut there, 0), Some(rollout(1)));
@@ -181,7 +181,7 @@ fn a_lot_rollout_removes_that_lot_from_the_sku_rollout_which_continues_with_othe
     let both = UpdateScope::of_lots(vec![LOT, OTHER_LOT]);
     world.accept(planned_for(&world, 3, 4, &[(1000, 0)], RolloutPlan::default(), both));
     for n in [1, 2] {
-        assert_eq!(view(&world, n).standing, RolloutStanding::Ended(RolloutEnding::Replaced));
+        assert_eq!(view(&world, n).standing, RolloutStatus::Ended(RolloutEnding::Replaced));
     }
 }
 
@@ -261,7 +261,7 @@ fn a_stalled_rollout_is_reported_once_and_can_be_retried_and_pushed() {
     world.wait(2 * HOUR);
     world.wait(1);
     let stalled = view(&world, 1);
-    assert!(stalled.stalled.is_some() && stalled.standing == RolloutStanding::Running && stalled.phase == 1);
+    assert!(stalled.stalled.is_some() && stalled.standing == RolloutStatus::Running && stalled.phase == 1);
     assert_eq!(world.fold.stalled_rollouts(), 1);
     world.wait(DAY);
     let notice = Effect::Notice(Notice::UpdateStalled { rollout: rollout(1), told: 9, failed: 3 });
@@ -316,7 +316,7 @@ fn a_retried_aborted_rollout_continues_and_an_agent_without_retry_support_stays_
     world.accept(UpdateAborted { rollout: rollout(1), by: "ada".into(), reason: "look".into() });
     assert_eq!(told(&mut world, &mut fleet[0], KNOWS_PLANS), None);
     world.accept(UpdateRetried { rollout: rollout(1), attempt: 2, by: "ada".into(), reason: "fine".into() });
-    assert_eq!(view(&world, 1).standing, RolloutStanding::Running);
+    assert_eq!(view(&world, 1).standing, RolloutStatus::Running);
     assert_eq!(view(&world, 1).failed, [("HOOK_FAILED".to_owned(), 1)].into());
     assert_eq!(told(&mut world, &mut fleet[0], KNOWS_PLANS), Some(rollout(1)));
     assert_eq!(told(&mut world, &mut fleet[1], 0), None);
@@ -393,7 +393,7 @@ fn a_device_that_cannot_download_is_pending_with_its_reason_until_it_recovers_or
     let (mut terminal, missing) = without_artifact(&mut world);
     let shown = view(&world, 1);
     assert_eq!(shown.cannot_download, [DownloadFault { reason: "from a: 404".into(), devices: 1 }]);
-    assert_eq!((shown.standing, shown.failed.len()), (RolloutStanding::Running, 0));
+    assert_eq!((shown.standing, shown.failed.len()), (RolloutStatus::Running, 0));
     assert_eq!(first_state(&world), RolloutDeviceState::Pending);
     world.accept(reported(&terminal, 1, 1, 0, DOWNLOAD_WORKS));
     assert_eq!(

@@ -10,7 +10,7 @@ use events::update::{Offer, SignedOffer, UpdateFailure, UpdateScope, cohort, wit
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
 use events::vocabulary::{ScenariosAdopted, UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
-use projector::view::{FlagSubject, RolloutEnding, RolloutStanding, RolloutView};
+use projector::view::{FlagSubject, RolloutEnding, RolloutStatus, RolloutView};
 use projector::{Decline, Effect, HeartbeatOutcome, Notice, Outcome};
 
 pub(crate) fn rollout(n: u8) -> RolloutId {
@@ -191,10 +191,10 @@ fn too_many_failures_abort_a_rollout_and_no_device_gets_the_offer_any_more() {
     let failed = with_failure(0, Some(UpdateFailure::Digest));
     boots(&mut world, &mut fleet[0], 2);
     beat(&mut world, &mut fleet[1], failed);
-    assert_eq!(view(&world, 1).standing, RolloutStanding::Running, "two results are too few to judge by");
+    assert_eq!(view(&world, 1).standing, RolloutStatus::Running, "two results are too few to judge by");
     beat(&mut world, &mut fleet[2], failed);
     let aborted = view(&world, 1);
-    assert_eq!(aborted.standing, RolloutStanding::Ended(RolloutEnding::Aborted));
+    assert_eq!(aborted.standing, RolloutStatus::Ended(RolloutEnding::Aborted));
     assert_eq!(aborted.failed, [("DIGEST".to_owned(), 2)].into());
     let notice = Notice::UpdateAborted { rollout: rollout(1), failed: 2, results: 3 };
     assert!(world.effects.contains(&Effect::Notice(notice)));
@@ -297,7 +297,7 @@ fn a_newer_version_replaces_the_running_rollout_and_an_older_one_does_not() {
     assert_eq!(world.tell(same), Outcome::Declined(Decline::UpdateUnderWay));
     beat(&mut world, &mut terminal, 0);
     world.accept(created(&world, 3, 3, rules(&[(1000, 0)])));
-    assert_eq!(view(&world, 1).standing, RolloutStanding::Ended(RolloutEnding::Replaced));
+    assert_eq!(view(&world, 1).standing, RolloutStatus::Ended(RolloutEnding::Replaced));
     let outcome = beat(&mut world, &mut terminal, 0);
     assert_eq!(outcome.directive.unwrap().id.index, view(&world, 3).created);
     boots(&mut world, &mut terminal, 3);
@@ -315,7 +315,7 @@ fn an_expired_offer_is_not_sent_to_any_device() {
     world.wait(31 * DAY);
     assert!(world.fold.offer_for(&LOT, &subject, 1).is_none());
     assert!(!is_offered(&beat(&mut world, &mut terminal, 0)));
-    assert_eq!(view(&world, 1).standing, RolloutStanding::Ended(RolloutEnding::Expired));
+    assert_eq!(view(&world, 1).standing, RolloutStatus::Ended(RolloutEnding::Expired));
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn an_owner_whose_flag_is_cleared_is_served_again() {
     let flag = flags(&fleet).into_iter().find(|flag| flag.cleared.is_none()).unwrap().id;
     fleet.commit(&[FlagCleared { flag, by: "an analyst".into(), reason: "a repair".into() }.into()]);
     within(&mut fleet, MINUTE + 5, "the service", |fleet| plays(fleet, OWNER));
-    assert!(cases(&fleet).iter().all(|case| case.standing == projector::CaseStanding::Ended));
+    assert!(cases(&fleet).iter().all(|case| case.standing == projector::CaseStatus::Ended));
 }
 
 /// The flash of the owner as it was four days and several boots ago, on a terminal that is switched off like the owner's.

@@ -5,7 +5,7 @@ use crate::cluster::tap::CapturedHeartbeat;
 use anyhow::{Context as _, Result, bail};
 use async_nats::Client;
 use bytes::Bytes;
-use edge_agent::shell::callout_login::GateLogin;
+use edge_agent::shell::callout_login::CalloutLogin;
 use events::ids::{DeviceId, GATE, RegionName, SourceId};
 use futures::StreamExt;
 use nodes::bus::subject::UpKind;
@@ -35,7 +35,7 @@ impl Connection {
     }
 
     /// Connects from the local address `from` via auth callout, with the terminal's provisioned key.
-    pub async fn at_gate(url: &str, login: &GateLogin, from: IpAddr) -> Result<Self> {
+    pub async fn at_gate(url: &str, login: &CalloutLogin, from: IpAddr) -> Result<Self> {
         let options = login.options().local_address(SocketAddr::new(from, 0));
         let nats = options.connect(url).await.context("logging in via auth callout")?;
         Ok(Connection::on(nats, GATE.to_owned(), TOKEN_AT_GATE, &crate::cluster::region()))

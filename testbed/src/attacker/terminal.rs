@@ -8,7 +8,7 @@ use super::connection::Connection;
 use crate::factory::BurnedTerminal;
 use anyhow::{Context as _, Result, ensure};
 use edge_agent::machine::boot_check;
-use edge_agent::shell::callout_login::GateLogin;
+use edge_agent::shell::callout_login::CalloutLogin;
 use events::envelope::heartbeat::HeartbeatHead;
 use events::envelope::resume::ResumeHead;
 use events::envelope::session::EpochBinding;
@@ -43,7 +43,7 @@ pub struct ScriptedTerminal {
     cluster: ClusterPublic,
     seed: DeviceSeed,
     components: Vec<ComponentDigest>,
-    login: GateLogin,
+    login: CalloutLogin,
     boots: u32,
     session: Option<Session>,
 }
@@ -96,7 +96,7 @@ impl ScriptedTerminal {
             offered: SuiteSet::ALL,
             components: fingerprint.digests(&opened.seed),
             seed: opened.seed,
-            login: GateLogin::of(&check),
+            login: CalloutLogin::of(&check),
             boots: 0,
             session: None,
         })
@@ -104,7 +104,7 @@ impl ScriptedTerminal {
 
     /// Its login for the auth callout.
     #[must_use]
-    pub fn login(&self) -> &GateLogin {
+    pub fn login(&self) -> &CalloutLogin {
         &self.login
     }
 

@@ -20,10 +20,10 @@ use crate::ports;
 use anyhow::{Context as _, Result};
 use control::offline::read_keyring;
 use events::ids::RegionName;
-use events::keyring::{ClusterPublic, GateSecret, Keyring};
+use events::keyring::{CalloutSecret, ClusterPublic, Keyring};
 use members::DevCluster;
 use nats::{NatsServer, Permissions, User};
-use nodes::auth_callout::{GatePublic, SourcePasswords, SpeaksFor};
+use nodes::auth_callout::{CalloutPublicKeys, SourcePasswords, SpeaksFor};
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
 use nodes_client::files::read_text;
@@ -118,7 +118,7 @@ impl LocalCluster {
             fleet.install(&keyring, &configs.collect::<Result<Vec<_>, _>>()?)?;
         }
         let (users, gate) =
-            ([&[own, tap.clone()], plan.users].concat(), plan.gate.then(|| GatePublic::of(&keyring)));
+            ([&[own, tap.clone()], plan.users].concat(), plan.gate.then(|| CalloutPublicKeys::of(&keyring)));
         let nats = nats::start_with_tls(plan.nats_server, &dir, address, &users, tls, gate.as_ref()).await?;
         let mut in_process = Vec::new();
         for (node, config) in (1..).zip(nodes.files.node_configs.clone()) {
@@ -136,7 +136,7 @@ impl LocalCluster {
 
     /// Creates a NATS user. The nodes verify its password via auth callout, so it need not be listed anywhere.
     pub fn source(&self, region: &RegionName, name: &str, speaks_for: &SpeaksFor) -> Result<User> {
-        let passwords = SourcePasswords::new(self.keyring.gate_secret(GateSecret::Passwords));
+        let passwords = SourcePasswords::new(self.keyring.gate_secret(CalloutSecret::Passwords));
         Ok(sources::by_gate(&passwords, region, &name.parse()?, speaks_for))
     }
 

@@ -9,7 +9,7 @@ use control::dirs::create_dir;
 pub use control::nats::{Permissions, User};
 use control::nats::{ServerTls, config_text, server_command};
 use events::ids::ClusterId;
-use nodes::auth_callout::GatePublic;
+use nodes::auth_callout::CalloutPublicKeys;
 use nodes_client::files::{write_public, write_secret};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -66,7 +66,7 @@ pub async fn start(
     dir: &Path,
     address: SocketAddr,
     users: &[User],
-    gate: Option<&GatePublic>,
+    gate: Option<&CalloutPublicKeys>,
 ) -> Result<NatsServer> {
     start_with_tls(binary, dir, address, users, None, gate).await
 }
@@ -78,7 +78,7 @@ pub async fn start_with_tls(
     address: SocketAddr,
     users: &[User],
     tls: Option<Certified>,
-    gate: Option<&GatePublic>,
+    gate: Option<&CalloutPublicKeys>,
 ) -> Result<NatsServer> {
     let (authority, tls) = tls.map(|tls| (tls.authority, tls.server)).unzip();
     let mut child = spawn_server(

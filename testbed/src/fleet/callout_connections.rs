@@ -2,7 +2,7 @@
 
 use async_nats::{Client, Message};
 use edge_agent::machine::BootCheck;
-use edge_agent::shell::callout_login::GateLogin;
+use edge_agent::shell::callout_login::CalloutLogin;
 use futures::StreamExt;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 /// The capacity of the queue of replies for the fleet's loop.
 const ANSWERS_MAX: usize = 1_024;
 
-pub(super) struct GateConnections {
+pub(super) struct CalloutConnections {
     url: String,
     token: String,
     /// The local address from which terminals connect.
@@ -22,10 +22,10 @@ pub(super) struct GateConnections {
     heard: mpsc::Receiver<Message>,
 }
 
-impl GateConnections {
+impl CalloutConnections {
     pub fn new(url: String, token: String, from: Option<IpAddr>) -> Self {
         let (hear, heard) = mpsc::channel(ANSWERS_MAX);
-        GateConnections { url, token, from, lines: BTreeMap::new(), hear, heard }
+        CalloutConnections { url, token, from, lines: BTreeMap::new(), hear, heard }
     }
 
     /// The terminal's connection, or `None` while its login is refused.
@@ -38,7 +38,7 @@ impl GateConnections {
     }
 
     async fn connect(&self, who: &str, check: &BootCheck) -> Option<Client> {
-        let mut options = GateLogin::of(check).options().name("muster fleet").max_reconnects(None);
+        let mut options = CalloutLogin::of(check).options().name("muster fleet").max_reconnects(None);
         if let Some(from) = self.from {
             options = options.local_address(SocketAddr::new(from, 0));
         }

@@ -5,7 +5,7 @@
 //! answer   _INBOX_<device>.<token>.<terminal>.<request>      received with one subscription: *.<token>.>
 //! ```
 
-use super::callout_connections::GateConnections;
+use super::callout_connections::CalloutConnections;
 use async_nats::{Client, ConnectOptions, HeaderMap, Message, Subscriber};
 use bytes::Bytes;
 use edge_agent::machine::{BootCheck, RequestId, Transmit, TransmitKind};
@@ -59,7 +59,7 @@ pub(super) struct Wire {
 
 enum Transport {
     Shared { client: Client, answers: Subscriber },
-    AtGate(GateConnections),
+    AtGate(CalloutConnections),
 }
 
 /// Bytes that arrived for a terminal.
@@ -88,7 +88,7 @@ impl Wire {
     /// Each terminal logs in with its provisioned key, from this local address. The user, password and source in
     /// `connection` are ignored.
     pub fn at_gate(connection: &FleetConnection, from: Option<IpAddr>) -> Result<Self, FleetError> {
-        let transport = GateConnections::new(connection.url.clone(), connection.token.clone(), from);
+        let transport = CalloutConnections::new(connection.url.clone(), connection.token.clone(), from);
         Wire::by(Transport::AtGate(transport), connection, GATE)
     }
 

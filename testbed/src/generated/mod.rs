@@ -27,7 +27,7 @@ use events::time::Timestamp;
 use fleet::Fleet;
 use nodes_client::exit::{USAGE, coded};
 use nodes_common::entropy::{EntropyRng, OsEntropy};
-use nodes_storage::bootstrap::BirthFile;
+use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::OsDisk;
 use pending_folder::PendingFolder;
 use serde::{Deserialize, Serialize};
@@ -137,7 +137,7 @@ pub fn make(
     folder.write_keyring(&keyring)?;
 
     let owner = LogOwner::alone();
-    BirthFile::fresh(keyring.cluster, owner.node, 1, &OsEntropy).write_to(&OsDisk, &folder.data())?;
+    BootstrapFile::fresh(keyring.cluster, owner.node, 1, &OsEntropy).write_to(&OsDisk, &folder.data())?;
     let mut writer = LogWriter::begin(&folder.data(), &keyring, plan, &owner)?;
     writer.commit_events([factory::cluster(plan).into()])?;
     factory::create_lots_and_codes(&mut writer, plan, &mut || {

@@ -93,7 +93,7 @@ impl LogWriter {
     pub(super) fn begin(data: &Path, keyring: &Keyring, plan: &LogPlan, owner: &LogOwner) -> Result<Self> {
         let (cluster, now) = (keyring.cluster, plan.begin.as_millis());
         let keys = keyring.segment_keys().context("getting the segment keys from the keyring")?;
-        let birth = EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE));
+        let birth = EmptyLogPolicy::BootstrapFile(data.join(BIRTH_FILE));
         let options = LogOptions::new(data.join(LOG_FOLDER), cluster, owner.node, keys, birth);
         let options = LogOptions { segment_bytes_target: plan.segment_bytes, ..options };
         let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;

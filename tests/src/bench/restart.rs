@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use control::cluster::regions::Regions;
 use control::cluster::{ClusterPlan, NatsAccess, NodePlan, init};
-use control::offline::{Fold, Moment, open_logs, read_keyring};
+use control::offline::{Moment, Replay, open_logs, read_keyring};
 use events::ids::NodeId;
 use events::keyring::Keyring;
 use futures::FutureExt as _;
@@ -134,7 +134,7 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
 
 /// Writes a snapshot, as a node does at this entry. Returns its index and the size of its state.
 fn keep_snapshot(data: &Path, keyring: &Keyring, at: u64) -> Result<(u64, u64)> {
-    let mut fold = Fold::new(open_logs(&[data.to_path_buf()], keyring)?);
+    let mut fold = Replay::new(open_logs(&[data.to_path_buf()], keyring)?);
     let mut last = None;
     while let Some(folded) = fold.next_up_to(Moment::Index(at))? {
         last = Some((folded.term, folded.index));

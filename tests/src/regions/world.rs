@@ -5,7 +5,7 @@ use super::agents::{Agent, AgentPlan};
 use super::layout::Layout;
 use super::wan::Wan;
 use anyhow::{Context as _, Result, ensure};
-use nodes_api::{MemberStanding, MemberView, Status};
+use nodes_api::{MemberView, MembershipStatus, Status};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use provisioning::ceremony::load_cluster_public;
@@ -254,7 +254,7 @@ impl World {
         let config = self.folder(region).join("node.toml");
         let mut add = self.muster();
         succeed(add.args(["member", "add"]).arg(config).args(["--reason", "a new region"]))?;
-        let votes = |member: &&MemberView| member.standing == Some(MemberStanding::Voter);
+        let votes = |member: &&MemberView| member.standing == Some(MembershipStatus::Voter);
         let all_vote = |status: &Status| status.members.iter().filter(votes).count() == self.regions.len();
         until("the new node votes", || Ok(self.statuses()?.iter().any(all_vote)))?;
         self.wait_until_well()

@@ -1,7 +1,7 @@
 //! An authorized NATS user sends malformed messages on every subject, while legitimate terminals must keep working.
 
 use async_nats::Client;
-use control::offline::{Fold, open_log, read_keyring};
+use control::offline::{Replay, open_log, read_keyring};
 use events::batch::access;
 use events::envelope::{Header, MessageKind};
 use events::ids::DeviceId;
@@ -129,7 +129,7 @@ async fn invalid_messages_on_every_subject_do_no_harm_and_do_not_grow_the_log() 
 /// Rejection summaries in node 1's log, and their bytes.
 fn summaries_in_log(stage: &Stage) -> (u64, u64) {
     let keyring = read_keyring(&stage.cluster.files.keyring).unwrap();
-    let mut fold = Fold::new(open_log(&stage.cluster.data_directory(1).unwrap(), &keyring).unwrap());
+    let mut fold = Replay::new(open_log(&stage.cluster.data_directory(1).unwrap(), &keyring).unwrap());
     let (mut count, mut bytes) = (0, 0);
     while let Some(folded) = fold.next_within(u64::MAX).unwrap() {
         let Some((batch, _)) = &folded.batch else { continue };

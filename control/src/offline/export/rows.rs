@@ -5,7 +5,7 @@ use super::outcome::outcome_value;
 use super::sheet::{Cell, Column, json, number, text, time};
 use crate::offline::affected::devices_by_event;
 use crate::offline::moment::Moment;
-use crate::offline::replay::{Fold, FoldedEntry};
+use crate::offline::replay::{Replay, ReplayedEntry};
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{DeviceId, Epoch, LogIndex};
@@ -154,42 +154,45 @@ type Put<'a> = &'a mut dyn FnMut(Vec<Cell>) -> Result<()>;
 /// Replays up to `until`, and writes the rows of `table`.
 pub(super) fn write(
     table: Table,
-    fold: &mut Fold,
+    replay: &mut Replay,
     filter: &Filter,
     until: Moment,
-    go_on: &mut dyn FnMut(&Fold) -> Result<()>,
+    go_on: &mut dyn FnMut(&Replay) -> Result<()>,
     put: Put<'_>,
 ) -> Result<()> {
-    while let Some(entry) = fold.read_up_to(until)? {
-        let devices =
-            if matches!(table, Table::Events) { devices_by_event(&entry, fold.state()) } else { Vec::new() };
-        let folded = fold.apply(&entry)?;
-        go_on(fold)?;
-        if filter.since.is_after(folded.index, fold.stamp()) {
+    while let Some(entry) = replay.read_up_to(until)? {
+        let devices = if matches!(table, Table::Events) {
+            devices_by_event(&entry, replay.state())
+        } else {
+            Vec::new()
+        };
+        let folded = replay.apply(&entry)?;
+        go_on(replay)?;
+        if filter.since.is_after(folded.index, replay.stamp()) {
             continue;
         }
         match table {
             Table::Events => events(&folded, devices, filter, put)?,
-            Table::Heartbeats => heartbeats(fold, &folded, filter, put)?,
+            Table::Heartbeats => heartbeats(replay, &folded, filter, put)?,
             Table::Devices | Table::Flags | Table::Operations | Table::Licenses => {}
         }
     }
     // There may be a million rows left, so this checks for an interrupt while it writes them.
-    let fold = &*fold;
+    let replay = &*replay;
     let put = &mut |cells| {
-        go_on(fold)?;
+        go_on(replay)?;
         put(cells)
     };
     match table {
         Table::Events | Table::Heartbeats => Ok(()),
-        Table::Devices => devices(fold, filter, put),
-        Table::Flags => flags(fold, filter, put),
-        Table::Operations => operations(fold, filter, put),
-        Table::Licenses => licenses(fold, filter, put),
+        Table::Devices => devices(replay, filter, put),
+        Table::Flags => flags(replay, filter, put),
+        Table::Operations => operations(replay, filter, put),
+        Table::Licenses => licenses(replay, filter, put),
     }
 }
 
-fn events(folded: &FoldedEntry, devices: Vec<Vec<DeviceId>>, filter: &Filter, put: Put<'_>) -> Result<()> {
+fn events(folded: &ReplayedEntry, devices: Vec<Vec<DeviceId>>, filter: &Filter, put: Put<'_>) -> Result<()> {
     let Some((bytes, outcomes)) = &folded.batch else { return Ok(()) };
     let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;
     for (ordinal, ((event, outcome), devices)) in
@@ -214,11 +217,11 @@ fn events(folded: &FoldedEntry, devices: Vec<Vec<DeviceId>>, filter: &Filter, pu
     Ok(())
 }
 
-fn heartbeats(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) -> Result<()> {
+fn heartbeats(replay: &Replay, folded: &ReplayedEntry, filter: &Filter, put: Put<'_>) -> Result<()> {
     let Some((bytes, outcomes)) = &folded.batch else { return Ok(()) };
     let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;
     for (row, outcome) in batch.heartbeats.rows().zip(outcomes.heartbeats.iter()) {
-        let device = fold.state().device(row.slot);
+        let device = replay.state().device(row.slot);
         if !filter.devices.is_empty() && !device.is_some_and(|device| filter.wants_device(device.id())) {
             continue;
         }
@@ -240,8 +243,8 @@ fn heartbeats(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) 
     Ok(())
 }
 
-fn devices(fold: &Fold, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for view in fold.state().devices().filter(|view| filter.wants_device(view.id())) {
+fn devices(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
+    for view in replay.state().devices().filter(|view| filter.wants_device(view.id())) {
         let device = view.summary();
         put(vec![
             Cell::text(device.device),
@@ -267,8 +270,8 @@ fn devices(fold: &Fold, filter: &Filter, put: Put<'_>) -> Result<()> {
     Ok(())
 }
 
-fn flags(fold: &Fold, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for flag in fold.state().flags() {
+fn flags(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
+    for flag in replay.state().flags() {
         let of_device = match &flag.subject {
             FlagSubject::Device(device) => filter.wants_device(*device),
             _ => filter.devices.is_empty(),
@@ -296,8 +299,8 @@ fn flags(fold: &Fold, filter: &Filter, put: Put<'_>) -> Result<()> {
     Ok(())
 }
 
-fn operations(fold: &Fold, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for order in fold.state().operations() {
+fn operations(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
+    for order in replay.state().operations() {
         let (ordered, kind) = (order.directive.id.index, order.directive.kind);
         let wanted = filter.wants_device(order.device) && filter.wants_kind(kind.as_str());
         if !wanted || is_before(filter, ordered, order.ordered_at) {
@@ -318,8 +321,8 @@ fn operations(fold: &Fold, filter: &Filter, put: Put<'_>) -> Result<()> {
     Ok(())
 }
 
-fn licenses(fold: &Fold, filter: &Filter, put: Put<'_>) -> Result<()> {
-    for license in fold.state().licenses() {
+fn licenses(replay: &Replay, filter: &Filter, put: Put<'_>) -> Result<()> {
+    for license in replay.state().licenses() {
         if !filter.wants_device(license.device) || is_before(filter, license.created, license.created_at) {
             continue;
         }

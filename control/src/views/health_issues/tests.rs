@@ -1,16 +1,16 @@
 use super::*;
 use anyhow::anyhow;
 use nodes_api::health_issues::{
-    ARCHIVE_MIXED, BREAKER_OPEN, CLOCK_OFF, DISK_HANGS, KEYS_LACKING, NATS_UNREACHABLE, NO_LEADER, NO_QUORUM,
-    NO_ROOM, TERMINALS_SILENT, Trouble,
+    ARCHIVE_MIXED, BREAKER_OPEN, CLOCK_OFF, DISK_HANGS, HealthIssue, KEYS_LACKING, NATS_UNREACHABLE,
+    NO_LEADER, NO_QUORUM, NO_ROOM, TERMINALS_SILENT,
 };
 use projector::view::{BreakerView, Counts};
 use serde_json::json;
 
 /// One of three nodes in three regions, which all reach each other and follow node 1.
-fn status(node: u64, troubles: &[&'static Trouble]) -> Status {
+fn status(node: u64, troubles: &[&'static HealthIssue]) -> Status {
     let member = |id: u64| json!({"id": id, "name": format!("node-{id}"), "region": format!("r{id}"), "address": "", "reachable": true});
-    let troubles: Vec<TroubleView> = troubles.iter().map(|trouble| trouble.found().into()).collect();
+    let troubles: Vec<HealthIssueView> = troubles.iter().map(|trouble| trouble.found().into()).collect();
     let status = json!({
         "cluster": events::ids::ClusterId::from_bytes([1; 16]), "node": node, "name": format!("node-{node}"), "region": "",
         "version": "", "role": "follower", "leader": 1, "term": 1, "applied": 7, "stamp": 1, "digests": [],
@@ -21,7 +21,7 @@ fn status(node: u64, troubles: &[&'static Trouble]) -> Status {
     serde_json::from_value(status).unwrap()
 }
 
-fn three(troubles: [&[&'static Trouble]; 3]) -> Vec<Status> {
+fn three(troubles: [&[&'static HealthIssue]; 3]) -> Vec<Status> {
     (1..).zip(troubles).map(|(node, troubles)| status(node, troubles)).collect()
 }
 
@@ -99,7 +99,7 @@ fn a_node_of_an_earlier_version_is_judged_by_its_status() {
 fn a_health_issue_shared_by_nodes_is_one_line_and_log_facts_come_from_the_newest_node() {
     let mut statuses = three([&[&NO_ROOM], &[&NO_ROOM, &BREAKER_OPEN], &[]]);
     statuses[1].applied = 3;
-    let causes: Vec<_> = survey(statuses).troubles().iter().map(ClusterTrouble::cause).collect();
+    let causes: Vec<_> = survey(statuses).troubles().iter().map(ClusterHealthIssue::cause).collect();
     assert_eq!(causes, [format!("node-1, node-2: {}", NO_ROOM.cause)]);
 }
 

@@ -4,7 +4,7 @@ use super::agent::Terminal;
 use super::bus::Bus;
 use edge_agent::platform::certificate_clock::CertificateClock;
 use edge_agent::shell::bus::{Address, Bus as AgentBus};
-use edge_agent::shell::callout_login::GateLogin;
+use edge_agent::shell::callout_login::CalloutLogin;
 use edge_agent::shell::config::Config;
 use events::ids::LotId;
 use events::time::Timestamp;
@@ -22,7 +22,7 @@ async fn update_requests_during_an_outage_neither_block_the_agent_nor_are_sent_a
     bus.stop_server();
     let address = Address { device: Some(terminal.device), lot: LotId::from_bytes([1; 4]) };
     let clock = CertificateClock::knowing(Timestamp::ZERO);
-    let agent = AgentBus::open(&config, address, &clock, &GateLogin::default(), 0).await.unwrap();
+    let agent = AgentBus::open(&config, address, &clock, &CalloutLogin::default(), 0).await.unwrap();
     let asking = async {
         for request in 0..ASKED_IN_THE_OUTAGE {
             agent.ask_update(request, vec![0; 64]).await;

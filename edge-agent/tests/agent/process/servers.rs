@@ -4,7 +4,7 @@ use super::agent::Terminal;
 use super::bus::{Bus, StrictServer};
 use edge_agent::platform::certificate_clock::CertificateClock;
 use edge_agent::shell::bus::{Address, Bus as AgentBus};
-use edge_agent::shell::callout_login::GateLogin;
+use edge_agent::shell::callout_login::CalloutLogin;
 use edge_agent::shell::config::Config;
 use events::ids::LotId;
 use events::time::Timestamp;
@@ -19,7 +19,7 @@ const YEAR_2041: Timestamp = Timestamp::from_millis(2_240_611_200_000);
 
 /// Whether the agent connects within this time.
 async fn connects(config: &Config, address: Address, clock: &CertificateClock, within: Duration) -> bool {
-    let agent = AgentBus::open(config, address, clock, &GateLogin::default(), 0).await.unwrap();
+    let agent = AgentBus::open(config, address, clock, &CalloutLogin::default(), 0).await.unwrap();
     let connected = async {
         while !agent.ask_update(1, vec![0; 64]).await {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -10,9 +10,9 @@ fn cipher() -> SegmentCipher {
     fixtures::header().seal(&fixtures::key()).1
 }
 
-const PLACE: FramePlace = FramePlace { offset: 192, counter: 7, durable: 150 };
+const PLACE: FramePosition = FramePosition { offset: 192, counter: 7, durable: 150 };
 
-fn sealed(record: &Record, place: FramePlace) -> Vec<u8> {
+fn sealed(record: &Record, place: FramePosition) -> Vec<u8> {
     let mut out = Vec::new();
     cipher().seal(place, record, &mut out).unwrap();
     out
@@ -29,7 +29,7 @@ fn segment(records: &[Record]) -> (Vec<u8>, Vec<u32>) {
     for (counter, record) in records.iter().enumerate() {
         let offset = file.len() as u32;
         offsets.push(offset);
-        cipher.seal(FramePlace { offset, counter: counter as u32, durable }, record, &mut file).unwrap();
+        cipher.seal(FramePosition { offset, counter: counter as u32, durable }, record, &mut file).unwrap();
         durable = file.len() as u32;
     }
     (file, offsets)
@@ -38,7 +38,7 @@ fn segment(records: &[Record]) -> (Vec<u8>, Vec<u32>) {
 proptest! {
     #[test]
     fn every_record_round_trips(record in record(), offset: u32, counter: u32, durable: u32) {
-        let place = FramePlace { offset, counter, durable };
+        let place = FramePosition { offset, counter, durable };
         let mut bytes = sealed(&record, place);
         let length = bytes.len() as u32;
         bytes.extend_from_slice(b"what follows");
@@ -111,7 +111,7 @@ fn a_frame_out_of_order_is_refused() {
     let frame = Frame::read(&identity, PLACE.offset, &bytes).unwrap();
     assert_eq!(frame.in_order(7), Ok(()));
     assert_eq!(frame.in_order(8), Err(FrameRefusal::Counter { expected: 8, got: 7 }));
-    let bytes = sealed(&entry(9, b"batch"), FramePlace { durable: 193, ..PLACE });
+    let bytes = sealed(&entry(9, b"batch"), FramePosition { durable: 193, ..PLACE });
     let frame = Frame::read(&identity, PLACE.offset, &bytes).unwrap();
     assert_eq!(frame.in_order(7), Err(FrameRefusal::Durable));
 }
@@ -131,7 +131,7 @@ fn damage_in_one_unsynced_write_is_a_torn_tail_though_intact_frames_follow() {
     let mut file = header.to_vec();
     let durable = HEADER_BYTES as u32;
     for counter in 0..3 {
-        let place = FramePlace { offset: file.len() as u32, counter, durable };
+        let place = FramePosition { offset: file.len() as u32, counter, durable };
         cipher.seal(place, &entry(1, b"of one write"), &mut file).unwrap();
     }
     file[HEADER_BYTES + 50] ^= 1;

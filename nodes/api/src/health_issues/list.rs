@@ -2,10 +2,10 @@
 
 use super::Seen::{ByAllNodes, ByNode, FromOutside};
 use super::Severity::{Failure, Outage, Warning};
-use super::{Alert, NotReadyCode, Trouble};
+use super::{Alert, HealthIssue, NotReadyCode};
 
 /// Defaults for the fields that an entry omits.
-const USUAL: Trouble = Trouble {
+const USUAL: HealthIssue = HealthIssue {
     code: "",
     severity: Warning,
     unready: None,
@@ -29,10 +29,10 @@ macro_rules! troubles {
     ($($(#[$doc:meta])+ $code:ident { $($field:ident: $value:expr,)+ })+) => {
         $(
             $(#[$doc])+
-            pub static $code: Trouble = Trouble { code: stringify!($code), $($field: $value,)+ ..USUAL };
+            pub static $code: HealthIssue = HealthIssue { code: stringify!($code), $($field: $value,)+ ..USUAL };
         )+
         /// Every entry.
-        pub static ALL: &[&Trouble] = &[$(&$code),+];
+        pub static ALL: &[&HealthIssue] = &[$(&$code),+];
     };
 }
 

@@ -1,4 +1,4 @@
-//! Defines all health issues ([`Trouble`]) in one catalog. Status, `top`, the console, health checks, logs, metrics and
+//! Defines all health issues ([`HealthIssue`]) in one catalog. Status, `top`, the console, health checks, logs, metrics and
 //! alert rules all use it.
 //!
 //! ```text
@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 
 /// A kind of health issue.
 #[derive(Debug)]
-pub struct Trouble {
+pub struct HealthIssue {
     pub code: &'static str,
     pub severity: Severity,
     /// If set, the issue makes a node not ready for this reason, and `severity` applies only while no node is serving.
@@ -36,7 +36,7 @@ pub struct Trouble {
     pub next_step: &'static str,
 }
 
-impl Trouble {
+impl HealthIssue {
     #[must_use]
     pub fn because(&'static self, what: impl Into<String>) -> Finding {
         Finding { trouble: self, what: what.into() }
@@ -55,7 +55,7 @@ impl Trouble {
     }
 }
 
-impl PartialEq for Trouble {
+impl PartialEq for HealthIssue {
     fn eq(&self, other: &Self) -> bool {
         self.code == other.code
     }
@@ -71,7 +71,7 @@ pub fn position(code: &str) -> usize {
 /// An active occurrence of a health issue.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
-    pub trouble: &'static Trouble,
+    pub trouble: &'static HealthIssue,
     pub what: String,
 }
 

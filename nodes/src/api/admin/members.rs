@@ -51,7 +51,7 @@ pub(in crate::api) async fn remove(
     Id(node): Id<NodeId>,
     Write { body: remove, caller, key, .. }: Write<RemoveMember>,
 ) -> ApiResult<Done> {
-    let decided = state.read(|fold| fold.members().any(|(known, _)| known == node));
+    let decided = state.read(|projector| projector.members().any(|(known, _)| known == node));
     if !decided && !state.deps.roster.members().iter().any(|member| member.id == node) {
         return Err(Refused::not_found(format!("node {node}")));
     }

@@ -92,7 +92,7 @@ impl Caller {
 
     fn names(&self, state: &ApiState) -> Vec<String> {
         match self.is_person() {
-            true => state.read(|fold| fold.names_of_person(&self.name)),
+            true => state.read(|projector| projector.names_of_person(&self.name)),
             false => vec![self.name.clone()],
         }
     }
@@ -100,7 +100,9 @@ impl Caller {
     /// The login records for the caller's names and for its console.
     fn logins(&self, state: &ApiState) -> Vec<LoginView> {
         let names = self.names(state);
-        state.read(|fold| names.iter().chain(&self.console).filter_map(|name| fold.login(name)).collect())
+        state.read(|projector| {
+            names.iter().chain(&self.console).filter_map(|name| projector.login(name)).collect()
+        })
     }
 
     /// The log index at which the caller or its console was last revoked, or 0 if never.
@@ -241,7 +243,7 @@ pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Ev
         Event::LicenseTransferred(_) => Some("transfer a license".to_owned()),
         Event::LicenseResumed(LicenseResumed { license, .. })
         | Event::LicenseSuspended(LicenseSuspended { license, .. }) => {
-            state.read(|fold| fold.is_suspended_by_order(license)).then(|| {
+            state.read(|projector| projector.is_suspended_by_order(license)).then(|| {
                 format!("change the suspension of {license}, which was imposed by a policy or an operator")
             })
         }
@@ -265,14 +267,14 @@ pub(in crate::api) fn limit_reach(
         return Ok(());
     }
     let names = caller.names(state);
-    let (now, before) = state.read(|fold| {
-        let devices: BTreeSet<_> = events.iter().flat_map(|event| fold.devices_of(event)).collect();
-        let hour_ago = Timestamp::from_millis(fold.stamp().as_millis().saturating_sub(HOUR_MILLIS));
+    let (now, before) = state.read(|projector| {
+        let devices: BTreeSet<_> = events.iter().flat_map(|event| projector.devices_of(event)).collect();
+        let hour_ago = Timestamp::from_millis(projector.stamp().as_millis().saturating_sub(HOUR_MILLIS));
         let let_in = events.iter().map(|event| match event {
-            Event::SourceUnbanned(event) => fold.cut_off_by_ban(&event.source),
+            Event::SourceUnbanned(event) => projector.cut_off_by_ban(&event.source),
             _ => 0,
         });
-        let before: usize = names.iter().map(|name| fold.devices_changed_by(name, hour_ago)).sum();
+        let before: usize = names.iter().map(|name| projector.devices_changed_by(name, hour_ago)).sum();
         (devices.len().max(let_in.sum()).max(1), before)
     });
     let why = if now > FEW_DEVICES_AT_ONCE {

@@ -27,10 +27,10 @@ pub(in crate::api) async fn list(
     let mut changes = state.read(Projector::audit).latest(&filter, ask.limit + 1);
     let next = changes.get(ask.limit).map(|beyond| ask.next(beyond.index + 1));
     changes.truncate(ask.limit);
-    let warning = of_empty_page(&state, (&changes, &after), |fold| {
+    let warning = of_empty_page(&state, (&changes, &after), |projector| {
         [
-            filter.name.as_deref().and_then(|name| unknown_login(fold, name)),
-            unknown_names::device(fold, device),
+            filter.name.as_deref().and_then(|name| unknown_login(projector, name)),
+            unknown_names::device(projector, device),
         ]
     });
     Ok(Json(AuditPage { changes, next, warning }))

@@ -41,15 +41,18 @@ pub(in crate::api) async fn name_account(
         return Err(Refused::new(RefusalCode::Forbidden, why, "log in at the console"));
     }
     let (account, name) = (words("account", account)?, words("name", name)?);
-    if state.read(|fold| fold.has_level(features::ACCOUNT_NAMES) && fold.is_new_name(&account, &name)) {
+    if state.read(|projector| {
+        projector.has_level(features::ACCOUNT_NAMES) && projector.is_new_name(&account, &name)
+    }) {
         let _recorded =
             commit(&state, None, AccountNamed { account: account.clone(), name: name.clone() }.into())
                 .await?;
     }
-    let first = state.read(|fold| fold.name_of_account(&account).map(ToOwned::to_owned));
+    let first = state.read(|projector| projector.name_of_account(&account).map(ToOwned::to_owned));
     // Approvals and revocations go by name, so they would not apply to an account that uses a name not recorded for it.
-    if let Some(first) =
-        first.as_ref().filter(|first| !state.read(|fold| fold.names_of_person(&name)).contains(first))
+    if let Some(first) = first
+        .as_ref()
+        .filter(|first| !state.read(|projector| projector.names_of_person(&name)).contains(first))
     {
         let why = format!(
             "the account {first} is now called {name}, but that name belongs to another account, or this one has too many names"
@@ -64,7 +67,7 @@ pub(in crate::api) async fn name_account(
 #[utoipa::path(get, path = "/v1/logins", tag = "access", operation_id = "list_logins",
     responses((status = 200, body = LoginList)))]
 pub(in crate::api) async fn list(state: ApiState) -> Json<LoginList> {
-    Json(LoginList { logins: state.read(|fold| fold.logins().collect()) })
+    Json(LoginList { logins: state.read(|projector| projector.logins().collect()) })
 }
 
 /// Lists who has access, and with which roles. It includes the tokens and certificates in this node's
@@ -74,7 +77,7 @@ pub(in crate::api) async fn list(state: ApiState) -> Json<LoginList> {
 pub(in crate::api) async fn access(state: ApiState) -> Json<AccessList> {
     let (api, audit) = (&state.deps.config.api, state.read(Projector::audit));
     let caller = |name: &str, kind: &str, role: String, is_configured| {
-        let login = state.read(|fold| fold.login(name));
+        let login = state.read(|projector| projector.login(name));
         let (is_revoked, last_change) = login.map(|it| (it.is_revoked, it.last_change)).unwrap_or_default();
         CallerAccess {
             name: name.to_owned(),
@@ -89,7 +92,7 @@ pub(in crate::api) async fn access(state: ApiState) -> Json<AccessList> {
     let clients =
         api.clients.iter().map(|client| caller(&client.name, "certificate", client.role.to_string(), true));
     let mut callers: Vec<_> = tokens.chain(clients).collect();
-    for login in state.read(|fold| Vec::from_iter(fold.logins())) {
+    for login in state.read(|projector| Vec::from_iter(projector.logins())) {
         let last =
             audit.latest(&AuditFilter { name: Some(login.name.clone()), ..AuditFilter::default() }, 1).pop();
         let (role, is_person) = last.map(|last| (last.role, last.is_person)).unwrap_or_default();
@@ -112,16 +115,16 @@ pub(in crate::api) async fn revoke(
     Write { body, caller, key, .. }: Write<SwitchLogin>,
 ) -> ApiResult<Done> {
     let name = words("name", bare(&body.name).to_owned())?;
-    if state.read(|fold| fold.names_of_person(&name)).contains(&caller.name.to_ascii_lowercase()) {
+    if state.read(|projector| projector.names_of_person(&name)).contains(&caller.name.to_ascii_lowercase()) {
         let why = "you cannot revoke your own login, because that could leave the cluster without an admin";
         return Err(Refused::new(RefusalCode::Declined, why, "ask another admin").because("own_login"));
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let is_token = state.deps.config.api.tokens.iter().any(|token| token.name.eq_ignore_ascii_case(&name));
     let is_known = is_token
-        || state.read(|fold| fold.names_of_person(&name).len() > 1)
+        || state.read(|projector| projector.names_of_person(&name).len() > 1)
         || state.usage_budgets.has_login(&name);
-    let warning = state.read(|fold| unknown_login(fold, &name)).filter(|_| !is_known);
+    let warning = state.read(|projector| unknown_login(projector, &name)).filter(|_| !is_known);
     let Json(done) = commit(&state, key, LoginRevoked { name, by, reason }.into()).await?;
     Ok(Json(Done { warning, ..done }))
 }
@@ -135,16 +138,16 @@ pub(in crate::api) async fn restore(
 ) -> ApiResult<Done> {
     let name = words("name", bare(&body.name).to_owned())?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let warning = state.read(|fold| unknown_login(fold, &name));
+    let warning = state.read(|projector| unknown_login(projector, &name));
     let Json(done) = commit(&state, key, LoginRestored { name, by, reason }.into()).await?;
     Ok(Json(Done { warning, ..done }))
 }
 
 /// Warns if this name does not appear in the log, since it may be misspelled.
-pub(in crate::api) fn unknown_login(fold: &Projector, name: &str) -> Option<String> {
-    if fold.login(name).is_some() {
+pub(in crate::api) fn unknown_login(projector: &Projector, name: &str) -> Option<String> {
+    if projector.login(name).is_some() {
         return None;
     }
-    let known: Vec<_> = fold.logins().map(|login| login.name).collect();
+    let known: Vec<_> = projector.logins().map(|login| login.name).collect();
     names::unknown("author of a change", name, known.iter().map(String::as_str))
 }

@@ -112,7 +112,8 @@ pub(in crate::api) async fn follow(
     let mut keys_version = None;
     loop {
         applied.mark_unchanged();
-        let page = state.read(|fold| feed_page(fold, state.deps.projector.changed_devices(), cursor));
+        let page =
+            state.read(|projector| feed_page(projector, state.deps.projector.changed_devices(), cursor));
         let has_news = !page.devices.is_empty()
             || page.reset
             || page.as_of.is_none()
@@ -130,11 +131,11 @@ pub(in crate::api) async fn follow(
 /// The next page for a reader.
 #[must_use]
 pub fn feed_page(
-    fold: &Projector,
+    projector: &Projector,
     changed: &ChangedDevices,
     cursor: Option<FeedCursor>,
 ) -> AuthorizationPage {
-    let (generation, applied, now) = (fold.generation(), fold.applied(), fold.stamp());
+    let (generation, applied, now) = (projector.generation(), projector.applied(), projector.stamp());
     let known = cursor.filter(|cursor| cursor.generation == generation && cursor.index <= applied);
     let mut cursor = known.unwrap_or(FeedCursor { generation, ..FeedCursor::default() });
     let mut page = PageBuilder::default();
@@ -143,11 +144,11 @@ pub fn feed_page(
     let recent = if needs_scan { None } else { changed.after(cursor.index) };
     let as_of = match recent.filter(|slots| slots.len() <= LISTED_MAX) {
         Some(slots) => {
-            slots.into_iter().filter_map(|slot| fold.device(slot)).for_each(|device| page.add(&device));
+            slots.into_iter().filter_map(|slot| projector.device(slot)).for_each(|device| page.add(&device));
             cursor.index = applied;
             Some(now)
         }
-        None => scan(fold, &mut cursor, &mut page),
+        None => scan(projector, &mut cursor, &mut page),
     };
     let mut plans: Vec<_> = page.plans.into_iter().collect();
     plans.sort_by_key(|(_, number)| *number);
@@ -159,22 +160,26 @@ pub fn feed_page(
         cursor: cursor.to_string(),
         reset: known.is_none(),
         as_of,
-        keys_version: fold.authorizer_keys().rotated,
+        keys_version: projector.authorizer_keys().rotated,
         plans: plans.into_iter().map(plan).collect(),
         devices: page.devices,
-        lost_periods: fold.lost_periods().to_vec(),
+        lost_periods: projector.lost_periods().to_vec(),
         replaced_generations: BTreeSet::new(),
     }
 }
 
 /// Continues or begins a scan. Returns the time at which it began if it ends with this page.
-fn scan<'a>(fold: &'a Projector, cursor: &mut FeedCursor, page: &mut PageBuilder<'a>) -> Option<Timestamp> {
+fn scan<'a>(
+    projector: &'a Projector,
+    cursor: &mut FeedCursor,
+    page: &mut PageBuilder<'a>,
+) -> Option<Timestamp> {
     if cursor.next_slot == 0 {
-        (cursor.index, cursor.began) = (fold.applied(), fold.stamp());
+        (cursor.index, cursor.began) = (projector.applied(), projector.stamp());
     }
     let end = cursor.next_slot.saturating_add(EXAMINED_MAX);
     while cursor.next_slot < end && page.devices.len() < LISTED_MAX {
-        let Some(device) = fold.device(cursor.next_slot) else {
+        let Some(device) = projector.device(cursor.next_slot) else {
             (cursor.scanned, cursor.next_slot) = (cursor.began, 0);
             return Some(cursor.began);
         };

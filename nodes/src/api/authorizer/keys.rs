@@ -17,7 +17,7 @@ pub(in crate::api) async fn show(state: ApiState) -> ApiResult<AuthorizerKeys> {
     require_level(&state)?;
     // A lagging node could return a revoked key, or return keys to a revoked login.
     freshness::require_current(&state).await?;
-    let numbers = state.read(|fold| fold.authorizer_keys().clone());
+    let numbers = state.read(|projector| projector.authorizer_keys().clone());
     let failed = || Refused::new(RefusalCode::Unavailable, "key derivation failed", "try another node");
     authorizer_keys(&state.deps.keyring, &numbers).map(Json).ok_or_else(failed)
 }

@@ -50,8 +50,8 @@ pub(in crate::api) async fn report(
         Some(place) => place.work(select).await?,
         None => select(),
     };
-    let (now, has_rules) =
-        state.read(|fold| (fold.stamp(), fold.scenarios().is_some_and(|set| set.needs_level_12())));
+    let (now, has_rules) = state
+        .read(|projector| (projector.stamp(), projector.scenarios().is_some_and(|set| set.needs_level_12())));
     let logged = state.usage_budgets.take(&caller.name, &instance, entries.len(), now);
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let receipt = UsageReceipt { logged: count(logged), dropped: count(entries.len() - logged), has_rules };
@@ -91,7 +91,7 @@ pub fn usage_entries(
             refused: session.refused,
         });
         let seen: Vec<_> = seen.collect();
-        projector.read(|fold| fold.survey(&mut survey, &seen, report.window_seconds));
+        projector.read(|projector| projector.survey(&mut survey, &seen, report.window_seconds));
     }
     let violations =
         report.violations.iter().filter(|violation| violation.amount > 0).map(|violation| UsageEntry {
@@ -107,7 +107,7 @@ pub fn usage_entries(
             elsewhere: false,
         });
     let mut entries: Vec<_> = violations.collect();
-    projector.read(|fold| entries.retain(|entry| fold.slot_of(&entry.device).is_some()));
+    projector.read(|projector| entries.retain(|entry| projector.slot_of(&entry.device).is_some()));
     let addresses = survey.addresses();
     entries.extend(survey.entries(&projector.read(Projector::silent_regions)));
     entries.sort_by_key(|entry| Reverse(entry.amount));

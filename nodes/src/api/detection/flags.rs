@@ -13,17 +13,17 @@ use nodes_api::{ClearFlag, Done, FlagDetail};
 #[utoipa::path(get, path = "/v1/flags/{id}", tag = "flags", params(("id" = FlagId, Path)),
     responses((status = 200, body = FlagDetail)))]
 pub(in crate::api) async fn show(state: ApiState, Id(id): Id<FlagId>) -> ApiResult<FlagDetail> {
-    let detail = state.read(|fold| {
-        let flag = fold.flag(&id)?;
-        let view = |device| Some(fold.device(fold.slot_of(&device)?)?.summary());
+    let detail = state.read(|projector| {
+        let flag = projector.flag(&id)?;
+        let view = |device| Some(projector.device(projector.slot_of(&device)?)?.summary());
         Some(FlagDetail {
-            right: fold.is_right(flag),
+            right: projector.is_right(flag),
             says: flag.says(),
-            members: fold.members_of(flag),
+            members: projector.members_of(flag),
             devices: flag.devices().filter_map(view).collect(),
-            case: fold.cases_of(&flag.subject).into_iter().find(|case| case.flag == id),
-            ladders: fold.ladders_of(&flag.subject),
-            steps: fold.step_hits(&id),
+            case: projector.cases_of(&flag.subject).into_iter().find(|case| case.flag == id),
+            ladders: projector.ladders_of(&flag.subject),
+            steps: projector.step_hits(&id),
             flag: flag.into(),
         })
     });

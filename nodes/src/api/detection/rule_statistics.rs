@@ -60,39 +60,39 @@ impl Tally {
 }
 
 /// The tallies of one state.
-struct Standings<'a> {
-    fold: &'a Projector,
+struct RuleStatistics<'a> {
+    projector: &'a Projector,
     tallies: BTreeMap<Origin<'a>, Tally>,
 }
 
-pub(in crate::api) fn standings(fold: &Projector) -> ScenariosInForce {
-    let mut standings = Standings { fold, tallies: BTreeMap::new() };
-    let (adopted, now) = (fold.adoption(), fold.stamp());
+pub(in crate::api) fn standings(projector: &Projector) -> ScenariosInForce {
+    let mut standings = RuleStatistics { projector, tallies: BTreeMap::new() };
+    let (adopted, now) = (projector.adoption(), projector.stamp());
     let mut since = adopted.as_ref().map_or(now, |adopted| adopted.at);
-    for flag in fold.flags().filter(|flag| now.millis_since(flag.raised_at) < COUNTED_MILLIS) {
+    for flag in projector.flags().filter(|flag| now.millis_since(flag.raised_at) < COUNTED_MILLIS) {
         if flag.found.is_some() {
             since = since.min(flag.raised_at);
         }
-        standings.tallies.entry(Origin::of(flag)).or_default().take(flag, fold.is_right(flag));
+        standings.tallies.entry(Origin::of(flag)).or_default().take(flag, projector.is_right(flag));
     }
     // Protocol detections have run since the cluster was created. The first flag gives a lower bound on its age.
-    let began = fold.flags().next().map_or(now, |flag| flag.raised_at);
+    let began = projector.flags().next().map_or(now, |flag| flag.raised_at);
     // Before scenarios were first adopted, the built-in rules raised other kinds too.
     let mut proven: BTreeSet<FlagKind> = PROVEN.into();
     proven.extend(standings.tallies.keys().filter_map(|origin| match origin {
         Origin::Protocol(kind) => Some(*kind),
         Origin::Scenario(..) => None,
     }));
-    let scenarios = fold.scenarios().into_iter().flat_map(ScenarioSet::iter);
+    let scenarios = projector.scenarios().into_iter().flat_map(ScenarioSet::iter);
     ScenariosInForce {
         scenarios: scenarios.map(|scenario| standings.of_scenario(scenario, since)).collect(),
         proven: proven.into_iter().map(|kind| standings.of_proof(kind, began)).collect(),
         adopted,
-        allowed: fold.allowances().collect(),
+        allowed: projector.allowances().collect(),
     }
 }
 
-impl Standings<'_> {
+impl RuleStatistics<'_> {
     fn of_scenario(&self, scenario: &Scenario, since: Timestamp) -> ScenarioStanding {
         ScenarioStanding {
             name: scenario.name.clone(),
@@ -100,20 +100,20 @@ impl Standings<'_> {
             status: scenario.status,
             raises: scenario.raises,
             says: scenario.says.clone(),
-            answered_by: self.fold.policies_for(scenario),
+            answered_by: self.projector.policies_for(scenario),
             ..self.of(Origin::Scenario(&scenario.name, scenario.version), since)
         }
     }
 
     fn of_proof(&self, kind: FlagKind, since: Timestamp) -> ScenarioStanding {
-        let is_restricted = kind == FlagKind::Clone && self.fold.policies().is_none();
+        let is_restricted = kind == FlagKind::Clone && self.projector.policies().is_none();
         ScenarioStanding {
             name: kind.to_string(),
             raises: kind,
             says: reason(kind).to_owned(),
             answered_by: match is_restricted {
                 true => vec![BUILT_IN.to_owned()],
-                false => self.fold.policies_for_proof(kind),
+                false => self.projector.policies_for_proof(kind),
             },
             ..self.of(Origin::Protocol(kind), since)
         }
@@ -124,10 +124,10 @@ impl Standings<'_> {
         let none = Tally::default();
         let tally = self.tallies.get(&origin).unwrap_or(&none);
         let judged = tally.confirmed + tally.cleared;
-        let since_then = self.fold.stamp().millis_since(since).min(COUNTED_MILLIS);
+        let since_then = self.projector.stamp().millis_since(since).min(COUNTED_MILLIS);
         let days = (since_then as f64 / DAY_MILLIS as f64).max(1.0);
         let pays = |device: &&DeviceId| {
-            let view = self.fold.slot_of(device).and_then(|slot| self.fold.device(slot));
+            let view = self.projector.slot_of(device).and_then(|slot| self.projector.device(slot));
             view.is_some_and(|device| device.has_customer())
         };
         ScenarioStanding {

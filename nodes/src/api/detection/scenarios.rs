@@ -5,7 +5,7 @@ use crate::api::ApiState;
 use crate::api::devices::device_history::refuse_large_fold;
 use crate::api::enforcement::policies;
 use crate::api::http::extract::{UnchangedSince, Write};
-use crate::api::http::limits::LargePlace;
+use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::log::history::with_history;
 use crate::api::writes::write::{author_and_reason, commit, commit_unless_changed};
@@ -32,9 +32,9 @@ use projector::view::FlagSubject;
 #[utoipa::path(get, path = "/v1/scenarios", tag = "scenarios",
     responses((status = 200, body = ScenariosInForce)))]
 pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<ScenariosInForce> {
-    Json(state.read(|fold| {
-        let mut standings = standings(fold);
-        if let (Some(adopted), Some(set)) = (&mut standings.adopted, fold.scenarios()) {
+    Json(state.read(|projector| {
+        let mut standings = standings(projector);
+        if let (Some(adopted), Some(set)) = (&mut standings.adopted, projector.scenarios()) {
             match client_level(&heads) {
                 10 => adopted.text = set.for_level_10().text(),
                 11 => adopted.text = set.for_level_11().text(),
@@ -55,11 +55,13 @@ pub(in crate::api) async fn check(
     Write { body, .. }: Write<ScenarioText>,
 ) -> ApiResult<ScenarioReport> {
     let (set, _) = read(&state, &heads, &body.text)?;
-    let (answered_by, unknown_names, policies, copy) = state.read(|fold| {
-        let answered_by = set.iter().map(|scenario| (scenario.name.clone(), fold.policies_for(scenario)));
-        let unknown = set.iter().map(|scenario| (scenario.name.clone(), fold.unknown_names_in(scenario)));
+    let (answered_by, unknown_names, policies, copy) = state.read(|projector| {
+        let answered_by =
+            set.iter().map(|scenario| (scenario.name.clone(), projector.policies_for(scenario)));
+        let unknown =
+            set.iter().map(|scenario| (scenario.name.clone(), projector.unknown_names_in(scenario)));
         let unknown = unknown.filter(|(_, names)| !names.is_empty());
-        (answered_by.collect(), unknown.collect(), fold.policies(), fold.trial_copy())
+        (answered_by.collect(), unknown.collect(), projector.policies(), projector.trial_copy())
     });
     let is_idle = |policy: &Policy| {
         let names = policy.scenarios.as_ref();
@@ -115,7 +117,7 @@ pub(in crate::api) async fn adopt(
     responses((status = 200, body = BackTestReport)))]
 pub(in crate::api) async fn back_test(
     state: ApiState,
-    Extension(place): Extension<LargePlace>,
+    Extension(place): Extension<LargeBodyPermit>,
     heads: HeaderMap,
     Write { body: tried, .. }: Write<TryScenarios>,
 ) -> ApiResult<BackTestReport> {
@@ -157,20 +159,23 @@ fn judge(
 ) -> Result<BackTestReport, HistoryError> {
     let is_before = |stamp| since.is_some_and(|since| stamp < since);
     let start = log.start(|index, stamp| index <= through && is_before(stamp), through)?;
-    let (next, mut fold, mut fleet) = (start.next(), start.state.keeping_signals(), FleetWatch::default());
+    let (next, mut projector, mut fleet) =
+        (start.next(), start.state.keeping_signals(), FleetWatch::default());
     let mut test = since.is_none().then(|| BackTest::new(rules.clone()));
     log.try_read(next, through, |entry| {
         if test.is_none() && entry.stamp().is_some_and(|stamp| !is_before(stamp)) {
-            test = Some(BackTest::after(&fold, rules.clone()));
+            test = Some(BackTest::after(&projector, rules.clone()));
         }
-        let mut notes = apply(&mut fold, entry)?.map(|applied| applied.noted).unwrap_or_default();
+        let mut notes = apply(&mut projector, entry)?.map(|applied| applied.noted).unwrap_or_default();
         if let Some(test) = test.as_mut().filter(|_| !notes.is_empty()) {
-            fleet.add_to(&mut notes, &fold);
-            test.take(entry.at.index, fold.stamp(), notes);
+            fleet.add_to(&mut notes, &projector);
+            test.take(entry.at.index, projector.stamp(), notes);
         }
         Ok(true)
     })?;
-    Ok(test.unwrap_or_else(|| BackTest::after(&fold, rules.clone())).report(fold.applied(), fold.stamp()))
+    Ok(test
+        .unwrap_or_else(|| BackTest::after(&projector, rules.clone()))
+        .report(projector.applied(), projector.stamp()))
 }
 
 /// Reports the failure as `Declined`, so that the CLI can still adopt rules that need no test.
@@ -193,13 +198,13 @@ pub(in crate::api) async fn allow(
 ) -> ApiResult<Done> {
     let subject =
         FlagSubject::typed(&allow.subject).map_err(|why| Refused::malformed(format!("`subject`: {why}")))?;
-    let subject = state.read(|fold| fold.spelled(subject));
-    let unknown = allow.until.and_then(|_| state.read(|fold| fold.unknown_name(&subject)));
+    let subject = state.read(|projector| projector.spelled(subject));
+    let unknown = allow.until.and_then(|_| state.read(|projector| projector.unknown_name(&subject)));
     if let Some(why) = unknown {
         let what_to_do = "write the name as it appears in flags and in `muster device explain`";
         return Err(Refused::conflict("unknown_subject", why, what_to_do));
     }
-    let warning = allow.until.and_then(|_| state.read(|fold| remaining_measures(fold, &subject)));
+    let warning = allow.until.and_then(|_| state.read(|projector| remaining_measures(projector, &subject)));
     let subject = subject.to_string();
     let (by, reason) = author_and_reason(&caller, Some(allow.by), allow.reason)?;
     let event: Event = match allow.until {
@@ -207,7 +212,7 @@ pub(in crate::api) async fn allow(
         None => AllowanceEnded { subject, by, reason }.into(),
     };
     commit(&state, key, event).await.map(|Json(done)| Json(Done { warning, ..done })).map_err(|refused| {
-        let is_ahead = allow.until.is_some_and(|until| until > state.read(|fold| fold.stamp()));
+        let is_ahead = allow.until.is_some_and(|until| until > state.read(|projector| projector.stamp()));
         let most = events::limits::ALLOWANCES_MAX;
         match is_ahead && refused.is(projector::Decline::Malformed) {
             true => Refused::out_of_bounds(format!(
@@ -219,9 +224,9 @@ pub(in crate::api) async fn allow(
 }
 
 /// An allowance lifts nothing. Names the bans and the restriction that still affect its subject, and how to lift them.
-fn remaining_measures(fold: &Projector, subject: &FlagSubject) -> Option<String> {
+fn remaining_measures(projector: &Projector, subject: &FlagSubject) -> Option<String> {
     const BANS_NAMED: usize = 3;
-    let device_of = |subject: &FlagSubject| fold.device(fold.slot_of(&subject.device()?)?);
+    let device_of = |subject: &FlagSubject| projector.device(projector.slot_of(&subject.device()?)?);
     let device = device_of(subject);
     let affects_subject = |source: &&SourceId| {
         let banned = FlagSubject::Source((*source).clone());
@@ -238,7 +243,7 @@ fn remaining_measures(fold: &Projector, subject: &FlagSubject) -> Option<String>
             }
         }
     };
-    let mut banned = fold.bans().map(|ban| &ban.source).filter(affects_subject);
+    let mut banned = projector.bans().map(|ban| &ban.source).filter(affects_subject);
     let ban = |source| {
         format!("{source} is still banned; lift the ban with `muster source unban {source} --reason …`")
     };
@@ -256,7 +261,7 @@ fn remaining_measures(fold: &Projector, subject: &FlagSubject) -> Option<String>
 /// Parses a scenario set. Scenarios that are already active may stay unchanged. Also returns the names of those that
 /// were kept because an older client cannot have sent them.
 fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet, Vec<String>), Refused> {
-    let in_force = state.read(|fold| fold.scenarios().cloned()).unwrap_or_default();
+    let in_force = state.read(|projector| projector.scenarios().cloned()).unwrap_or_default();
     let malformed = |error| Refused::malformed(format!("`text`: {error}"));
     let (level, of_11) = (client_level(heads), in_force.for_level_11());
     let mut set = match level {

@@ -3,26 +3,26 @@
 
 use crate::api::ApiState;
 use crate::api::http::extract::Id;
-use crate::api::http::limits::LargePlace;
+use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::log::history::with_history;
 use crate::history::{HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
 use events::ids::{DeviceId, LogIndex};
-use nodes_api::Story;
+use nodes_api::DeviceHistory;
 use projector::view::FlagSubject;
-use projector::{Projector, WholeStory};
+use projector::{FullHistory, Projector};
 
 /// Returns a device's complete history, read from this node's log. This takes twice as long as a replay of the log.
 #[utoipa::path(get, path = "/v1/devices/{id}/story/whole", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = Story)))]
+    responses((status = 200, body = DeviceHistory)))]
 pub(in crate::api) async fn whole_story(
     state: ApiState,
     Id(id): Id<DeviceId>,
-    Extension(place): Extension<LargePlace>,
-) -> ApiResult<Story> {
-    let (is_known, through) = state.read(|fold| (fold.slot_of(&id).is_some(), fold.applied()));
+    Extension(place): Extension<LargeBodyPermit>,
+) -> ApiResult<DeviceHistory> {
+    let (is_known, through) = state.read(|projector| (projector.slot_of(&id).is_some(), projector.applied()));
     if !is_known {
         return Err(Refused::not_found(id));
     }
@@ -34,7 +34,7 @@ pub(in crate::api) async fn whole_story(
 
 /// A second projector takes as much memory as the first.
 pub(in crate::api) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<(), Refused> {
-    let devices = state.read(|fold| fold.counts().burned as usize);
+    let devices = state.read(|projector| projector.counts().burned as usize);
     if devices > state.deps.config.api.limits.whole_story_devices {
         let why = format!(
             "the cluster has {devices} devices, too many to replay the log for a query; this node's limit is \
@@ -46,17 +46,17 @@ pub(in crate::api) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> R
 }
 
 /// Replays the log to collect a device's history. Blocking.
-fn fold_story(log: &HistoryReader, device: DeviceId, through: LogIndex) -> Result<Story, Refused> {
-    let (mut fold, mut story) = (Projector::new(), WholeStory::of(device));
+fn fold_story(log: &HistoryReader, device: DeviceId, through: LogIndex) -> Result<DeviceHistory, Refused> {
+    let (mut projector, mut story) = (Projector::new(), FullHistory::of(device));
     log.try_read(0, through, |entry| {
-        apply(&mut fold, entry)?;
-        story.follow(&fold, true);
+        apply(&mut projector, entry)?;
+        story.follow(&projector, true);
         Ok(true)
     })?;
-    let view = fold.slot_of(&device).and_then(|slot| fold.device(slot));
+    let view = projector.slot_of(&device).and_then(|slot| projector.device(slot));
     let view = view.ok_or_else(|| Refused::not_found(device))?;
     let (summary, explanation) = (view.summary(), Some(view.explain()));
     let subject = FlagSubject::Device(device);
-    let (cases, ladders) = (fold.cases_of(&subject), fold.ladders_of(&subject));
-    Ok(Story { summary, lines: story.end(&fold), explanation, cases, ladders })
+    let (cases, ladders) = (projector.cases_of(&subject), projector.ladders_of(&subject));
+    Ok(DeviceHistory { summary, lines: story.end(&projector), explanation, cases, ladders })
 }

@@ -63,7 +63,7 @@ pub(in crate::api) async fn change_bindings(
 }
 
 fn known_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey> {
-    state.read(|fold| fold.device(fold.slot_of(device)?)?.known_key())
+    state.read(|projector| projector.device(projector.slot_of(device)?)?.known_key())
 }
 
 /// Also waits until this node is up to date, so that it knows the latest keys.

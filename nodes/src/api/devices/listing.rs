@@ -53,13 +53,13 @@ impl Listing {
         let mut numbers = self.numbers().peekable();
         let mut found = BTreeMap::new();
         for part in 1.. {
-            state.read(|fold| {
+            state.read(|projector| {
                 for at in numbers.by_ref().take(LOOKED_AT_MAX) {
-                    let rank = self.rank(fold, at);
+                    let rank = self.rank(projector, at);
                     let is_beyond =
                         found.len() > limit && found.last_key_value().is_some_and(|(last, _)| *last < rank);
-                    if rank >= self.ask.from.rank && !is_beyond && self.has_changed(fold, at) {
-                        found.extend(wanted(fold, at).map(|item| (rank, item)));
+                    if rank >= self.ask.from.rank && !is_beyond && self.has_changed(projector, at) {
+                        found.extend(wanted(projector, at).map(|item| (rank, item)));
                     }
                     // Keep one extra item, at which the next page starts.
                     if found.len() > limit + 1 {
@@ -106,8 +106,8 @@ impl Listing {
         }
     }
 
-    fn rank(&self, fold: &Projector, at: u32) -> (u64, u32) {
-        let key = self.key.map(|key| key(fold, at));
+    fn rank(&self, projector: &Projector, at: u32) -> (u64, u32) {
+        let key = self.key.map(|key| key(projector, at));
         (key.map_or(0, |key| self.turned(key)), self.turned(at))
     }
 
@@ -116,8 +116,8 @@ impl Listing {
         if self.descending { !number } else { number }
     }
 
-    fn has_changed(&self, fold: &Projector, at: u32) -> bool {
+    fn has_changed(&self, projector: &Projector, at: u32) -> bool {
         self.changed_since
-            .is_none_or(|since| (self.changed_at)(fold, at).is_none_or(|changed| changed >= since))
+            .is_none_or(|since| (self.changed_at)(projector, at).is_none_or(|changed| changed >= since))
     }
 }

@@ -121,7 +121,7 @@ async fn commit_known(
 ) -> Result<Response, Refused> {
     let Done { index, duplicate, .. } = match event {
         Some(event) => commit(state, key, event).await?.0,
-        None => Done { index: state.read(|fold| fold.applied()), duplicate: true, warning: None },
+        None => Done { index: state.read(|projector| projector.applied()), duplicate: true, warning: None },
     };
     Ok(match unknown.is_empty() {
         true => Json(Done { index, duplicate, warning: None }).into_response(),

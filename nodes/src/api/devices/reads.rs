@@ -14,13 +14,13 @@ use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use nodes_api::{
-    Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, HardwareKeyFilter,
-    LicenseOrder, LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage,
-    Story,
+    Cursor, DeviceDetail, DeviceHistory, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery,
+    HardwareKeyFilter, LicenseOrder, LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery,
+    PageQuery, SourcePage,
 };
 use projector::names::{same, unknown};
 use projector::view::{Charts, FlagSubject, LicenseView, OperationView, PLAYS, ServiceReason, StationView};
-use projector::{DeviceView, Flag, Order, Projector};
+use projector::{Command, DeviceView, Flag, Projector};
 use std::collections::BTreeMap;
 
 /// The number of devices examined per read of the projector, when only their rows (the state that heartbeats update)
@@ -65,42 +65,46 @@ pub(in crate::api) async fn devices(
         ));
     }
     let ask = PageRequest::ordered(&state, name + &if_given(reason), query.after.as_ref(), query.limit)?;
-    let changed_at: Of<_> = |fold, slot| fold.device(slot)?.changed_at();
+    let changed_at: Of<_> = |projector, slot| projector.device(slot)?.changed_at();
     let key: Option<Of<u64>> = match order {
         None | Some(DeviceOrder::Imported) => None,
         Some(DeviceOrder::Changed) => {
-            Some(|fold, slot| millis(fold.device(slot).and_then(|it| it.changed_at())))
+            Some(|projector, slot| millis(projector.device(slot).and_then(|it| it.changed_at())))
         }
         Some(DeviceOrder::LastHeard) => {
-            Some(|fold, slot| millis(fold.device(slot).map(|it| it.last_heard())))
+            Some(|projector, slot| millis(projector.device(slot).map(|it| it.last_heard())))
         }
         Some(DeviceOrder::Firmware) => {
-            Some(|fold, slot| fold.device(slot).map_or(0, |it| it.firmware().into()))
+            Some(|projector, slot| projector.device(slot).map_or(0, |it| it.firmware().into()))
         }
     };
-    let listing = state.read(|fold| {
+    let listing = state.read(|projector| {
         let among = match (label, reference) {
-            (Some(label), _) => Some(fold.devices_with_label(label).collect()),
+            (Some(label), _) => Some(projector.devices_with_label(label).collect()),
             (None, Some(reference)) => {
-                Some(fold.licenses_with_reference(reference).map(|(_, slot)| slot).collect())
+                Some(projector.licenses_with_reference(reference).map(|(_, slot)| slot).collect())
             }
             (None, None) => None,
         };
-        let (stamp, count, descending) = (fold.stamp(), fold.counts().burned, *descending == Some(true));
+        let (stamp, count, descending) =
+            (projector.stamp(), projector.counts().burned, *descending == Some(true));
         Listing { ask, stamp, count, among, key, descending, changed_since: *changed_since, changed_at }
     });
-    let device = |fold: &Projector, slot| {
+    let device = |projector: &Projector, slot| {
         let has_reason = |device: &DeviceView<'_>| reason.is_none() || device.service().reason == reason;
-        fold.device(slot).filter(|it| wanted(fold, &query, it) && has_reason(it)).map(|it| it.summary())
+        projector
+            .device(slot)
+            .filter(|it| wanted(projector, &query, it) && has_reason(it))
+            .map(|it| it.summary())
     };
     let ListedPage { items: devices, next, as_of } = listing.page(&state, device).await;
     let unknown_reference = unknown_reference(&state, reference.as_deref(), (&devices, &query.after)).await;
-    let warning = of_empty_page(&state, (&devices, &query.after), |fold| {
-        let is_unknown = |label: &&String| fold.devices_with_label(label).next().is_none();
+    let warning = of_empty_page(&state, (&devices, &query.after), |projector| {
+        let is_unknown = |label: &&String| projector.devices_with_label(label).next().is_none();
         [
-            lot.and_then(|lot| fold.unknown_name(&FlagSubject::Lot(lot))),
-            source.as_ref().and_then(|source| fold.unknown_source(source)),
-            region.as_ref().and_then(|region| unknown_names::region(&state, fold, region)),
+            lot.and_then(|lot| projector.unknown_name(&FlagSubject::Lot(lot))),
+            source.as_ref().and_then(|source| projector.unknown_source(source)),
+            region.as_ref().and_then(|region| unknown_names::region(&state, projector, region)),
             label.as_ref().filter(is_unknown).and_then(|label| unknown("label", label, [])),
             unknown_reference,
             (*legitimacy == Some(Legitimacy::Retired)).then(|| NOBODY_IS_RETIRED.to_owned()),
@@ -126,8 +130,8 @@ async fn unknown_reference<T>(
     unknown_names::reference(state, reference.filter(|_| items.is_empty() && after.is_none())?).await
 }
 
-fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> bool {
-    let license = || Some(fold.license(&device.license()?)?.state);
+fn wanted(projector: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> bool {
+    let license = || Some(projector.license(&device.license()?)?.state);
     query.legitimacy.is_none_or(|wanted| device.legitimacy() == wanted)
         && query.lot.is_none_or(|wanted| device.lot() == wanted)
         && query
@@ -165,19 +169,19 @@ fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> boo
 #[utoipa::path(get, path = "/v1/devices/{id}", tag = "devices", params(("id" = DeviceId, Path)),
     responses((status = 200, body = DeviceDetail)))]
 pub(in crate::api) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> ApiResult<DeviceDetail> {
-    let detail = state.read(|fold| {
-        let view = fold.device(fold.slot_of(&id)?)?;
-        let latest = fold.operations_of(&id).rev().take(OPERATIONS_SHOWN);
+    let detail = state.read(|projector| {
+        let view = projector.device(projector.slot_of(&id)?)?;
+        let latest = projector.operations_of(&id).rev().take(OPERATIONS_SHOWN);
         let mut operations: Vec<OperationView> = latest.map(Into::into).collect();
         operations.reverse();
         Some(DeviceDetail {
             summary: view.summary(),
-            license: view.license().and_then(|license| fold.license(&license)),
+            license: view.license().and_then(|license| projector.license(&license)),
             flags: view.flags().map(Into::into).collect(),
             operations,
             explanation: Some(view.explain()),
-            cases: fold.cases_of(&FlagSubject::Device(id)),
-            ladders: fold.ladders_of(&FlagSubject::Device(id)),
+            cases: projector.cases_of(&FlagSubject::Device(id)),
+            ladders: projector.ladders_of(&FlagSubject::Device(id)),
         })
     });
     detail.map(Json).ok_or_else(|| Refused::not_found(id))
@@ -185,15 +189,15 @@ pub(in crate::api) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Api
 
 /// Returns the first and the most recent entries of a device's history.
 #[utoipa::path(get, path = "/v1/devices/{id}/story", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = Story)))]
-pub(in crate::api) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> ApiResult<Story> {
-    let story = state.read(|fold| {
-        let view = fold.device(fold.slot_of(&id)?)?;
+    responses((status = 200, body = DeviceHistory)))]
+pub(in crate::api) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> ApiResult<DeviceHistory> {
+    let story = state.read(|projector| {
+        let view = projector.device(projector.slot_of(&id)?)?;
         let (summary, explanation) = (view.summary(), Some(view.explain()));
-        let lines = fold.story(&id);
+        let lines = projector.story(&id);
         let subject = FlagSubject::Device(id);
-        let (cases, ladders) = (fold.cases_of(&subject), fold.ladders_of(&subject));
-        Some(Story { summary, lines, explanation, cases, ladders })
+        let (cases, ladders) = (projector.cases_of(&subject), projector.ladders_of(&subject));
+        Some(DeviceHistory { summary, lines, explanation, cases, ladders })
     });
     story.map(Json).ok_or_else(|| Refused::not_found(id))
 }
@@ -230,19 +234,19 @@ pub(in crate::api) async fn flags(
             && is_by(flag)
             && is_on(&flag.subject)
     };
-    let page = state.read(|fold| {
-        let (flags, next) = from_end(&ask, fold.flag_count(), |at| {
-            fold.flag_numbered(at).filter(|item| is_wanted(item)).cloned()
+    let page = state.read(|projector| {
+        let (flags, next) = from_end(&ask, projector.flag_count(), |at| {
+            projector.flag_numbered(at).filter(|item| is_wanted(item)).cloned()
         });
-        let right = flags.iter().filter_map(|flag| Some((flag.id, fold.is_right(flag)?))).collect();
+        let right = flags.iter().filter_map(|flag| Some((flag.id, projector.is_right(flag)?))).collect();
         let flags = flags.iter().map(Into::into).collect();
-        FlagPage { flags, right, through: Some(fold.applied()), next, warning: None }
+        FlagPage { flags, right, through: Some(projector.applied()), next, warning: None }
     });
-    let warning = of_empty_page(&state, (&page.flags, &query.after), |fold| {
+    let warning = of_empty_page(&state, (&page.flags, &query.after), |projector| {
         [
-            unknown_names::device(fold, *device),
-            source.as_ref().and_then(|source| fold.unknown_source(source)),
-            scenario.as_ref().and_then(|scenario| fold.unknown_scenario(scenario)),
+            unknown_names::device(projector, *device),
+            source.as_ref().and_then(|source| projector.unknown_source(source)),
+            scenario.as_ref().and_then(|scenario| projector.unknown_scenario(scenario)),
         ]
     });
     Ok(Json(FlagPage { warning, ..page }))
@@ -266,24 +270,25 @@ pub(in crate::api) async fn operations(
     let open = open_as_meant(*open, &heads);
     let name = format!("operations {open:?} {kind:?} {device:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
-    let is_wanted = |operation: &Order| {
+    let is_wanted = |operation: &Command| {
         open.is_none_or(|open| open == operation.settled.is_none())
             && kind.is_none_or(|wanted| operation.directive.kind == wanted)
     };
-    let (operations, next) = state.read(|fold| match device {
-        None => from_end(&ask, fold.operation_count(), |at| {
-            fold.operation_numbered(at).filter(|item| is_wanted(item)).cloned()
+    let (operations, next) = state.read(|projector| match device {
+        None => from_end(&ask, projector.operation_count(), |at| {
+            projector.operation_numbered(at).filter(|item| is_wanted(item)).cloned()
         }),
         Some(device) => {
-            let theirs: Vec<&Order> = fold.operations_of(device).collect();
+            let theirs: Vec<&Command> = projector.operations_of(device).collect();
             let count = u32::try_from(theirs.len()).unwrap_or(u32::MAX);
             from_end(&ask, count, |at| {
                 theirs.get(at as usize).copied().filter(|item| is_wanted(item)).cloned()
             })
         }
     });
-    let warning =
-        of_empty_page(&state, (&operations, &query.after), |fold| [unknown_names::device(fold, *device)]);
+    let warning = of_empty_page(&state, (&operations, &query.after), |projector| {
+        [unknown_names::device(projector, *device)]
+    });
     Ok(Json(OperationPage { operations: operations.iter().map(Into::into).collect(), next, warning }))
 }
 
@@ -311,31 +316,35 @@ pub(in crate::api) async fn licenses(
     };
     let key: Option<Of<u64>> = match order {
         None | Some(LicenseOrder::Created) => None,
-        Some(LicenseOrder::Changed) => Some(|fold, at| millis(fold.license_changed_at(at))),
+        Some(LicenseOrder::Changed) => Some(|projector, at| millis(projector.license_changed_at(at))),
         // Zero means no expiry, and wraps around to sort last.
-        Some(LicenseOrder::Expires) => Some(|fold, at| fold.license_expires(at).as_millis().wrapping_sub(1)),
+        Some(LicenseOrder::Expires) => {
+            Some(|projector, at| projector.license_expires(at).as_millis().wrapping_sub(1))
+        }
     };
-    let listing = state.read(|fold| {
-        let of_device = |device| fold.license_number(&fold.device(fold.slot_of(device)?)?.license()?);
+    let listing = state.read(|projector| {
+        let of_device =
+            |device| projector.license_number(&projector.device(projector.slot_of(device)?)?.license()?);
         let among = match (device, reference) {
             (Some(device), _) => Some(Vec::from_iter(of_device(device))),
             (None, Some(reference)) => {
-                Some(fold.licenses_with_reference(reference).map(|(at, _)| at).collect())
+                Some(projector.licenses_with_reference(reference).map(|(at, _)| at).collect())
             }
             (None, None) => None,
         };
-        let (stamp, count, descending) = (fold.stamp(), fold.license_count(), *descending == Some(true));
+        let (stamp, count, descending) =
+            (projector.stamp(), projector.license_count(), *descending == Some(true));
         let (changed_since, changed_at) = (*changed_since, Projector::license_changed_at);
         Listing { ask, stamp, count, among, key, descending, changed_since, changed_at }
     });
     let ListedPage { items: licenses, next, as_of } =
-        listing.page(&state, |fold, at| fold.license_numbered(at).filter(is_wanted)).await;
+        listing.page(&state, |projector, at| projector.license_numbered(at).filter(is_wanted)).await;
     let unknown_reference = unknown_reference(&state, reference.as_deref(), (&licenses, &query.after)).await;
-    let warning = of_empty_page(&state, (&licenses, &query.after), |fold| {
+    let warning = of_empty_page(&state, (&licenses, &query.after), |projector| {
         [
-            unknown_names::device(fold, *device),
-            batch.and_then(|batch| fold.unknown_name(&FlagSubject::Batch(batch))),
-            reseller.as_ref().and_then(|reseller| fold.unknown_reseller(reseller)),
+            unknown_names::device(projector, *device),
+            batch.and_then(|batch| projector.unknown_name(&FlagSubject::Batch(batch))),
+            reseller.as_ref().and_then(|reseller| projector.unknown_reseller(reseller)),
             unknown_reference,
         ]
     });
@@ -352,12 +361,12 @@ pub(in crate::api) async fn lots(
     let ask = PageRequest::new(&state, "lots".to_owned(), query.after.as_ref(), query.limit)?;
     // Lots are sorted by id and new ones can be inserted anywhere, so the cursor is an id rather than an offset.
     let place = |lot: &LotId| u64::from(u32::from_be_bytes(*lot.as_bytes()));
-    Ok(Json(state.read(|fold| {
-        let mut rest = fold.lots().filter(|lot| place(&lot.lot) >= ask.from);
+    Ok(Json(state.read(|projector| {
+        let mut rest = projector.lots().filter(|lot| place(&lot.lot) >= ask.from);
         let lots: Vec<_> = rest.by_ref().take(ask.limit).collect();
         let next = rest.next().map(|next| ask.next(place(&next.lot)));
         let is_shown = |station: &StationView| lots.binary_search_by_key(&station.lot, |lot| lot.lot).is_ok();
-        let stations = fold.stations().filter(is_shown).collect();
+        let stations = projector.stations().filter(is_shown).collect();
         LotPage { lots, stations, next }
     })))
 }
@@ -370,8 +379,8 @@ pub(in crate::api) async fn sources(
     QueryParams(query): QueryParams<PageQuery>,
 ) -> ApiResult<SourcePage> {
     let ask = PageRequest::new(&state, "sources".to_owned(), query.after.as_ref(), query.limit)?;
-    let (sources, next) =
-        state.read(|fold| page(&ask, ask.numbers().map_while(|at| fold.source_numbered(at)).map(Some)));
+    let (sources, next) = state
+        .read(|projector| page(&ask, ask.numbers().map_while(|at| projector.source_numbered(at)).map(Some)));
     Ok(Json(SourcePage { sources, next }))
 }
 
@@ -380,11 +389,11 @@ pub(in crate::api) async fn sources(
 pub(in crate::api) async fn charts(state: ApiState) -> Json<Charts> {
     let mut charts = state.read(Projector::charts);
     let (banned, mut service, mut from) = (state.read(Projector::banned_devices), BTreeMap::new(), 0);
-    while let Some(silent) = state.read(|fold| fold.silent_by_region(from, ROWS_AT_ONCE)) {
+    while let Some(silent) = state.read(|projector| projector.silent_by_region(from, ROWS_AT_ONCE)) {
         for (region, count) in silent {
             *charts.silent.entry(region).or_default() += count;
         }
-        state.read(|fold| fold.count_service(from..from + ROWS_AT_ONCE, &banned, &mut service));
+        state.read(|projector| projector.count_service(from..from + ROWS_AT_ONCE, &banned, &mut service));
         from += ROWS_AT_ONCE;
         tokio::task::yield_now().await;
     }

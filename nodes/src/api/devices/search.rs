@@ -49,21 +49,21 @@ pub(in crate::api) async fn search(
     let words = as_meant(words);
     let mut finds = SearchResults::default();
     if let Ok(code) = codes::digest(&state, &PlainCode(words.to_owned().into()), None) {
-        finds.extend(state.read(|fold| of_code(fold, &code, FoundBy::Code)));
+        finds.extend(state.read(|projector| of_code(projector, &code, FoundBy::Code)));
     }
-    finds.extend(state.read(|fold| named_whole(fold, words)));
+    finds.extend(state.read(|projector| named_whole(projector, words)));
     if let Some(sought) = SearchWords::new(words) {
-        let devices = |fold: &Projector, from, count| {
-            let hits = fold.devices_like(&sought, from, count)?;
-            Some(hits.iter().filter_map(|hit| of_device(fold, hit)).collect())
+        let devices = |projector: &Projector, from, count| {
+            let hits = projector.devices_like(&sought, from, count)?;
+            Some(hits.iter().filter_map(|hit| of_device(projector, hit)).collect())
         };
         look_through(&state, devices, |found| finds.extend(found)).await;
         for like in [Projector::licenses_like, Projector::references_like] {
-            let licenses = |fold: &Projector, from, count| {
+            let licenses = |projector: &Projector, from, count| {
                 Some(
-                    like(fold, &sought, from, count)?
+                    like(projector, &sought, from, count)?
                         .iter()
-                        .filter_map(|hit| of_license(fold, hit))
+                        .filter_map(|hit| of_license(projector, hit))
                         .collect(),
                 )
             };
@@ -71,24 +71,24 @@ pub(in crate::api) async fn search(
         }
         if finds.is_empty() {
             let mut similar = similar(&state, words, &sought).await;
-            state.read(|fold| add_licenses(fold, &mut similar));
+            state.read(|projector| add_licenses(projector, &mut similar));
             let why = if similar.is_empty() { why_nothing(words) } else { typing_error(&state, words) };
             return Ok(Json(SearchAnswer { similar, why, ..SearchAnswer::default() }));
         }
     }
     let mut answer = finds.into_answer();
-    state.read(|fold| add_licenses(fold, &mut answer.found));
+    state.read(|projector| add_licenses(projector, &mut answer.found));
     Ok(Json(answer))
 }
 
 /// Adds the licenses of devices that matched by another field. This runs only for the listed results, since many more
 /// may match.
-fn add_licenses(fold: &Projector, found: &mut [SearchResult]) {
+fn add_licenses(projector: &Projector, found: &mut [SearchResult]) {
     for SearchResult { device, license, by, .. } in found {
         let Some(device) = device.as_ref().filter(|_| license.is_none()) else { continue };
-        let own = fold.slot_of(&device.device).and_then(|slot| fold.device(slot)?.license());
+        let own = projector.slot_of(&device.device).and_then(|slot| projector.device(slot)?.license());
         let code = own.map(|license| CodeDigest::from_bytes(*license.as_bytes()));
-        *license = code.and_then(|code| of_code(fold, &code, *by)?.license);
+        *license = code.and_then(|code| of_code(projector, &code, *by)?.license);
     }
 }
 
@@ -148,7 +148,7 @@ fn typing_error(state: &ApiState, words: &str) -> Option<String> {
     let mut meant = ActivationCode::corrections_of(words);
     meant.retain(|code| {
         let digest = state.deps.keyring.code_digest(code);
-        state.read(|fold| fold.code(&digest)) != CodeState::Unknown
+        state.read(|projector| projector.code(&digest)) != CodeState::Unknown
     });
     let [code] = &meant[..] else { return None };
     Some(format!("this code has a typing error: {}", difference(words, code)))
@@ -178,8 +178,8 @@ fn difference(typed: &str, code: &ActivationCode) -> String {
 async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<SearchResult> {
     let meant = ActivationCode::corrections_of(words);
     let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
-    let mut similar: Vec<(u8, SearchResult)> = state.read(|fold| {
-        let found = digests.iter().filter_map(|code| of_code(fold, code, FoundBy::Code));
+    let mut similar: Vec<(u8, SearchResult)> = state.read(|projector| {
+        let found = digests.iter().filter_map(|code| of_code(projector, code, FoundBy::Code));
         found.map(|found| (1, SearchResult { whole: false, ..found })).collect()
     });
     let mut keep = |found: Vec<(u8, SearchResult)>| {
@@ -188,14 +188,14 @@ async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<Sea
         similar.retain(|(errors, _)| Some(*errors) == least);
         similar.truncate(SIMILAR_MAX);
     };
-    let devices = |fold: &Projector, from, count| {
-        let hits = fold.devices_almost_like(sought, from, count)?;
-        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_device(fold, hit)?))).collect())
+    let devices = |projector: &Projector, from, count| {
+        let hits = projector.devices_almost_like(sought, from, count)?;
+        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_device(projector, hit)?))).collect())
     };
     look_through(state, devices, &mut keep).await;
-    let references = |fold: &Projector, from, count| {
-        let hits = fold.references_almost_like(sought, from, count)?;
-        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_license(fold, hit)?))).collect())
+    let references = |projector: &Projector, from, count| {
+        let hits = projector.references_almost_like(sought, from, count)?;
+        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_license(projector, hit)?))).collect())
     };
     look_through(state, references, &mut keep).await;
     similar.into_iter().map(|(_, found)| found).collect()
@@ -238,7 +238,7 @@ pub(in crate::api) async fn look_through<T>(
     mut take: impl FnMut(Vec<T>),
 ) {
     let mut from = 0;
-    while let Some(found) = state.read(|fold| look(fold, from, LOOKED_AT_ONCE)) {
+    while let Some(found) = state.read(|projector| look(projector, from, LOOKED_AT_ONCE)) {
         take(found);
         from = from.saturating_add(LOOKED_AT_ONCE);
         tokio::task::yield_now().await;
@@ -250,9 +250,9 @@ fn plain_find(by: FoundBy) -> SearchResult {
 }
 
 /// Finds the subject of a case, by the number that a terminal displays.
-fn of_case(fold: &Projector, words: &str) -> Option<SearchResult> {
-    let case = fold.case(words.parse().ok()?)?;
-    let device = case.device.and_then(|device| found_device(fold, fold.slot_of(&device)?));
+fn of_case(projector: &Projector, words: &str) -> Option<SearchResult> {
+    let case = projector.case(words.parse().ok()?)?;
+    let device = case.device.and_then(|device| found_device(projector, projector.slot_of(&device)?));
     let source = match case.subject {
         FlagSubject::Source(source) => Some(source),
         _ => None,
@@ -261,33 +261,34 @@ fn of_case(fold: &Projector, words: &str) -> Option<SearchResult> {
 }
 
 /// Finds cases, licenses and sources by their exact ids.
-fn named_whole(fold: &Projector, words: &str) -> Vec<SearchResult> {
+fn named_whole(projector: &Projector, words: &str) -> Vec<SearchResult> {
     let license = words.parse::<LicenseId>().ok();
     let license = license.map(|license| CodeDigest::from_bytes(*license.as_bytes()));
-    let license = license.and_then(|code| of_code(fold, &code, FoundBy::LicenseId));
-    let mut found: Vec<SearchResult> = of_case(fold, words).into_iter().chain(license).collect();
+    let license = license.and_then(|code| of_code(projector, &code, FoundBy::LicenseId));
+    let mut found: Vec<SearchResult> = of_case(projector, words).into_iter().chain(license).collect();
     if let Ok(asked) = words.to_lowercase().parse() {
-        let meant = fold.sources().map(|source| source.source).filter(|source| source.is_meant_by(&asked));
+        let meant =
+            projector.sources().map(|source| source.source).filter(|source| source.is_meant_by(&asked));
         let source = |source| SearchResult { source: Some(source), ..plain_find(FoundBy::Source) };
         found.extend(meant.take(FOUND_MAX).map(source));
     }
     found
 }
 
-fn of_device(fold: &Projector, hit: &Hit<Slot>) -> Option<SearchResult> {
-    let device = found_device(fold, hit.what)?;
+fn of_device(projector: &Projector, hit: &Hit<Slot>) -> Option<SearchResult> {
+    let device = found_device(projector, hit.what)?;
     let by = if hit.by_id { FoundBy::DeviceId } else { FoundBy::Label };
     Some(SearchResult { whole: hit.whole, device: Some(device), ..plain_find(by) })
 }
 
-fn of_license(fold: &Projector, hit: &Hit<LicenseId>) -> Option<SearchResult> {
+fn of_license(projector: &Projector, hit: &Hit<LicenseId>) -> Option<SearchResult> {
     let code = CodeDigest::from_bytes(*hit.what.as_bytes());
     let by = if hit.by_id { FoundBy::LicenseId } else { FoundBy::Reference };
-    Some(SearchResult { whole: hit.whole, ..of_code(fold, &code, by)? })
+    Some(SearchResult { whole: hit.whole, ..of_code(projector, &code, by)? })
 }
 
-pub(in crate::api) fn found_device(fold: &Projector, slot: Slot) -> Option<FoundDevice> {
-    let view = fold.device(slot)?;
+pub(in crate::api) fn found_device(projector: &Projector, slot: Slot) -> Option<FoundDevice> {
+    let view = projector.device(slot)?;
     let label = view.label().map(ToOwned::to_owned);
     Some(FoundDevice {
         device: view.id(),
@@ -298,17 +299,17 @@ pub(in crate::api) fn found_device(fold: &Projector, slot: Slot) -> Option<Found
 }
 
 /// The license of this code; none if the log does not know the code.
-fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<SearchResult> {
+fn of_code(projector: &Projector, code: &CodeDigest, by: FoundBy) -> Option<SearchResult> {
     let own = LicenseId::from_bytes(*code.as_bytes());
-    let state = fold.code(code);
+    let state = projector.code(code);
     // A code that was replaced by another still finds its license.
     let license = match state {
         CodeState::Unknown => return None,
-        CodeState::Used { license, .. } => fold.license(&license),
-        CodeState::Unused | CodeState::Void => fold.license(&own),
+        CodeState::Used { license, .. } => projector.license(&license),
+        CodeState::Unused | CodeState::Void => projector.license(&own),
     };
-    let slot = license.as_ref().and_then(|license| fold.slot_of(&license.device));
-    let issue = fold.code_batch_of(code);
+    let slot = license.as_ref().and_then(|license| projector.slot_of(&license.device));
+    let issue = projector.code_batch_of(code);
     let reference = license.as_ref().and_then(|license| license.reference.clone());
     let sold = FoundLicense {
         license: license.as_ref().map(|license| license.license),
@@ -320,14 +321,14 @@ fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<SearchRes
             .as_ref()
             .map(|license| license.reseller.clone())
             .or(issue.as_ref().map(|issue| issue.reseller.clone())),
-        reference: reference.or_else(|| fold.reference(&own).map(ToOwned::to_owned)),
+        reference: reference.or_else(|| projector.reference(&own).map(ToOwned::to_owned)),
         kind: issue.as_ref().map(|issue| issue.kind).unwrap_or_default(),
         plan: issue.map(|issue| issue.plan),
-        is_top_up: matches!(fold.code_use(code), Some(CodeUse::Extended(_))),
-        is_restorable: fold.is_restorable(code),
-        refused_by: fold.typed_at(code).and_then(|slot| found_device(fold, slot)),
+        is_top_up: matches!(projector.code_use(code), Some(CodeUse::Extended(_))),
+        is_restorable: projector.is_restorable(code),
+        refused_by: projector.typed_at(code).and_then(|slot| found_device(projector, slot)),
     };
-    let device = slot.and_then(|slot| found_device(fold, slot));
+    let device = slot.and_then(|slot| found_device(projector, slot));
     Some(SearchResult { device, license: Some(sold), ..plain_find(by) })
 }
 

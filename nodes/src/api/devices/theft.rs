@@ -28,7 +28,7 @@ pub(in crate::api) async fn mark_stolen(
     if let Some(to) = body.to {
         caller.require(&state, Right::License)?;
         freshness::require_current(&state).await?;
-        let moved = state.read(|fold| license_to_move(fold, device, to))?;
+        let moved = state.read(|projector| license_to_move(projector, device, to))?;
         events.push(LicenseTransferred { license: moved, from: device, to, by, reason }.into());
         license = Some(moved);
     }
@@ -51,16 +51,16 @@ pub(in crate::api) async fn mark_stolen(
 }
 
 /// Returns the license of `from`. On a repeated request, `to` already has that license.
-fn license_to_move(fold: &Projector, from: DeviceId, to: DeviceId) -> Result<LicenseId, Refused> {
+fn license_to_move(projector: &Projector, from: DeviceId, to: DeviceId) -> Result<LicenseId, Refused> {
     let license_of = |device: DeviceId| {
-        let view = fold.slot_of(&device).and_then(|slot| fold.device(slot));
+        let view = projector.slot_of(&device).and_then(|slot| projector.device(slot));
         view.map(|view| view.license()).ok_or_else(|| Refused::not_found(device))
     };
     if from == to {
         return Err(Refused::malformed("`to` is the stolen device, expected the customer's new one"));
     }
     let came_from_there = |license: &LicenseId| {
-        let moves = fold.license(license).map(|license| license.moves).unwrap_or_default();
+        let moves = projector.license(license).map(|license| license.moves).unwrap_or_default();
         moves.iter().any(|done| done.what == LicenseMove::Transferred { from, to })
     };
     license_of(from)?.or(license_of(to)?.filter(came_from_there)).ok_or_else(|| {

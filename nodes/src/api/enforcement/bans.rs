@@ -30,17 +30,17 @@ pub(in crate::api) async fn ban(
     let until = ban
         .for_seconds
         .map_or(Timestamp::ZERO, |seconds| freshness::now(&state).plus_millis(seconds.saturating_mul(1_000)));
-    let warning = state.read(|fold| ban_warning(&state, fold, &source));
+    let warning = state.read(|projector| ban_warning(&state, projector, &source));
     let banned = SourceBanned { source, until, cause: Cause::Operator { name, reason } };
     let Json(done) = commit(&state, key, banned.into()).await?;
     Ok(Json(Done { warning, ..done }))
 }
 
 /// Warns if a ban may have no effect. The ban is still stored, since a source may be banned before its first message.
-fn ban_warning(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<String> {
-    let Some(unknown) = fold.unknown_source(source) else {
+fn ban_warning(state: &ApiState, projector: &Projector, source: &SourceId) -> Option<String> {
+    let Some(unknown) = projector.unknown_source(source) else {
         let device = FlagSubject::Source(source.clone()).device()?;
-        let used = fold.device(fold.slot_of(&device)?)?.source()?;
+        let used = projector.device(projector.slot_of(&device)?)?.source()?;
         return (!used.is_gate() && used.at_gate().is_none()).then(|| {
             format!(
                 "{device} connects through the source {used} and not through NATS auth callout, so this ban \
@@ -50,7 +50,7 @@ fn ban_warning(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<
     };
     let region =
         source.region().filter(|_| source.at_gate().is_none()).and_then(|region| region.parse().ok());
-    Some(match region.and_then(|region| unknown_names::region(state, fold, &region)) {
+    Some(match region.and_then(|region| unknown_names::region(state, projector, &region)) {
         Some(no_region) => format!("{unknown}, and this ban can have no effect: {no_region}"),
         None => format!("{unknown}, so this ban affects no terminal seen so far"),
     })
@@ -66,12 +66,12 @@ pub(in crate::api) async fn unban(
 ) -> ApiResult<Done> {
     check(&state, &source)?;
     let (by, reason) = author_and_reason(&caller, Some(unban.by), unban.reason)?;
-    let warning = state.read(|fold| {
-        let banned = fold.bans().map(|ban| ban.source.as_str());
+    let warning = state.read(|projector| {
+        let banned = projector.bans().map(|ban| ban.source.as_str());
         names::unknown("banned source", source.as_str(), banned)
-            .filter(|_| fold.unknown_source(&source).is_some())
+            .filter(|_| projector.unknown_source(&source).is_some())
     });
-    let count = state.read(|fold| fold.cut_off_by_ban(&source));
+    let count = state.read(|projector| projector.cut_off_by_ban(&source));
     let Json(done) = commit(&state, key, SourceUnbanned { source, by, reason }.into()).await?;
     let many = (count > 1).then(|| format!("this allows {count} terminals to connect again"));
     Ok(Json(Done { warning: if done.duplicate { warning } else { many }, ..done }))
@@ -89,15 +89,16 @@ pub(in crate::api) async fn list(
     let is_wanted = |ban: &&Ban| {
         ban.index >= ask.from && source.as_ref().is_none_or(|wanted| ban.source.is_meant_by(wanted))
     };
-    let mut bans: Vec<BanView> = state.read(|fold| fold.bans().filter(is_wanted).map(Into::into).collect());
+    let mut bans: Vec<BanView> =
+        state.read(|projector| projector.bans().filter(is_wanted).map(Into::into).collect());
     bans.sort_by(|a, b| (a.index, &a.source).cmp(&(b.index, &b.source)));
     // One log entry may contain several bans, so a page always ends at an entry boundary.
     let first = bans.first().map_or(0, |ban| ban.index);
     let end = bans.get(ask.limit).map(|beyond| beyond.index.max(first + 1));
     bans.retain(|ban| end.is_none_or(|end| ban.index < end));
     let next = end.map(|end| ask.next(end));
-    let warning = of_empty_page(&state, (&bans, &query.after), |fold| {
-        [source.as_ref().and_then(|source| fold.unknown_source(source))]
+    let warning = of_empty_page(&state, (&bans, &query.after), |projector| {
+        [source.as_ref().and_then(|source| projector.unknown_source(source))]
     });
     Ok(Json(BanPage { bans, next, warning }))
 }
@@ -110,8 +111,8 @@ fn check(state: &ApiState, source: &SourceId) -> Result<(), Refused> {
         )));
     }
     if source.at_gate().is_none() && !source.as_str().contains('.') {
-        let known = |fold: &Projector| {
-            fold.sources().map(|known| known.source).find(|known| known.is_meant_by(source))
+        let known = |projector: &Projector| {
+            projector.sources().map(|known| known.source).find(|known| known.is_meant_by(source))
         };
         let meant = names::did_you_mean(state.read(known).as_ref().map(SourceId::as_str));
         return Err(Refused::malformed(format!(

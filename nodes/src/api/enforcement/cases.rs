@@ -16,7 +16,7 @@ use nodes_api::{
     CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
 };
 use projector::view::FlagSubject;
-use projector::{CaseStanding, CaseView, Decline, Outcome};
+use projector::{CaseStatus, CaseView, Decline, Outcome};
 
 /// The most cases that one request may decide.
 const CASES_MAX: usize = 1000;
@@ -32,19 +32,20 @@ pub(in crate::api) async fn list(
     let name = format!("cases {open:?} {asks:?} {kind:?} {device:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |case: &CaseView| {
-        open.is_none_or(|open| open == (case.standing != CaseStanding::Ended))
-            && asks.is_none_or(|asks| asks == (case.standing == CaseStanding::Asks))
+        open.is_none_or(|open| open == (case.standing != CaseStatus::Ended))
+            && asks.is_none_or(|asks| asks == (case.standing == CaseStatus::Asks))
             && kind.is_none_or(|kind| case.kind == kind)
     };
-    let (cases, next) = state.read(|fold| match device {
-        None => from_end(&ask, fold.case_count(), |at| fold.case_numbered(at).filter(&is_wanted)),
+    let (cases, next) = state.read(|projector| match device {
+        None => from_end(&ask, projector.case_count(), |at| projector.case_numbered(at).filter(&is_wanted)),
         Some(device) => {
-            let theirs = fold.cases_of(&FlagSubject::Device(device));
+            let theirs = projector.cases_of(&FlagSubject::Device(device));
             let count = u32::try_from(theirs.len()).unwrap_or(u32::MAX);
             from_end(&ask, count, |at| theirs.get(at as usize).filter(|case| is_wanted(case)).cloned())
         }
     });
-    let warning = of_empty_page(&state, (&cases, &query.after), |fold| [unknown_names::device(fold, device)]);
+    let warning =
+        of_empty_page(&state, (&cases, &query.after), |projector| [unknown_names::device(projector, device)]);
     Ok(Json(CasePage { cases, next, warning }))
 }
 
@@ -52,11 +53,11 @@ pub(in crate::api) async fn list(
 #[utoipa::path(get, path = "/v1/cases/{number}", tag = "cases", params(("number" = CaseNumber, Path)),
     responses((status = 200, body = CaseDetail)))]
 pub(in crate::api) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> ApiResult<CaseDetail> {
-    let found = state.read(|fold| {
-        let case = fold.case(number)?;
-        let slot = case.device.and_then(|device| fold.slot_of(&device));
-        let legitimacy = slot.and_then(|slot| fold.device(slot)).map(|device| device.legitimacy());
-        let ladders = fold.ladders_of(&case.subject);
+    let found = state.read(|projector| {
+        let case = projector.case(number)?;
+        let slot = case.device.and_then(|device| projector.slot_of(&device));
+        let legitimacy = slot.and_then(|slot| projector.device(slot)).map(|device| device.legitimacy());
+        let ladders = projector.ladders_of(&case.subject);
         Some(CaseDetail { case, legitimacy, ladders })
     });
     found.map(Json).ok_or_else(|| Refused::not_found(format!("case {number}")))

@@ -94,14 +94,14 @@ pub(in crate::api) async fn for_each_device(
         false => propose(state, key, devices.iter().copied().map(event).collect()).await?,
     };
     let results = devices.into_iter().zip(&outcomes);
-    let answers = state.read(|fold| {
+    let answers = state.read(|projector| {
         let answers = results.map(|(device, outcome)| match answer(index, outcome) {
             Ok(done) => OrderedDevice { device, done: Some(done), refused: None, reason: None },
             Err(Refused(refusal)) => {
-                let known = fold.slot_of(&device).and_then(|slot| fold.device(slot));
+                let known = projector.slot_of(&device).and_then(|slot| projector.device(slot));
                 let stands = known.map(|known| known.legitimacy());
                 if *outcome == Outcome::Declined(Decline::NotApplicable)
-                    && order.is_some_and(|order| stands_so(fold, order, stands))
+                    && order.is_some_and(|order| stands_so(projector, order, stands))
                 {
                     let done = OrderAnswer { index, directive: None, duplicate: true };
                     return OrderedDevice { device, done: Some(done), refused: None, reason: None };
@@ -123,10 +123,10 @@ pub(in crate::api) async fn for_each_device(
 }
 
 /// Whether a device that rejected the command is already permanently in the requested state.
-fn stands_so(fold: &Projector, order: &OrderOperation, stands: Option<Legitimacy>) -> bool {
+fn stands_so(projector: &Projector, order: &OrderOperation, stands: Option<Legitimacy>) -> bool {
     let wanted: &[Legitimacy] = match order.kind {
         // Before policies are first adopted, the command is also rejected for a device with a temporary restriction.
-        OperationKind::Restrict if order.for_seconds.is_none() && fold.policies().is_some() => {
+        OperationKind::Restrict if order.for_seconds.is_none() && projector.policies().is_some() => {
             &[Legitimacy::Restricted]
         }
         OperationKind::Revoke => &[Legitimacy::Revoked],

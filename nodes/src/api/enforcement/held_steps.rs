@@ -34,16 +34,16 @@ pub(in crate::api) async fn list(
                 .as_ref()
                 .is_none_or(|wanted| held.scenario.as_ref().is_some_and(|own| same(own, wanted)))
     };
-    let mut held = state.read(|fold| fold.held_steps());
+    let mut held = state.read(|projector| projector.held_steps());
     held.retain(|(_, held)| is_wanted(held));
     let count = u32::try_from(held.len()).unwrap_or(u32::MAX);
     let mut rest = held.into_iter().filter(|(flag, _)| u64::from(*flag) >= ask.from);
     let steps: Vec<_> = rest.by_ref().take(ask.limit).map(|(_, held)| held).collect();
     let next = rest.next().map(|(flag, _)| ask.next(u64::from(flag)));
-    let warning = of_empty_page(&state, (&steps, &query.after), |fold| {
+    let warning = of_empty_page(&state, (&steps, &query.after), |projector| {
         [
-            policy.as_ref().and_then(|policy| fold.unknown_policy(policy)),
-            scenario.as_ref().and_then(|scenario| fold.unknown_scenario(scenario)),
+            policy.as_ref().and_then(|policy| projector.unknown_policy(policy)),
+            scenario.as_ref().and_then(|scenario| projector.unknown_scenario(scenario)),
         ]
     });
     Ok(Json(HeldPage { count, steps, next, warning }))

@@ -14,11 +14,11 @@ use projector::policy::{self, Policy, PolicyTargets};
 /// Returns the active policies and how close the circuit breaker is to its limit.
 #[utoipa::path(get, path = "/v1/policies", tag = "policies", responses((status = 200, body = Policies)))]
 pub(in crate::api) async fn list(state: ApiState) -> ApiResult<Policies> {
-    Ok(Json(state.read(|fold| Policies {
-        adopted: fold.policies(),
-        breaker: fold.breaker(),
-        held: fold.held_count(),
-        parts: fold.breaker_parts(),
+    Ok(Json(state.read(|projector| Policies {
+        adopted: projector.policies(),
+        breaker: projector.breaker(),
+        held: projector.held_count(),
+        parts: projector.breaker_parts(),
     })))
 }
 
@@ -29,7 +29,7 @@ pub(in crate::api) async fn check(
     state: ApiState,
     Write { body, .. }: Write<PolicyText>,
 ) -> ApiResult<PolicyReport> {
-    let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
+    let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
     let policies = read("text", &body.text, &there)?;
     let preview = copy.with_policies(&policies);
     Ok(Json(PolicyReport { policies, preview }))
@@ -45,7 +45,7 @@ pub(in crate::api) async fn adopt(
     since: UnchangedSince,
     Write { body, caller, key, .. }: Write<AdoptPolicies>,
 ) -> ApiResult<Done> {
-    let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
+    let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
     let policies = read("text", &body.text, &there)?;
     if policies.is_empty() {
         let why = "the file contains no policy, so automation would do nothing, even about proven clones";

@@ -1,6 +1,6 @@
 //! Extractors for a request's path, query and body. Each rejects invalid input with an error code and a reason.
 
-use super::limits::{LargePlace, body_limit};
+use super::limits::{LargeBodyPermit, body_limit};
 use super::refusal::Refused;
 use crate::api::auth::access::Caller;
 use axum::RequestExt;
@@ -38,7 +38,7 @@ pub(in crate::api) struct Write<T> {
     /// Derived from the caller and the idempotency key, and not logged. A retry generates the same codes from it.
     pub(in crate::api) seed: Option<Seed>,
     /// The concurrency slot of a large request.
-    pub(in crate::api) large: Option<LargePlace>,
+    pub(in crate::api) large: Option<LargeBodyPermit>,
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static, S: Send + Sync> FromRequest<S> for Write<T> {
@@ -67,7 +67,7 @@ type Parse = Box<dyn FnOnce() -> Result<Box<dyn Any + Send>, Refused> + Send>;
 struct RawWrite {
     caller: Caller,
     key: Option<String>,
-    large: Option<LargePlace>,
+    large: Option<LargeBodyPermit>,
     /// Method and path.
     target: String,
     bytes: Bytes,
@@ -81,7 +81,7 @@ impl RawWrite {
             Refused::new(RefusalCode::Unauthorized, "the request is not authenticated", what_to_do)
         })?;
         let key = key_of(&request)?;
-        let large = request.extensions().get::<LargePlace>().cloned();
+        let large = request.extensions().get::<LargeBodyPermit>().cloned();
         let target = format!("{} {}", request.method(), request.uri().path());
         let bytes: Result<Bytes, BytesRejection> = request.extract().await;
         let bytes = bytes.map_err(|rejection| match rejection.status() {

@@ -79,12 +79,12 @@ pub(in crate::api) async fn end_streams(state: ApiState, request: Request, next:
 
 /// The start time for relative durations such as "for an hour". This is log time, unless this node's log has stalled.
 pub(in crate::api) fn now(state: &ApiState) -> Timestamp {
-    let (stamp, clock) = (state.read(|fold| fold.stamp()), &state.deps.clock_guard);
+    let (stamp, clock) = (state.read(|projector| projector.stamp()), &state.deps.clock_guard);
     if is_in_touch(state) || clock.verdict().is_off() { stamp } else { stamp.max(clock.now()) }
 }
 
 fn age_seconds(state: &ApiState) -> u64 {
-    state.deps.clock_guard.now().millis_since(state.read(|fold| fold.stamp())) / 1_000
+    state.deps.clock_guard.now().millis_since(state.read(|projector| projector.stamp())) / 1_000
 }
 
 /// Whether this node is the leader with a quorum, or keeps up with a leader. A node without peers needs neither.
@@ -121,12 +121,12 @@ async fn end_of_majority(state: &ApiState) -> Option<LogIndex> {
     }
     let mut asked = FuturesUnordered::new();
     for peer in &peers {
-        asked.push(deps.transport.call(peer, PeerRequest::LogStanding, CATCH_UP_WITHIN));
+        asked.push(deps.transport.call(peer, PeerRequest::LogStatus, CATCH_UP_WITHIN));
     }
     let own = deps.raft.metrics().borrow_watched().last_log_index;
     let (mut end, mut heard) = (own, 0);
     while heard < needed {
-        if let Ok(PeerReply::LogStanding(standing)) = asked.next().await? {
+        if let Ok(PeerReply::LogStatus(standing)) = asked.next().await? {
             (end, heard) = (end.max(standing.last), heard + 1);
         }
     }

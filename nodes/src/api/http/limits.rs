@@ -1,7 +1,7 @@
 //! Concurrency limits and timeouts for API requests, so that slow or large requests do not disturb device traffic.
 
 use super::refusal::Refused;
-use super::shares::{NoPlace, SharePlace, Shares};
+use super::shares::{NoPermit, SharePermit, Shares};
 use crate::api::ApiState;
 use crate::api::auth::access::Caller;
 use crate::api::routes::{BODY_BYTES_MAX, LARGE_BODY_BYTES_MAX};
@@ -35,11 +35,11 @@ const STORIES_AT_ONCE: usize = 1;
 /// A request's concurrency slot. A write that awaits commit uses no CPU, so it moves to a larger pool. Otherwise one
 /// client could make only 16 writes per round trip between regions.
 #[derive(Clone)]
-pub(in crate::api) struct RequestPlace(Arc<Mutex<Arc<SharePlace>>>);
+pub(in crate::api) struct RequestPermit(Arc<Mutex<Arc<SharePermit>>>);
 
-impl RequestPlace {
+impl RequestPermit {
     /// Moves the request to the pool for writes awaiting commit. If that pool is full, it keeps its current slot.
-    pub(in crate::api) fn wait_for_the_log(&self, places: &Places, caller: &Caller) {
+    pub(in crate::api) fn wait_for_the_log(&self, places: &PermitPools, caller: &Caller) {
         if let Ok(place) = places.changes.enter(&caller.name) {
             *self.0.lock() = Arc::new(place);
         }
@@ -49,9 +49,9 @@ impl RequestPlace {
 /// A large request's concurrency slot. The worker thread keeps it until the work is done, even if the client
 /// disconnects.
 #[derive(Clone)]
-pub(in crate::api) struct LargePlace(#[expect(dead_code, reason = "held, not read")] Arc<SharePlace>);
+pub(in crate::api) struct LargeBodyPermit(#[expect(dead_code, reason = "held, not read")] Arc<SharePermit>);
 
-impl LargePlace {
+impl LargeBodyPermit {
     /// Runs long-running `work` on the blocking thread pool.
     pub(in crate::api) async fn work<T: Send + 'static>(
         self,
@@ -73,7 +73,7 @@ impl LargePlace {
 }
 
 /// The request's body size limit, as text for error messages.
-pub(in crate::api) fn body_limit(large: Option<&LargePlace>) -> String {
+pub(in crate::api) fn body_limit(large: Option<&LargeBodyPermit>) -> String {
     match large {
         Some(_) => format!("{} MiB", LARGE_BODY_BYTES_MAX >> 20),
         None => format!("{} KiB", BODY_BYTES_MAX >> 10),
@@ -81,7 +81,7 @@ pub(in crate::api) fn body_limit(large: Option<&LargePlace>) -> String {
 }
 
 /// Pools of concurrency slots, by kind of request. One caller can use only a share of each pool.
-pub(in crate::api) struct Places {
+pub(in crate::api) struct PermitPools {
     pub(in crate::api) requests: Arc<Shares>,
     pub(in crate::api) large: Arc<Shares>,
     pub(in crate::api) changes: Arc<Shares>,
@@ -95,9 +95,9 @@ pub(in crate::api) struct Places {
     usage_reports: Arc<Shares>,
 }
 
-impl Places {
+impl PermitPools {
     pub(in crate::api) fn new(limits: &crate::config::ApiLimits) -> Self {
-        Places {
+        PermitPools {
             requests: Shares::of(limits.requests),
             large: Shares::of(LARGE_AT_ONCE),
             changes: Shares::of(CHANGES_AT_ONCE),
@@ -151,9 +151,9 @@ pub(in crate::api) async fn bound(
         Err(full) => return refuse(&state, full, kind),
     };
     if times == LARGE_TIMES {
-        request.extensions_mut().insert(LargePlace(place.clone()));
+        request.extensions_mut().insert(LargeBodyPermit(place.clone()));
     }
-    let place = RequestPlace(Arc::new(Mutex::new(place)));
+    let place = RequestPermit(Arc::new(Mutex::new(place)));
     if times != LARGE_TIMES {
         request.extensions_mut().insert(place.clone());
     }
@@ -172,14 +172,14 @@ fn caller_of(request: &Request) -> &str {
 }
 
 /// The error response when no slot is free. `kind` describes the type of request.
-pub(in crate::api) fn refuse(state: &ApiState, full: NoPlace, kind: &str) -> Response {
+pub(in crate::api) fn refuse(state: &ApiState, full: NoPermit, kind: &str) -> Response {
     let refused = match full {
-        NoPlace::All => {
+        NoPermit::All => {
             state.counters.busy.fetch_add(1, Ordering::Relaxed);
             let why = format!("too many {kind} are in progress");
             Refused::new(RefusalCode::Busy, why, "try again in a second, or try another node")
         }
-        NoPlace::Share(own) => {
+        NoPermit::Share(own) => {
             state.counters.share_taken.fetch_add(1, Ordering::Relaxed);
             let why = format!("you have {own} {kind} in progress, which is the limit for one caller");
             let what_to_do =

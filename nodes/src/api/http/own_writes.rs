@@ -28,7 +28,7 @@ pub(in crate::api) async fn wait_for_index(state: ApiState, mut request: Request
         return Refused::malformed(why).into_response();
     };
     state.caught_up(wanted).await;
-    let applied = state.read(|fold| fold.applied());
+    let applied = state.read(|projector| projector.applied());
     if applied < wanted {
         let why =
             format!("this node has applied the log up to index {applied}, and has not reached {wanted} yet");

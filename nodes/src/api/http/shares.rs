@@ -20,7 +20,7 @@ pub(in crate::api) struct Shares {
 }
 
 /// A concurrency slot, released on drop.
-pub(in crate::api) struct SharePlace {
+pub(in crate::api) struct SharePermit {
     shares: Arc<Shares>,
     caller: String,
     /// Permits from the caller's share and from the whole pool; `None` once released.
@@ -29,7 +29,7 @@ pub(in crate::api) struct SharePlace {
 
 /// Why no slot is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::api) enum NoPlace {
+pub(in crate::api) enum NoPermit {
     /// All slots are in use.
     All,
     /// Slots are free, but the caller has reached its limit of this many.
@@ -47,10 +47,11 @@ impl Shares {
         self.bounds.all - self.all.available_permits()
     }
 
-    pub fn enter(self: &Arc<Self>, caller: &str) -> Result<SharePlace, NoPlace> {
+    pub fn enter(self: &Arc<Self>, caller: &str) -> Result<SharePermit, NoPermit> {
         let place = self.place_of(caller);
-        let all = self.all.clone().try_acquire_owned().map_err(|_| NoPlace::All)?;
-        let own = self.share_of(caller).try_acquire_owned().map_err(|_| NoPlace::Share(self.bounds.share))?;
+        let all = self.all.clone().try_acquire_owned().map_err(|_| NoPermit::All)?;
+        let own =
+            self.share_of(caller).try_acquire_owned().map_err(|_| NoPermit::Share(self.bounds.share))?;
         Ok(place.holding(own, all))
     }
 
@@ -60,7 +61,7 @@ impl Shares {
         self: &Arc<Self>,
         caller: &str,
         within: Duration,
-    ) -> Result<SharePlace, NoPlace> {
+    ) -> Result<SharePermit, NoPermit> {
         let (place, own) = (self.place_of(caller), self.share_of(caller));
         let entering = async {
             let own = own.acquire_owned().await.ok()?;
@@ -68,8 +69,8 @@ impl Shares {
         };
         match timeout(within, entering).await {
             Ok(Some((own, all))) => Ok(place.holding(own, all)),
-            Ok(None) | Err(_) if self.all.available_permits() == 0 => Err(NoPlace::All),
-            Ok(None) | Err(_) => Err(NoPlace::Share(self.bounds.share)),
+            Ok(None) | Err(_) if self.all.available_permits() == 0 => Err(NoPermit::All),
+            Ok(None) | Err(_) => Err(NoPermit::Share(self.bounds.share)),
         }
     }
 
@@ -79,19 +80,19 @@ impl Shares {
     }
 
     /// Creates a handle that removes the caller's entry on drop, if it was the caller's last slot.
-    fn place_of(self: &Arc<Self>, caller: &str) -> SharePlace {
-        SharePlace { shares: Arc::clone(self), caller: caller.to_owned(), held: None }
+    fn place_of(self: &Arc<Self>, caller: &str) -> SharePermit {
+        SharePermit { shares: Arc::clone(self), caller: caller.to_owned(), held: None }
     }
 }
 
-impl SharePlace {
+impl SharePermit {
     fn holding(mut self, own: OwnedSemaphorePermit, all: OwnedSemaphorePermit) -> Self {
         self.held = Some((own, all));
         self
     }
 }
 
-impl Drop for SharePlace {
+impl Drop for SharePermit {
     fn drop(&mut self) {
         self.held = None;
         let mut callers = self.shares.callers.lock();
@@ -110,10 +111,10 @@ mod tests {
     fn a_greedy_caller_fills_its_share_and_leaves_the_rest_to_others() {
         let shares = Shares::of(8);
         let mut greedy: Vec<_> = (0..2).map(|_| shares.enter("greedy").ok()).collect();
-        assert_eq!(shares.enter("greedy").err(), Some(NoPlace::Share(2)));
+        assert_eq!(shares.enter("greedy").err(), Some(NoPermit::Share(2)));
         let others: Vec<_> = (0..6).filter_map(|n| shares.enter(&format!("other-{n}")).ok()).collect();
         assert_eq!((others.len(), shares.taken()), (6, 8));
-        assert_eq!(shares.enter("one more").err(), Some(NoPlace::All));
+        assert_eq!(shares.enter("one more").err(), Some(NoPermit::All));
         greedy.pop();
         assert!(shares.enter("one more").is_ok());
     }
@@ -123,7 +124,7 @@ mod tests {
         let shares = Shares::of(4);
         let first = shares.enter("kim").ok().unwrap();
         let within = Duration::from_millis(100);
-        assert_eq!(shares.enter_within("kim", within).await.err(), Some(NoPlace::Share(1)));
+        assert_eq!(shares.enter_within("kim", within).await.err(), Some(NoPermit::Share(1)));
         let leaves = async {
             tokio::time::sleep(within / 2).await;
             drop(first);

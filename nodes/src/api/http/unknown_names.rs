@@ -23,25 +23,25 @@ pub(in crate::api) fn of_empty_page<T, const N: usize>(
     (!unknown.is_empty()).then(|| unknown.join("; "))
 }
 
-pub(in crate::api) fn device(fold: &Projector, device: Option<DeviceId>) -> Option<String> {
-    fold.unknown_name(&FlagSubject::Device(device?))
+pub(in crate::api) fn device(projector: &Projector, device: Option<DeviceId>) -> Option<String> {
+    projector.unknown_name(&FlagSubject::Device(device?))
 }
 
 /// The projector knows a region only after a terminal has been seen there.
-pub(in crate::api) fn region(state: &ApiState, fold: &Projector, region: &RegionName) -> Option<String> {
+pub(in crate::api) fn region(state: &ApiState, projector: &Projector, region: &RegionName) -> Option<String> {
     let has_node = state.deps.config.members.iter().any(|member| member.region == *region);
-    fold.unknown_name(&FlagSubject::Region(region.clone())).filter(|_| !has_node)
+    projector.unknown_name(&FlagSubject::Region(region.clone())).filter(|_| !has_node)
 }
 
 /// Returns `None` if any code has this reference, redeemed or not.
 pub(in crate::api) async fn reference(state: &ApiState, reference: &str) -> Option<String> {
-    if state.read(|fold| fold.codes_with_reference(reference, 0).next().is_some()) {
+    if state.read(|projector| projector.codes_with_reference(reference, 0).next().is_some()) {
         return None;
     }
     let sought = SearchWords::new(reference)?;
-    let alike = |fold: &Projector, from, count| {
-        let hits = fold.references_almost_like(&sought, from, count)?;
-        let named = hits.iter().filter_map(|(errors, hit)| Some((*errors, fold.reference(&hit.what)?)));
+    let alike = |projector: &Projector, from, count| {
+        let hits = projector.references_almost_like(&sought, from, count)?;
+        let named = hits.iter().filter_map(|(errors, hit)| Some((*errors, projector.reference(&hit.what)?)));
         let ranked = named.map(|(errors, known)| (!same(known, reference), errors, known));
         Some(Vec::from_iter(ranked.min().map(|(differs, errors, known)| (differs, errors, known.to_owned()))))
     };

@@ -37,17 +37,17 @@ pub(in crate::api) async fn list(
     let is_wanted = |batch: &CodeBatchView| {
         reseller.as_ref().is_none_or(|name| same(&batch.reseller, name) && batch.kind != CodeKind::Remainder)
     };
-    let (batches, next) = state.read(|fold| match descending {
-        Some(true) => {
-            from_end(&ask, fold.code_batch_count(), |at| fold.code_batch_numbered(at).filter(is_wanted))
-        }
+    let (batches, next) = state.read(|projector| match descending {
+        Some(true) => from_end(&ask, projector.code_batch_count(), |at| {
+            projector.code_batch_numbered(at).filter(is_wanted)
+        }),
         _ => {
-            let all = ask.numbers().map_while(|at| fold.code_batch_numbered(at));
+            let all = ask.numbers().map_while(|at| projector.code_batch_numbered(at));
             page(&ask, all.map(|batch| Some(batch).filter(is_wanted)))
         }
     });
-    let warning = of_empty_page(&state, (&batches, &after), |fold| {
-        [reseller.as_ref().and_then(|reseller| fold.unknown_reseller(reseller))]
+    let warning = of_empty_page(&state, (&batches, &after), |projector| {
+        [reseller.as_ref().and_then(|reseller| projector.unknown_reseller(reseller))]
     });
     Ok(Json(CodePage { batches, next, warning }))
 }
@@ -61,17 +61,18 @@ pub(in crate::api) async fn show(
     QueryParams(query): QueryParams<PageQuery>,
 ) -> ApiResult<BatchPage> {
     let ask = PageRequest::new(&state, format!("batch {id}"), query.after.as_ref(), query.limit)?;
-    let batch = state.read(|fold| fold.code_batch(&id)).ok_or_else(|| Refused::not_found(id))?;
+    let batch = state.read(|projector| projector.code_batch(&id)).ok_or_else(|| Refused::not_found(id))?;
     let (mut found, mut from) = (Vec::new(), ask.numbers().start);
     while found.len() <= ask.limit && from < state.read(Projector::code_count) {
         let (part, wanted) = (from..from.saturating_add(CODES_AT_ONCE), ask.limit + 1 - found.len());
         from = part.end;
-        state.read(|fold| found.extend(fold.codes_of_batch(&id, part).take(wanted)));
+        state.read(|projector| found.extend(projector.codes_of_batch(&id, part).take(wanted)));
         tokio::task::yield_now().await;
     }
     let next = found.get(ask.limit).map(|(at, _)| ask.next(u64::from(*at)));
-    let codes =
-        state.read(|fold| found.iter().take(ask.limit).filter_map(|(_, code)| sold(fold, code)).collect());
+    let codes = state.read(|projector| {
+        found.iter().take(ask.limit).filter_map(|(_, code)| sold(projector, code)).collect()
+    });
     Ok(Json(BatchPage { batch, codes, next }))
 }
 
@@ -84,8 +85,8 @@ pub(in crate::api) async fn resellers(
 ) -> ApiResult<ResellerPage> {
     let ask = PageRequest::new(&state, "resellers".to_owned(), query.after.as_ref(), query.limit)?;
     let (mut all, mut places) = (Vec::<ResellerView>::new(), BTreeMap::new());
-    let batches = |fold: &Projector, from: u32, count| {
-        let part = (from..from.saturating_add(count)).map_while(|at| fold.code_batch_numbered(at));
+    let batches = |projector: &Projector, from: u32, count| {
+        let part = (from..from.saturating_add(count)).map_while(|at| projector.code_batch_numbered(at));
         Some(Vec::from_iter(part)).filter(|part| !part.is_empty())
     };
     let add = |part: Vec<CodeBatchView>| {

@@ -207,17 +207,17 @@ pub(in crate::api) async fn find(
     Write { body: FindCode { code }, .. }: Write<FindCode>,
 ) -> ApiResult<CodeFound> {
     let digest = digest(&state, &code, None)?;
-    let found = state.read(|fold| {
-        let issue = fold.code_batch_of(&digest)?;
-        let (fate, license) = match fold.code(&digest) {
+    let found = state.read(|projector| {
+        let issue = projector.code_batch_of(&digest)?;
+        let (fate, license) = match projector.code(&digest) {
             CodeState::Unknown => return None,
             CodeState::Unused => (CodeFate::Unused, None),
             CodeState::Void => (CodeFate::Void, None),
-            CodeState::Used { license, .. } => (CodeFate::Used, fold.license(&license)),
+            CodeState::Used { license, .. } => (CodeFate::Used, projector.license(&license)),
         };
         // A license's id comes from its first code, which keeps the reference even after a reissue.
         let called = license.as_ref().map_or(LicenseId::from_bytes(*digest.as_bytes()), |it| it.license);
-        let reference = fold.reference(&called).map(ToOwned::to_owned);
+        let reference = projector.reference(&called).map(ToOwned::to_owned);
         let CodeBatchView { batch, plan, reseller, .. } = issue;
         Some(CodeFound { fate, batch, plan, reseller, reference, license })
     });
@@ -280,10 +280,10 @@ pub(in crate::api) fn plan_for_change(
     name: String,
     entitlements: Option<Vec<String>>,
 ) -> Result<(String, Vec<String>), Refused> {
-    let known = |fold: &projector::Projector| {
-        let present = fold.license(license).map(|license| license.plan);
+    let known = |projector: &projector::Projector| {
+        let present = projector.license(license).map(|license| license.plan);
         let present = present.filter(|plan| projector::names::same(&plan.name, name.trim()));
-        present.or_else(|| fold.plan_named(name.trim()).cloned())
+        present.or_else(|| projector.plan_named(name.trim()).cloned())
     };
     let plan = match entitlements {
         Some(entitlements) => checked(Plan { name, entitlements, term_seconds: 0, lease_seconds: 1 })?,

@@ -23,7 +23,7 @@ use nodes_api::{
     RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
 };
 use projector::view::{LicenseState, LicenseView};
-use projector::{Decline, Order};
+use projector::{Command, Decline};
 
 /// The advice for a license that has ended, and whose device has redeemed another code since.
 const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
@@ -252,12 +252,12 @@ async fn take_away(
     let recalled = all_know(state, recall.level());
     let done = commit_with(state, key, event, recalled.then_some(recall)).await?;
     let license = read(state, &license)?;
-    let token = state.read(|fold| {
-        let recall = |order: &&Order| order.directive.kind == OperationKind::SuspendLicense;
-        let order = fold.operations_of(&device).rev().find(recall).filter(|_| recalled);
-        let at_the_latest = fold.stamp().plus_millis(u64::from(license.plan.lease_seconds) * 1_000);
+    let token = state.read(|projector| {
+        let recall = |order: &&Command| order.directive.kind == OperationKind::SuspendLicense;
+        let order = projector.operations_of(&device).rev().find(recall).filter(|_| recalled);
+        let at_the_latest = projector.stamp().plus_millis(u64::from(license.plan.lease_seconds) * 1_000);
         let until = order.map_or(at_the_latest, |order| order.directive.expires);
-        let is_gone = order.is_some_and(|order| order.settled.is_some()) || until <= fold.stamp();
+        let is_gone = order.is_some_and(|order| order.settled.is_some()) || until <= projector.stamp();
         (!is_gone).then_some(TokenLeft { device, recalled, until })
     });
     Ok(Json(LicenseDone {
@@ -283,10 +283,11 @@ pub(in crate::api) async fn commit(
 
 pub(in crate::api) fn answer(state: &ApiState, license: LicenseId, done: Done) -> ApiResult<LicenseDone> {
     let license = read(state, &license)?;
-    let token = state.read(|fold| {
-        let is_recall =
-            |order: &&Order| order.directive.kind == OperationKind::SuspendLicense && order.settled.is_none();
-        let recall = fold.operations_of(&license.device).rev().find(is_recall)?;
+    let token = state.read(|projector| {
+        let is_recall = |order: &&Command| {
+            order.directive.kind == OperationKind::SuspendLicense && order.settled.is_none()
+        };
+        let recall = projector.operations_of(&license.device).rev().find(is_recall)?;
         let until = match (license.state, &license.cancellation) {
             (LicenseState::Active, _) => return None,
             (LicenseState::Expired, Some(cancellation)) => cancellation.offline_until,
@@ -305,5 +306,5 @@ pub(in crate::api) fn answer(state: &ApiState, license: LicenseId, done: Done) -
 }
 
 fn read(state: &ApiState, id: &LicenseId) -> Result<LicenseView, Refused> {
-    state.read(|fold| fold.license(id)).ok_or_else(|| Refused::not_found(id))
+    state.read(|projector| projector.license(id)).ok_or_else(|| Refused::not_found(id))
 }

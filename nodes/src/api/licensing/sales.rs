@@ -27,9 +27,10 @@ pub(in crate::api) async fn list(
 ) -> ApiResult<SalePage> {
     let reference = query.reference.ok_or_else(|| Refused::malformed("query: `reference` is missing"))?;
     let ask = PageRequest::new(&state, format!("sales {reference:?}"), query.after.as_ref(), query.limit)?;
-    let (codes, next) = state.read(|fold| {
-        let mut all = fold.codes_with_reference(&reference, ask.numbers().start);
-        let codes: Vec<_> = all.by_ref().take(ask.limit).filter_map(|(_, code)| sold(fold, &code)).collect();
+    let (codes, next) = state.read(|projector| {
+        let mut all = projector.codes_with_reference(&reference, ask.numbers().start);
+        let codes: Vec<_> =
+            all.by_ref().take(ask.limit).filter_map(|(_, code)| sold(projector, &code)).collect();
         (codes, all.next().map(|(at, _)| ask.next(at.into())))
     });
     let warning = match codes.is_empty() && query.after.is_none() {
@@ -39,18 +40,20 @@ pub(in crate::api) async fn list(
     Ok(Json(SalePage { codes, next, warning }))
 }
 
-pub(in crate::api) fn sold(fold: &Projector, code: &CodeDigest) -> Option<SoldCode> {
+pub(in crate::api) fn sold(projector: &Projector, code: &CodeDigest) -> Option<SoldCode> {
     let (license, CodeBatchView { batch, plan, reseller, .. }) =
-        (license_of(code), fold.code_batch_of(code)?);
-    let (fate, redeemed, extended) = match fold.code_use(code) {
-        Some(CodeUse::Created(license)) => (CodeFate::Used, fold.license(&license), None),
+        (license_of(code), projector.code_batch_of(code)?);
+    let (fate, redeemed, extended) = match projector.code_use(code) {
+        Some(CodeUse::Created(license)) => (CodeFate::Used, projector.license(&license), None),
         Some(CodeUse::Extended(license)) => (CodeFate::Used, None, Some(license)),
-        None if fold.code(code) == CodeState::Unused => (CodeFate::Unused, None, None),
+        None if projector.code(code) == CodeState::Unused => (CodeFate::Unused, None, None),
         None => (CodeFate::Void, None, None),
     };
-    let slot = redeemed.as_ref().and_then(|redeemed| fold.slot_of(&redeemed.device));
-    let slot = slot.filter(|slot| fold.device(*slot).and_then(|device| device.license()) == Some(license));
-    let (device, reference) = (slot.and_then(|slot| found_device(fold, slot)), fold.reference(&license));
+    let slot = redeemed.as_ref().and_then(|redeemed| projector.slot_of(&redeemed.device));
+    let slot =
+        slot.filter(|slot| projector.device(*slot).and_then(|device| device.license()) == Some(license));
+    let (device, reference) =
+        (slot.and_then(|slot| found_device(projector, slot)), projector.reference(&license));
     let reference = reference.map(ToOwned::to_owned);
     Some(SoldCode { license, fate, batch, plan, reseller, redeemed, extended, reference, device })
 }
@@ -76,13 +79,14 @@ pub(in crate::api) async fn void(
     };
     let (mut converted, mut foreign, mut top_ups) = (Vec::new(), Vec::new(), 0);
     for some in codes.chunks(CODES_PER_EVENT_MAX) {
-        state.read(|fold| {
+        state.read(|projector| {
             for code in some {
-                let kept = converted_top_up(fold, code);
-                top_ups +=
-                    u32::from(kept.is_none() && matches!(fold.code_use(code), Some(CodeUse::Extended(_))));
+                let kept = converted_top_up(projector, code);
+                top_ups += u32::from(
+                    kept.is_none() && matches!(projector.code_use(code), Some(CodeUse::Extended(_))),
+                );
                 converted.extend(kept);
-                foreign.extend(foreign_top_ups(fold, code, &body.reference));
+                foreign.extend(foreign_top_ups(projector, code, &body.reference));
             }
         });
     }
@@ -100,9 +104,9 @@ pub(in crate::api) async fn void(
     let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning };
     for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
         answer.duplicate &= done(index, outcome)?.duplicate;
-        state.read(|fold| {
+        state.read(|projector| {
             for code in some {
-                match fold.license(&license_of(code)) {
+                match projector.license(&license_of(code)) {
                     Some(license) => answer.licenses += u32::from(!is_converted(&license)),
                     None => answer.codes += 1,
                 }
@@ -143,22 +147,22 @@ fn is_converted(license: &LicenseView) -> bool {
 }
 
 /// Returns the license that this code extended, and the code to which that license was later converted.
-fn converted_top_up(fold: &Projector, code: &CodeDigest) -> Option<(LicenseId, LicenseId)> {
-    let CodeUse::Extended(license) = fold.code_use(code)? else { return None };
-    let moves = fold.license(&license)?.moves;
+fn converted_top_up(projector: &Projector, code: &CodeDigest) -> Option<(LicenseId, LicenseId)> {
+    let CodeUse::Extended(license) = projector.code_use(code)? else { return None };
+    let moves = projector.license(&license)?.moves;
     let later = moves.iter().rev().take_while(|done| done.code != Some(license_of(code)));
     let conversions = later.filter(|done| done.operation == Some(LicenseOperation::ConvertedToCode));
-    let is_valid = |rest: &LicenseId| fold.code(&codes::of_id(rest)) != CodeState::Void;
+    let is_valid = |rest: &LicenseId| projector.code(&codes::of_id(rest)) != CodeState::Void;
     conversions.filter_map(|done| done.code).find(is_valid).map(|rest| (license, rest))
 }
 
 /// Returns a (license, top-up code) pair for each top-up on this code's license that was sold under another reference.
-fn foreign_top_ups(fold: &Projector, code: &CodeDigest, reference: &str) -> Vec<(LicenseId, LicenseId)> {
+fn foreign_top_ups(projector: &Projector, code: &CodeDigest, reference: &str) -> Vec<(LicenseId, LicenseId)> {
     let license = license_of(code);
-    let moves = fold.license(&license).map(|license| license.moves).unwrap_or_default();
+    let moves = projector.license(&license).map(|license| license.moves).unwrap_or_default();
     let is_foreign = |code: &LicenseId| {
-        fold.code_use(&codes::of_id(code)) == Some(CodeUse::Extended(license))
-            && fold.reference(code).is_none_or(|own| !same(own, reference))
+        projector.code_use(&codes::of_id(code)) == Some(CodeUse::Extended(license))
+            && projector.reference(code).is_none_or(|own| !same(own, reference))
     };
     let top_ups: BTreeSet<_> = moves.iter().filter_map(|done| done.code).filter(is_foreign).collect();
     top_ups.into_iter().map(|code| (license, code)).collect()
@@ -168,8 +172,9 @@ fn foreign_top_ups(fold: &Projector, code: &CodeDigest, reference: &str) -> Vec<
 async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, Refused> {
     let (mut codes, mut from) = (Vec::new(), 0);
     while codes.len() <= CODES_PER_ISSUE_MAX {
-        let some: Vec<_> =
-            state.read(|fold| fold.codes_with_reference(reference, from).take(CODES_PER_EVENT_MAX).collect());
+        let some: Vec<_> = state.read(|projector| {
+            projector.codes_with_reference(reference, from).take(CODES_PER_EVENT_MAX).collect()
+        });
         match some.last() {
             Some((last, _)) => from = last + 1,
             None if codes.is_empty() => {

@@ -68,7 +68,7 @@ pub(in crate::api) async fn top_up(
     let Json(done) = done.map_err(|refused| {
         refused.with_advice(Decline::CodeUsed, "see where it was used: `muster find CODE`")
     })?;
-    let sold = state.read(|fold| fold.code_batch_of(&code)).map(|batch| batch.plan.name);
+    let sold = state.read(|projector| projector.code_batch_of(&code)).map(|batch| batch.plan.name);
     let warning = sold.filter(|sold| *sold != done.license.plan.name).map(|sold| {
         format!(
             "the code was sold for the plan {sold}, and the license keeps the plan {}",

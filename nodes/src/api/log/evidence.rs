@@ -3,7 +3,7 @@
 use super::history::with_history;
 use crate::api::ApiState;
 use crate::api::http::extract::{QueryParams, Write};
-use crate::api::http::limits::LargePlace;
+use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::applied_tree::{Head, Verdict};
 use crate::leader::checkpoint_signer::SignCheckpointError;
@@ -32,7 +32,7 @@ pub(in crate::api) async fn checkpoints(state: ApiState) -> Json<CheckpointList>
         Verdict::Unknown => CheckpointVerdict::Unknown,
     };
     let shown = |head: Head| TreeHead { size: head.size, root: BASE64.encode(&head.root) };
-    let kept = projector.read(|fold| fold.checkpoints().rev().cloned().collect::<Vec<_>>());
+    let kept = projector.read(|projector| projector.checkpoints().rev().cloned().collect::<Vec<_>>());
     Json(CheckpointList {
         tree: projector.tree().head().map(shown),
         verdict,
@@ -62,7 +62,7 @@ pub(in crate::api) async fn sign(
 pub(in crate::api) async fn prove(
     state: ApiState,
     QueryParams(ask): QueryParams<AskProof>,
-    Extension(place): Extension<LargePlace>,
+    Extension(place): Extension<LargeBodyPermit>,
 ) -> ApiResult<ProofAnswer> {
     let ask = match ask {
         AskProof { index: Some(index), item: None, since: None } => ProofRequest::Entry(index),
@@ -73,7 +73,7 @@ pub(in crate::api) async fn prove(
             return Err(Refused::malformed(why));
         }
     };
-    let last = state.read(|fold| fold.checkpoints().next_back().cloned());
+    let last = state.read(|projector| projector.checkpoints().next_back().cloned());
     let last = last.ok_or_else(|| {
         let why = "the log has no checkpoint yet";
         Refused::new(RefusalCode::NotFound, why, "create one with `muster log checkpoint`")
@@ -81,7 +81,7 @@ pub(in crate::api) async fn prove(
     let head = last.checkpoint(state.deps.config.cluster);
     let note = head.note(&last.signature, &state.deps.checkpoint_signer.key.public());
     let index = state.deps.history.tree_index(&state.deps.config.storage(), &state.deps.keyring);
-    let size = state.deps.projector.read(|fold| fold.applied()) + 1;
+    let size = state.deps.projector.read(|projector| projector.applied()) + 1;
     let proof = with_history(&state.deps.history, place, move |log| {
         LogTree::open(&index, log, size).prove(ask, head, &note).map_err(|error| match error {
             TreeError::Source(error) => error.into(),

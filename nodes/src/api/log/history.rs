@@ -1,6 +1,6 @@
 //! Reads this node's log for one request.
 
-use crate::api::http::limits::LargePlace;
+use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::Refused;
 use crate::history::{HistoryError, HistoryReader};
 use nodes_api::RefusalCode;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// Runs `work` with the log on a thread for blocking work. Reading stops when the client disconnects.
 pub(in crate::api) async fn with_history<T: Send + 'static>(
     own: &NodeHistory,
-    place: LargePlace,
+    place: LargeBodyPermit,
     work: impl FnOnce(&HistoryReader) -> Result<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {
     // Dropped with this request.

@@ -41,7 +41,7 @@ pub(in crate::api) async fn past_events(
         state.caught_up(after).await;
     }
     let subscribed = state.deps.projector.feed().subscribe(Some(after));
-    let (restore, applied) = (subscribed.restore, state.read(|fold| fold.applied()));
+    let (restore, applied) = (subscribed.restore, state.read(|projector| projector.applied()));
     if restore.disowns(query.after) || after > applied && restore.recent().is_some() {
         let reset = LiveEvent::Reset { after, from: applied + 1, restored_at: restore.recent() };
         return Ok(Json(PastEventPage { events: vec![reset], next: None, restored_at: restore.at }));
@@ -90,7 +90,7 @@ impl ChangeRange {
 fn event(state: &ApiState, changed: &FeedEntry) -> Option<LiveEvent> {
     match &changed.content {
         FeedContent::Changes { stamp, changes } => {
-            let changes = state.read(|fold| fold.for_streams(changes));
+            let changes = state.read(|projector| projector.for_streams(changes));
             Some(LiveEvent::Changes { index: changed.index, stamp: *stamp, changes })
         }
         FeedContent::Leadership { .. } | FeedContent::Replaced | FeedContent::Restored(_) => None,

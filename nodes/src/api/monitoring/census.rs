@@ -64,7 +64,7 @@ impl Census {
             return last.counts.clone();
         }
         let (frozen, charts, devices) =
-            state.read(|fold| (fold.freeze(), fold.charts(), fold.counts().burned));
+            state.read(|projector| (projector.freeze(), projector.charts(), projector.counts().burned));
         // While a key is missing, recount every time, so that the health issue clears as soon as its cause does.
         let counts_keys = now >= last.keys_until || !last.counts.lacking.is_empty();
         let keyring = state.deps.keyring.clone();

@@ -60,7 +60,7 @@ fn judge(state: &ApiState, counts: fn(NotReadyCode) -> bool) -> Readiness {
     let metrics = state.deps.raft.metrics().borrow_watched().clone();
     Readiness {
         leader: metrics.current_leader,
-        applied: state.read(|fold| fold.applied()),
+        applied: state.read(|projector| projector.applied()),
         lag_entries: readiness::lag_entries(state, &metrics),
         ..with_troubles(found)
     }

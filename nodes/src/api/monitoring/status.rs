@@ -16,7 +16,7 @@ use data_encoding::BASE64;
 use events::ids::NodeId;
 use events::vocabulary::MemberPlace;
 use nodes_api::{
-    AutomationView, ClockView, DigestAt, DistanceView, MemberStanding, MemberView, NatsView,
+    AutomationView, ClockView, DigestAt, DistanceView, MemberView, MembershipStatus, NatsView,
     RecentHeartbeats, RegionTerminalsView, Role, Status,
 };
 use openraft::async_runtime::watch::WatchReceiver;
@@ -39,10 +39,11 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
     let deps = &state.deps;
     let metrics = deps.raft.metrics();
     let metrics = metrics.borrow_watched().clone();
-    let (applied, stamp, counts, breaker) =
-        deps.projector.read(|fold| (fold.applied(), fold.stamp(), fold.counts(), fold.breaker()));
+    let (applied, stamp, counts, breaker) = deps
+        .projector
+        .read(|projector| (projector.applied(), projector.stamp(), projector.counts(), projector.breaker()));
     let (mut stopped_parts, held_steps) =
-        deps.projector.read(|fold| (fold.breaker_parts(), fold.held_count()));
+        deps.projector.read(|projector| (projector.breaker_parts(), projector.held_count()));
     stopped_parts.retain(|part| part.open);
     let digests: Vec<DigestAt> = deps.projector.digests().into_iter().map(DigestAt::from).collect();
     let reports = deps.reports.borrow().clone();
@@ -103,8 +104,9 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
 /// A takeover that waited for an operator starts a second generation, but the data was lost by the first.
 fn with_first_recovery_point(deps: &ApiDeps, mut restore: RestoreProgress) -> RestoreProgress {
     if deps.generations.fence.record().completed_by == Some(restore.generation) {
-        let earlier =
-            |fold: &Projector| fold.lost_periods().iter().rfind(|it| it.until < restore.restored_at).copied();
+        let earlier = |projector: &Projector| {
+            projector.lost_periods().iter().rfind(|it| it.until < restore.restored_at).copied()
+        };
         restore.recovery_point = deps.projector.read(earlier).map(|period| period.recovery_point);
     }
     restore
@@ -182,20 +184,20 @@ fn clock(verdict: ClockVerdict) -> ClockView {
 /// Lists Raft's members, and those that operators added but that Raft does not have yet.
 fn members(state: &ApiState, reports: &PeerReports, applied: u64) -> Vec<MemberView> {
     let decided: BTreeMap<NodeId, Option<MemberPlace>> =
-        state.read(|fold| fold.members().map(|(node, place)| (node, place.cloned())).collect());
-    let mut members: BTreeMap<NodeId, (Member, MemberStanding)> = BTreeMap::new();
+        state.read(|projector| projector.members().map(|(node, place)| (node, place.cloned())).collect());
+    let mut members: BTreeMap<NodeId, (Member, MembershipStatus)> = BTreeMap::new();
     for member in state.deps.roster.members() {
         let standing = match (decided.get(&member.id), member.votes) {
-            (Some(None), _) => MemberStanding::Leaving,
-            (Some(Some(place)), false) if place.votes => MemberStanding::Joining,
-            (_, true) => MemberStanding::Voter,
-            (_, false) => MemberStanding::Learner,
+            (Some(None), _) => MembershipStatus::Leaving,
+            (Some(Some(place)), false) if place.votes => MembershipStatus::Joining,
+            (_, true) => MembershipStatus::Voter,
+            (_, false) => MembershipStatus::Learner,
         };
         members.insert(member.id, (member, standing));
     }
     for (id, place) in decided {
         let Some(MemberPlace { name, region, address, votes }) = place else { continue };
-        let standing = if votes { MemberStanding::Joining } else { MemberStanding::Learner };
+        let standing = if votes { MembershipStatus::Joining } else { MembershipStatus::Learner };
         let joining = || Member { id, name, region: region.to_string(), address, votes: false };
         members.entry(id).or_insert_with(|| (joining(), standing));
     }
@@ -205,7 +207,7 @@ fn members(state: &ApiState, reports: &PeerReports, applied: u64) -> Vec<MemberV
 fn view(
     state: &ApiState,
     member: Member,
-    standing: MemberStanding,
+    standing: MembershipStatus,
     reports: &PeerReports,
     applied: u64,
 ) -> MemberView {

@@ -44,7 +44,8 @@ pub(in crate::api) async fn devices(
     loop {
         let wanted = |found: &RolloutDeviceView| query.state.is_none_or(|state| found.state == state);
         let room = ask.limit - devices.len();
-        let read = state.read(|fold| fold.rollout_devices(&rollout, (from, SLOTS_AT_ONCE), room, wanted));
+        let read =
+            state.read(|projector| projector.rollout_devices(&rollout, (from, SLOTS_AT_ONCE), room, wanted));
         let (found, next) = read.ok_or_else(|| Refused::not_found(rollout))?;
         devices.extend(found);
         match next {
@@ -99,7 +100,7 @@ pub(in crate::api) async fn push(
 }
 
 fn find(state: &ApiState, rollout: RolloutId) -> Result<RolloutView, Refused> {
-    let found = state.read(|fold| fold.rollout(&rollout));
+    let found = state.read(|projector| projector.rollout(&rollout));
     found.ok_or_else(|| Refused::not_found(rollout))
 }
 
@@ -116,9 +117,9 @@ pub(in crate::api) async fn groups(
     let is_wanted = |name: &str| {
         name >= ask.from.as_str() && wanted.as_ref().is_none_or(|wanted| names::same(name, wanted))
     };
-    Ok(Json(state.read(|fold| {
+    Ok(Json(state.read(|projector| {
         let (mut groups, mut listed) = (Vec::new(), 0);
-        for (name, members) in fold.groups().filter(|(name, _)| is_wanted(name)) {
+        for (name, members) in projector.groups().filter(|(name, _)| is_wanted(name)) {
             if groups.len() == ask.limit || listed >= GROUPED_DEVICES_TARGET {
                 return DeviceGroups { groups, next: Some(ask.next(name)), warning: None };
             }
@@ -127,7 +128,7 @@ pub(in crate::api) async fn groups(
             listed += devices.len();
             groups.push(DeviceGroup { group: name.to_owned(), count, devices });
         }
-        let known = fold.groups().map(|(name, _)| name);
+        let known = projector.groups().map(|(name, _)| name);
         let warning = wanted.as_ref().and_then(|wanted| names::unknown("group", wanted, known));
         DeviceGroups { groups, next: None, warning }
     })))
@@ -166,8 +167,9 @@ fn refuse_too_many(
             format!("a group name must be 1 to {GROUP_NAME_BYTES_MAX} characters from a-z, 0-9 and `-`");
         return Err(Refused::out_of_bounds(why));
     }
-    let is_full =
-        |fold: &projector::Projector| fold.group(group).is_none() && fold.groups().count() >= GROUPS_MAX;
+    let is_full = |projector: &projector::Projector| {
+        projector.group(group).is_none() && projector.groups().count() >= GROUPS_MAX
+    };
     if !joined.is_empty() && state.read(is_full) {
         return Err(Refused::out_of_bounds(format!(
             "the limit of {GROUPS_MAX} groups is reached; empty one first"
@@ -179,8 +181,8 @@ fn refuse_too_many(
     }
     let set = |devices: &[DeviceId]| devices.iter().copied().collect::<BTreeSet<_>>();
     let (mut devices, left) = (set(joined), set(left));
-    let count = state.read(|fold| {
-        devices.extend(fold.group(group).unwrap_or_default());
+    let count = state.read(|projector| {
+        devices.extend(projector.group(group).unwrap_or_default());
         devices.difference(&left).count()
     });
     if count > UPDATE_CHOSEN_MAX { Err(too_many(count)) } else { Ok(()) }
@@ -201,8 +203,8 @@ pub(in crate::api) fn name_unknown(state: &ApiState, devices: &[DeviceId], refus
     if !refused.is(Decline::UnknownDevice) {
         return refused;
     }
-    let (rows, unknown): (Vec<_>, Vec<_>) = state.read(|fold| {
-        let unknown = devices.iter().enumerate().filter(|(_, device)| fold.slot_of(device).is_none());
+    let (rows, unknown): (Vec<_>, Vec<_>) = state.read(|projector| {
+        let unknown = devices.iter().enumerate().filter(|(_, device)| projector.slot_of(device).is_none());
         unknown.map(|(row, device)| (row, device.to_string())).unzip()
     });
     if unknown.is_empty() {

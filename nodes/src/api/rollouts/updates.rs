@@ -31,8 +31,8 @@ const UNCHECKED: &str = "`update_keys` is not set on this node, so it cannot che
 /// Lists rollouts, newest first.
 #[utoipa::path(get, path = "/v1/updates", tag = "updates", responses((status = 200, body = UpdateList)))]
 pub(in crate::api) async fn list(state: ApiState) -> ApiResult<UpdateList> {
-    let list = state.read(|fold| {
-        let mut newest = fold.rollouts().rev();
+    let list = state.read(|projector| {
+        let mut newest = projector.rollouts().rev();
         UpdateList { updates: newest.by_ref().take(LIST_MAX).collect(), left_out: newest.count() as u64 }
     });
     Ok(Json(list))
@@ -42,7 +42,7 @@ pub(in crate::api) async fn list(state: ApiState) -> ApiResult<UpdateList> {
 #[utoipa::path(get, path = "/v1/updates/{id}", tag = "updates", params(("id" = RolloutId, Path)),
     responses((status = 200, body = RolloutView)))]
 pub(in crate::api) async fn show(state: ApiState, Id(id): Id<RolloutId>) -> ApiResult<RolloutView> {
-    let found = state.read(|fold| fold.rollout(&id));
+    let found = state.read(|projector| projector.rollout(&id));
     found.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
@@ -92,7 +92,7 @@ fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
     let runs = |known: &RolloutView| {
         known.sha384 == digest && known.installed > 0 && known.firmware != offer.firmware
     };
-    let known = state.read(|fold| fold.rollouts().rev().find(runs))?;
+    let known = state.read(|projector| projector.rollouts().rev().find(runs))?;
     Some(format!(
         "this is the same file as firmware {0} ({1}), so terminals roll back to it as firmware {2}. If the \
          version is embedded in the file, they will report {0} and count as failed; in that case, rebuild it as {2}",
@@ -106,9 +106,9 @@ fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refuse
     if !refused.is(Decline::NotApplicable) {
         return refused;
     }
-    let outside = |fold: &Projector| {
-        let lot_of = |device| Some(fold.device(fold.slot_of(device)?)?.lot());
-        let is_inside = |lot| fold.lot(&lot).is_some_and(|known| offer.scope.covers(&lot, &known.sku));
+    let outside = |projector: &Projector| {
+        let lot_of = |device| Some(projector.device(projector.slot_of(device)?)?.lot());
+        let is_inside = |lot| projector.lot(&lot).is_some_and(|known| offer.scope.covers(&lot, &known.sku));
         let mut others = chosen.iter().filter_map(|device| Some((*device, lot_of(device)?)));
         others.find(|(_, lot)| !is_inside(*lot))
     };
@@ -131,7 +131,7 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
             return Err(Refused::malformed("`plan`: expected `first_devices` or `first_group`, got both"));
         }
         Some(name) => {
-            let group = state.read(|fold| fold.group(name).map(<[_]>::to_vec));
+            let group = state.read(|projector| projector.group(name).map(<[_]>::to_vec));
             let what_to_do = "`GET /v1/groups` lists the groups, and `POST /v1/groups/{name}` creates one";
             let why = || format!("there is no group `{name}`");
             group.ok_or_else(|| Refused::new(RefusalCode::NotFound, why(), what_to_do))?
@@ -199,6 +199,6 @@ pub(in crate::api) async fn commit(
     event: Event,
 ) -> ApiResult<UpdateDone> {
     let Json(done) = write::commit(state, key, event).await?;
-    let update = state.read(|fold| fold.rollout(&rollout));
+    let update = state.read(|projector| projector.rollout(&rollout));
     Ok(Json(UpdateDone { index: done.index, duplicate: done.duplicate, rollout, update, warning: None }))
 }

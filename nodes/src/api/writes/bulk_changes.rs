@@ -14,8 +14,8 @@ use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone};
 use nodes_api::roles::Right;
-use nodes_api::{LargeChangeDecision, LargeChangeDone, LargeChangePage, LargeChangeQuery};
-use projector::view::{ImpactEffect, LargeChangeStanding, LargeChangeView};
+use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangePage, BulkChangeQuery};
+use projector::view::{BulkChangeStatus, BulkChangeView, ImpactEffect};
 use projector::{Decline, Outcome};
 
 /// An applied change is listed as current for this long.
@@ -25,55 +25,59 @@ const UNDONE_AT_ONCE: usize = 250;
 
 /// Lists recent bulk changes, newest first. A bulk change is a write that affects more than a few terminals.
 /// Older ones remain in the log.
-#[utoipa::path(get, path = "/v1/large-changes", tag = "large-changes", params(LargeChangeQuery),
-    operation_id = "list_large_changes", responses((status = 200, body = LargeChangePage)))]
+#[utoipa::path(get, path = "/v1/large-changes", tag = "large-changes", params(BulkChangeQuery),
+    operation_id = "list_large_changes", responses((status = 200, body = BulkChangePage)))]
 pub(in crate::api) async fn list(
     state: ApiState,
-    QueryParams(query): QueryParams<LargeChangeQuery>,
-) -> ApiResult<LargeChangePage> {
-    let LargeChangeQuery { standing, current, .. } = query;
+    QueryParams(query): QueryParams<BulkChangeQuery>,
+) -> ApiResult<BulkChangePage> {
+    let BulkChangeQuery { standing, current, .. } = query;
     let name = format!("large changes {standing:?} {current:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
-    let (all, now) = state.read(|fold| (fold.large_changes().collect::<Vec<_>>(), fold.stamp()));
+    let (all, now) =
+        state.read(|projector| (projector.large_changes().collect::<Vec<_>>(), projector.stamp()));
     let wanted = all.into_iter().filter(|(id, own, _)| {
         (ask.from == 0 || *id <= ask.from) && standing.is_none_or(|wanted| wanted == *own)
     });
     let mut views = wanted.filter_map(|(id, standing, changed_at)| {
         let is_recent = now.millis_since(changed_at) < CURRENT_MILLIS;
-        let view =
-            (current != Some(true) || is_recent).then(|| state.read(|fold| fold.large_change(id)))??;
-        let is_current = standing == LargeChangeStanding::Waiting || is_recent && view.can_be_undone;
+        let view = (current != Some(true) || is_recent)
+            .then(|| state.read(|projector| projector.large_change(id)))??;
+        let is_current = standing == BulkChangeStatus::Waiting || is_recent && view.can_be_undone;
         current.is_none_or(|current| current == is_current).then_some(view)
     });
     let large_changes = views.by_ref().take(ask.limit).map(|view| with_actions(&state, view)).collect();
-    Ok(Json(LargeChangePage { large_changes, next: views.next().map(|view| ask.next(view.id)) }))
+    Ok(Json(BulkChangePage { large_changes, next: views.next().map(|view| ask.next(view.id)) }))
 }
 
 /// Returns a bulk change, with what it affects and who requested, confirmed or undid it.
 #[utoipa::path(get, path = "/v1/large-changes/{id}", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "show_large_change", responses((status = 200, body = LargeChangeView)))]
-pub(in crate::api) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> ApiResult<LargeChangeView> {
+    operation_id = "show_large_change", responses((status = 200, body = BulkChangeView)))]
+pub(in crate::api) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> ApiResult<BulkChangeView> {
     let brief = read(&state, id).await?;
-    Ok(Json(with_actions(&state, state.read(|fold| fold.large_change_in_detail(id)).unwrap_or(brief))))
+    Ok(Json(with_actions(
+        &state,
+        state.read(|projector| projector.large_change_in_detail(id)).unwrap_or(brief),
+    )))
 }
 
 /// Confirms and applies a bulk change that is waiting for a second approver. The `Muster-Confirmed` header is always required.
 #[utoipa::path(post, path = "/v1/large-changes/{id}/confirm", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "confirm_large_change", request_body = LargeChangeDecision,
-    responses((status = 200, body = LargeChangeDone)))]
+    operation_id = "confirm_large_change", request_body = BulkChangeDecision,
+    responses((status = 200, body = BulkChangeDone)))]
 pub(in crate::api) async fn confirm(
     state: ApiState,
     Id(id): Id<LogIndex>,
-    Write { body, caller, key, .. }: Write<LargeChangeDecision>,
-) -> ApiResult<LargeChangeDone> {
+    Write { body, caller, key, .. }: Write<BulkChangeDecision>,
+) -> ApiResult<BulkChangeDone> {
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (confirmer, is_person) = (caller.person(&state), caller.is_person());
-    if !state.read(|fold| fold.is_second_person(id, &confirmer, is_person)) {
+    if !state.read(|projector| projector.is_second_person(id, &confirmer, is_person)) {
         return Err(Refused::declined(Decline::SamePerson));
     }
     let mut events = Vec::new();
-    if let Some((held, impact)) = state.read(|fold| fold.held_events(id)) {
+    if let Some((held, impact)) = state.read(|projector| projector.held_events(id)) {
         stop_if_dry_run(&state, &impact)?;
         // The confirmation does not cover anything that the author added after the approver was prompted.
         require_number(&state, &impact, impact.count.min(change.impact.count))?;
@@ -91,13 +95,13 @@ pub(in crate::api) async fn confirm(
 
 /// Rejects a pending bulk change without applying it. Its author can also reject it.
 #[utoipa::path(post, path = "/v1/large-changes/{id}/reject", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "reject_large_change", request_body = LargeChangeDecision,
-    responses((status = 200, body = LargeChangeDone)))]
+    operation_id = "reject_large_change", request_body = BulkChangeDecision,
+    responses((status = 200, body = BulkChangeDone)))]
 pub(in crate::api) async fn reject(
     state: ApiState,
     Id(id): Id<LogIndex>,
-    Write { body, caller, key, .. }: Write<LargeChangeDecision>,
-) -> ApiResult<LargeChangeDone> {
+    Write { body, caller, key, .. }: Write<BulkChangeDecision>,
+) -> ApiResult<BulkChangeDone> {
     read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let rejected = LargeChangeRejected { large_change: id, by, reason };
@@ -108,18 +112,19 @@ pub(in crate::api) async fn reject(
 /// Undoes a bulk change, except for items that have changed again since. If the undo is interrupted, retry it to finish. An
 /// undo that removes service, such as undoing renewals, is itself a bulk change; any other undo needs no second approver.
 #[utoipa::path(post, path = "/v1/large-changes/{id}/undo", tag = "large-changes", params(("id" = u64, Path)),
-    operation_id = "undo_large_change", request_body = LargeChangeDecision,
-    responses((status = 200, body = LargeChangeDone)))]
+    operation_id = "undo_large_change", request_body = BulkChangeDecision,
+    responses((status = 200, body = BulkChangeDone)))]
 pub(in crate::api) async fn undo(
     state: ApiState,
     Id(id): Id<LogIndex>,
-    Write { body, caller, mut key, .. }: Write<LargeChangeDecision>,
-) -> ApiResult<LargeChangeDone> {
+    Write { body, caller, mut key, .. }: Write<BulkChangeDecision>,
+) -> ApiResult<BulkChangeDone> {
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let mut left: Vec<_> = state.read(|fold| fold.undo_of(id, &by, &reason).collect());
-    let is_undone = change.standing == LargeChangeStanding::Undone;
-    let left_alone = if is_undone { Vec::new() } else { state.read(|fold| fold.left_alone_by_undo(id)) };
+    let mut left: Vec<_> = state.read(|projector| projector.undo_of(id, &by, &reason).collect());
+    let is_undone = change.standing == BulkChangeStatus::Undone;
+    let left_alone =
+        if is_undone { Vec::new() } else { state.read(|projector| projector.left_alone_by_undo(id)) };
     if left.is_empty() && !is_undone {
         let mut refused = Refused::declined(Decline::NothingToUndo);
         if let Some(first) = left_alone.first() {
@@ -157,7 +162,7 @@ pub(in crate::api) async fn undo(
         all.splice(..0, outcomes);
         if !goes_on {
             let Json(done) = answer(&state, id, index, &all).await?;
-            return Ok(Json(LargeChangeDone { left_alone, ..done }));
+            return Ok(Json(BulkChangeDone { left_alone, ..done }));
         }
     }
 }
@@ -182,14 +187,14 @@ async fn answer(
     id: LogIndex,
     index: LogIndex,
     outcomes: &[Outcome],
-) -> ApiResult<LargeChangeDone> {
+) -> ApiResult<BulkChangeDone> {
     let decided = done(index, outcomes.first().unwrap_or(&Outcome::Duplicate))?;
     let mut refused = outcomes.iter().filter_map(|outcome| done(index, outcome).err());
     let warning = refused.next().map(|Refused(first)| {
         format!("{} of its parts were rejected, the first because {}", 1 + refused.count(), first.message)
     });
     let large_change = read(state, id).await?;
-    Ok(Json(LargeChangeDone {
+    Ok(Json(BulkChangeDone {
         index: decided.index,
         duplicate: decided.duplicate,
         large_change,
@@ -198,7 +203,7 @@ async fn answer(
     }))
 }
 
-async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<LargeChangeView, Refused> {
+async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<BulkChangeView, Refused> {
     let change = read(state, id).await?;
     // The response contains the change, so a caller without read permission can decide only their own changes.
     if change.author != caller.person(state).to_ascii_lowercase() {
@@ -212,12 +217,12 @@ async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<Lar
     Ok(change)
 }
 
-fn right_for(change: &LargeChangeView) -> Right {
+fn right_for(change: &BulkChangeView) -> Right {
     Right::named(&change.right).unwrap_or(Right::Administer)
 }
 
 /// Adds what the caller may do with the change.
-fn with_actions(state: &ApiState, change: LargeChangeView) -> LargeChangeView {
+fn with_actions(state: &ApiState, change: BulkChangeView) -> BulkChangeView {
     let Some(caller) = state.caller() else { return change };
     let (has_right, waits) = (caller.may(right_for(&change)), change.waits_until.is_some());
     let is_void = |effect: &&ImpactEffect| effect.effect == "code_voided";
@@ -225,18 +230,21 @@ fn with_actions(state: &ApiState, change: LargeChangeView) -> LargeChangeView {
         change.impact.total() - change.impact.effects.iter().find(is_void).map_or(0, |codes| codes.count);
     let reaches = caller.may(Right::Many) || devices as usize <= FEW_DEVICES_AT_ONCE;
     let person = caller.person(state);
-    let is_second = state.read(|fold| fold.is_second_person(change.id, &person, caller.is_person()));
+    let is_second =
+        state.read(|projector| projector.is_second_person(change.id, &person, caller.is_person()));
     let actions = [
         ("confirm", waits && reaches && is_second),
         ("reject", waits),
         ("undo", change.can_be_undone && reaches),
     ];
     let allowed = actions.into_iter().filter(|(_, is_possible)| has_right && *is_possible);
-    LargeChangeView { actions: Some(allowed.map(|(action, _)| action.to_owned()).collect()), ..change }
+    BulkChangeView { actions: Some(allowed.map(|(action, _)| action.to_owned()).collect()), ..change }
 }
 
 /// The id is a log index, which this node may not have applied yet.
-async fn read(state: &ApiState, id: LogIndex) -> Result<LargeChangeView, Refused> {
+async fn read(state: &ApiState, id: LogIndex) -> Result<BulkChangeView, Refused> {
     state.caught_up(id).await;
-    state.read(|fold| fold.large_change(id)).ok_or_else(|| Refused::not_found(format!("bulk change {id}")))
+    state
+        .read(|projector| projector.large_change(id))
+        .ok_or_else(|| Refused::not_found(format!("bulk change {id}")))
 }

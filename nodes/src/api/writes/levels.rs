@@ -8,7 +8,7 @@ use nodes_api::RefusalCode;
 
 /// Whether every member can read events of this level.
 pub(in crate::api) fn all_know(state: &ApiState, level: u16) -> bool {
-    state.read(|fold| state.deps.checkpoint_signer.levels.all_know(fold, level))
+    state.read(|projector| state.deps.checkpoint_signer.levels.all_know(projector, level))
 }
 
 /// Refuses unless every member can read all of these events.

@@ -24,7 +24,7 @@ pub(in crate::api) async fn commit_rows(
     let lengths: Vec<usize> = rows.iter().map(Vec::len).collect();
     let events: Vec<_> = rows.into_iter().flatten().collect();
     let (index, outcomes) = match events.is_empty() {
-        true => (state.read(|fold| fold.applied()), Vec::new()),
+        true => (state.read(|projector| projector.applied()), Vec::new()),
         false => propose(state, key, events).await?,
     };
     let (mut first, unknown) = (0, Outcome::Declined(unknown));

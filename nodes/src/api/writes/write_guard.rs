@@ -33,7 +33,7 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
     };
     match events.first() {
         Some(Event::LargeChangeUndone(_))
-            if takes_something() && state.read(|fold| fold.harmed_by(events).count > 0) => {}
+            if takes_something() && state.read(|projector| projector.harmed_by(events).count > 0) => {}
         Some(Event::LargeChangeConfirmed(_) | Event::LargeChangeUndone(_)) => {
             return stop_if_dry_run(state, &Impact::none()).map(|()| None);
         }
@@ -53,7 +53,7 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
     let only_gives = what.is_empty();
     // Without a list id, parts are grouped by their description, so a renewal among cancellations must not change the
     // description.
-    if (only_gives || list.is_some()) && state.read(|fold| fold.has_level(features::BULK_LISTS)) {
+    if (only_gives || list.is_some()) && state.read(|projector| projector.has_level(features::BULK_LISTS)) {
         what.extend(grants);
     }
     // A part of a list may have to await approval together with the other parts, even if it removes no service itself.
@@ -62,8 +62,9 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     };
     let write = guarded(state, caller, events.len(), Vec::from_iter(what).join(", "), first);
-    let (impact, has_level) =
-        state.read(|fold| (fold.impact_of(&write, list, events), fold.has_level(features::BULK_CHANGES)));
+    let (impact, has_level) = state.read(|projector| {
+        (projector.impact_of(&write, list, events), projector.has_level(features::BULK_CHANGES))
+    });
     stop_if_dry_run(state, &impact)?;
     if impact.count > FEW && (caller.is_person() || confirmed(state).is_some()) {
         require_number(state, &impact, 0)?;
@@ -77,14 +78,18 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
     }
     // This node's state may be stale, so if the caller has a limit, the projector also counts writes that seem to
     // affect nothing.
-    let is_part = || list.is_some() || state.read(|fold| fold.continues_large_change(&write));
+    let is_part = || list.is_some() || state.read(|projector| projector.continues_large_change(&write));
     let is_counted = write.alone_max.is_some() && !only_gives;
     Ok((has_level && (impact.total() > FEW || is_counted || is_part())).then_some(write))
 }
 
 /// The id of the list that this request is a part of. Older members cannot record it.
 pub(in crate::api) fn list(state: &ApiState) -> Option<&str> {
-    state.write_request()?.list.as_deref().filter(|_| state.read(|fold| fold.has_level(features::BULK_LISTS)))
+    state
+        .write_request()?
+        .list
+        .as_deref()
+        .filter(|_| state.read(|projector| projector.has_level(features::BULK_LISTS)))
 }
 
 pub(in crate::api) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Result<(), Refused> {
@@ -121,7 +126,7 @@ pub(in crate::api) async fn require_passed(
     let Refused(refusal) = Refused::declined(decline);
     state.caught_up(index).await;
     let list = list(state);
-    let change = state.read(|fold| fold.waiting_change_of(write, list, events));
+    let change = state.read(|projector| projector.waiting_change_of(write, list, events));
     let Some(change) = change.filter(|_| decline == Decline::NeedsSecondPerson) else {
         return Err(Refused(refusal));
     };
@@ -149,7 +154,7 @@ pub(in crate::api) fn check_all_parts(
     caller: &Caller,
     events: &[Event],
 ) -> Result<(), Refused> {
-    let impact = state.read(|fold| fold.harmed_by(events));
+    let impact = state.read(|projector| projector.harmed_by(events));
     let needs_second_person = alone_max(state, caller).is_some_and(|max| impact.count > max);
     let impact = Impact { needs_second_person, ..impact };
     stop_if_dry_run(state, &impact)?;

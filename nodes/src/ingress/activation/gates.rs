@@ -12,7 +12,7 @@ use crate::ingress::hardware_key::KeyCheck;
 use crate::ingress::in_progress::{FirstRequest, JoinResult};
 use crate::ingress::inbound_message::InboundMessage;
 use crate::ingress::parking::WaitCondition;
-use crate::ingress::{AdmissionOutput, Patience};
+use crate::ingress::{AdmissionOutput, WaitState};
 use events::envelope::ReceivedActivation;
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Generation, LogIndex, Slot};
@@ -127,7 +127,7 @@ impl Gates {
         let View { generation, stamp, applied, .. } = view;
         // The sender's code or license may be in an entry that this node has not applied.
         let patience = self.context.patience(received.arrived_millis, applied, expired);
-        if heard_after > applied && matches!(patience, Patience::Waits) {
+        if heard_after > applied && matches!(patience, WaitState::Waits) {
             admitted.waiting.push((received, WaitCondition::Applied(heard_after)));
             return None;
         }
@@ -242,11 +242,11 @@ impl Gates {
     ) {
         let patience = self.context.patience(received.arrived_millis, applied, expired);
         let reason = match patience {
-            Patience::Waits if heard_after > applied => {
+            WaitState::Waits if heard_after > applied => {
                 return admitted.waiting.push((received, WaitCondition::Applied(heard_after)));
             }
-            Patience::Over if heard_after > applied => RejectionReason::Unavailable,
-            Patience::Waits | Patience::Over | Patience::CaughtUp => RejectionReason::NotAuthentic,
+            WaitState::Over if heard_after > applied => RejectionReason::Unavailable,
+            WaitState::Waits | WaitState::Over | WaitState::CaughtUp => RejectionReason::NotAuthentic,
         };
         self.context.failures.note(&received, self.context.now_millis());
         self.refuse::<()>(received, reason, admitted);

@@ -1,9 +1,9 @@
 //! Decides how to handle an authentic heartbeat, based on the applied state.
 
 use crate::egress::verdict::{directive, interval_millis};
-use crate::ingress::Patience;
+use crate::ingress::WaitState;
 use crate::ingress::buckets::Rate;
-use crate::ingress::queue::Favour;
+use crate::ingress::queue::Priority;
 use crate::ingress::verified_heartbeat::VerifiedHeartbeat;
 use events::envelope::{HeartbeatStatus, VerdictBody};
 use events::ids::Epoch;
@@ -47,7 +47,7 @@ pub(super) struct BatchPlacement {
     pub evidence: bool,
     /// Another terminal with the device's identity sent the heartbeat, so it uses a separate budget.
     pub beside: bool,
-    pub favour: Favour,
+    pub priority: Priority,
     pub rate: Rate,
     /// How long a routine heartbeat may wait for others to fill the batch.
     pub budget: Duration,
@@ -57,23 +57,23 @@ pub(super) struct BatchPlacement {
 pub(super) fn decide(
     fold: &Projector,
     heartbeat: &VerifiedHeartbeat,
-    patience: impl Fn(u64) -> Patience,
+    patience: impl Fn(u64) -> WaitState,
 ) -> Decision {
     let slot = heartbeat.session.slot;
     let Some(device) = fold.device(slot) else { return Decision::Gone };
     let epoch = heartbeat.heard.epoch;
     let judgement = match fold.judge(slot, &heartbeat.heard) {
         Judgement::BehindSeen => match patience(heartbeat.received.arrived_millis) {
-            Patience::Waits => return Decision::Wait,
-            Patience::Over => return Decision::Unavailable,
+            WaitState::Waits => return Decision::Wait,
+            WaitState::Over => return Decision::Unavailable,
             // No such entry was committed when the message arrived, so its sender knows the log from before a restore
             // (rule 7).
-            Patience::CaughtUp => fold.judge_regardless(slot, &heartbeat.heard),
+            WaitState::CaughtUp => fold.judge_regardless(slot, &heartbeat.heard),
         },
         judgement => judgement,
     };
     let propose = |routine, evidence| {
-        let favour = if device.is_licensed() { Favour::Favoured } else { Favour::Common };
+        let priority = if device.is_licensed() { Priority::High } else { Priority::Normal };
         let interval = u64::from(interval(fold, &device, epoch));
         let rate = Rate { burst: BEATS_BURST, every_millis: interval / 2 };
         // A user may be waiting for a command or a challenge to arrive.
@@ -83,7 +83,7 @@ pub(super) fn decide(
             routine,
             evidence,
             beside: device.is_beside(epoch),
-            favour,
+            priority,
             rate,
             budget,
         })

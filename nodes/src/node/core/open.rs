@@ -15,7 +15,7 @@ use crate::node::history_verifier::HistoryVerifier;
 use crate::node::opening::{archive, log_options, open_disk, segment_keys};
 use crate::node::peer_handler::PeerHandler;
 use crate::node::peer_ranking::PeerRanking;
-use crate::node::replay_snapshots::PointKeeper;
+use crate::node::replay_snapshots::ReplaySnapshotKeeper;
 use crate::node::retention::RetentionTask;
 use crate::node::scrubbing::ScrubTask;
 use crate::node::segment_repairer::SegmentRepairer;
@@ -39,11 +39,11 @@ use crate::shared_projector::SharedProjector;
 use crate::webhooks::{Cursors, WebhookDeps, Webhooks};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use nodes_storage::backfill::BackfillPlace;
+use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::disk_space::{DiskSpace, DiskSpaceWatch};
 use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use nodes_storage::node_history::NodeHistory;
-use nodes_storage::replay_snapshots::StartingPoints;
+use nodes_storage::replay_snapshots::ReplaySnapshots;
 use nodes_storage::scrub::Scrub;
 use nodes_storage::{CURSORS_FILE, LOG_FOLDER};
 use parking_lot::Mutex;
@@ -218,7 +218,7 @@ fn backfilling(
     Ok(BackfillTask {
         transport: deps.transport.clone(),
         roster: deps.roster.clone(),
-        place: BackfillPlace::new(deps.disk.clone(), deps.entropy.clone(), &own_log, dir),
+        place: BackfillLocation::new(deps.disk.clone(), deps.entropy.clone(), &own_log, dir),
         gaps: recovered.gaps.clone(),
         disk_space: disk_space.subscribe(),
         verifier: verifier(deps, recovered),
@@ -293,17 +293,17 @@ fn retaining(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<Option<Retent
     Ok(RetentionTask::of(config, &segment_keys(config, keyring)?, disk, clock, measures, &recovered.gaps))
 }
 
-fn point_keeper(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<PointKeeper, NodeError> {
+fn point_keeper(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<ReplaySnapshotKeeper, NodeError> {
     let CoreDeps { config, keyring, disk, entropy, .. } = deps;
     let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
-    let points = StartingPoints::new(
+    let points = ReplaySnapshots::new(
         (disk.clone(), entropy.clone()),
         (&config.data_directory, archive.as_slice()),
         (config.cluster, segment_keys(config, keyring)?),
         config.limits.disk_reserve_bytes,
     );
     let history = recovered.history.beside(recovered.store.log()).with_starting_points(points.clone());
-    Ok(PointKeeper {
+    Ok(ReplaySnapshotKeeper {
         points,
         history: Arc::new(history),
         snapshots: recovered.shelf.clone(),

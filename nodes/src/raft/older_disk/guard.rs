@@ -127,7 +127,7 @@ impl DiskGuard {
                 self.examine(from, rpc);
                 None
             }
-            PeerRequest::Snapshot(_) | PeerRequest::TransferLeader(_) | PeerRequest::LogStanding => None,
+            PeerRequest::Snapshot(_) | PeerRequest::TransferLeader(_) | PeerRequest::LogStatus => None,
             _ => return None,
         };
         if !self.met.lock().contains(&from) {

@@ -10,7 +10,7 @@
 use super::plan::{READ_BYTES, RestorePlan, RestoreTarget};
 use super::restore::{RestoreNote, RestoreOutcome, Restoring};
 use super::{BackupError, ReportProgress};
-use crate::bootstrap::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
+use crate::bootstrap::{BIRTH_FILE, BootstrapFile, EmptyLogPolicy};
 use crate::config::StorageConfig;
 use crate::disk::OsDisk;
 use crate::error::StorageError;
@@ -62,9 +62,9 @@ pub fn rebuild(
 ) -> Result<RestoreOutcome, BackupError> {
     let (data, keys) = (&config.data_directory, &plan.backup.keys);
     let (restoring, lock) = Restoring::begin(config)?;
-    BirthFile::fresh(config.cluster, config.node, note.generation, &OsEntropy).write_to(&OsDisk, data)?;
+    BootstrapFile::fresh(config.cluster, config.node, note.generation, &OsEntropy).write_to(&OsDisk, data)?;
     drop(lock);
-    let beginning = EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE));
+    let beginning = EmptyLogPolicy::BootstrapFile(data.join(BIRTH_FILE));
     let options =
         LogOptions::new(data.join(LOG_FOLDER), config.cluster, config.node, keys.clone(), beginning);
     let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;

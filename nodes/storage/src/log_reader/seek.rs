@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The location of a committed entry's frame when it was read. It is only a hint: a repair moves frames, and each node
 /// has its own segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EntryPlace {
+pub struct EntryLocation {
     pub index: LogIndex,
     pub term: u64,
     pub segment: u64,
@@ -57,7 +57,7 @@ impl LogReader {
     /// Lets [`LogReader::starting_near`] begin in the middle of a segment, if the entry is still at the hinted
     /// location.
     #[must_use]
-    pub fn with_hint(self, hint: Option<EntryPlace>) -> Self {
+    pub fn with_hint(self, hint: Option<EntryLocation>) -> Self {
         LogReader { hint, ..self }
     }
 
@@ -133,7 +133,7 @@ impl LogReader {
     }
 
     /// Streams the segment's frames starting at the hinted frame, if that frame contains the expected entry.
-    fn stream_at(&self, hint: EntryPlace) -> Option<(SegmentStream, SegmentHeader)> {
+    fn stream_at(&self, hint: EntryLocation) -> Option<(SegmentStream, SegmentHeader)> {
         let open = || {
             let (file, header) = self.header(hint.segment)?;
             Some((SegmentStream::open_at(file, hint.offset).ok()?, header))

@@ -13,7 +13,7 @@ use crate::segment_file::{SegmentFile, last_segment};
 use crate::segment_writer::{NextSegment, SegmentWriter, WriterOptions};
 use crate::view::LogEntry;
 use events::ids::LogIndex;
-use events::log::hard_state::Standing;
+use events::log::hard_state::HardState;
 use events::log::record::{EntryBody, LogPosition, PurgeFloor, Record, VoteRecord};
 use nodes_common::entropy::Entropy;
 use sha2::{Digest, Sha256};
@@ -65,7 +65,7 @@ impl Rebuild {
         options: LogOptions,
         need: RepairPlan,
         vote: Option<VoteRecord>,
-        committed: impl FnOnce(&Standing) -> Option<LogPosition>,
+        committed: impl FnOnce(&HardState) -> Option<LogPosition>,
     ) -> Result<Rebuild, StorageError> {
         let lock = prepare(&*disk, &options.dir)?;
         let owner = options.owner();

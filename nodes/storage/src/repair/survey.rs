@@ -230,7 +230,7 @@ impl Findings {
         self.vote_is_known = VoteCertainty::Known;
     }
 
-    fn heard_of(&mut self, standing: &events::log::hard_state::Standing) {
+    fn heard_of(&mut self, standing: &events::log::hard_state::HardState) {
         let positions = [standing.last, standing.committed, standing.floor];
         let highest = positions.into_iter().flatten().map(|at| at.index + 1).max();
         self.next = self.next.max(highest.unwrap_or(0));

@@ -11,7 +11,7 @@ use crate::files::remove_if_there;
 use crate::json_file;
 use crate::segment_file::{Owner, SegmentFile, numbers_of_segments, segment_path};
 use events::ids::{ClusterId, LogIndex, NodeId};
-use events::log::hard_state::Standing;
+use events::log::hard_state::HardState;
 use events::log::record::{LogPosition, VoteRecord};
 use events::log::segment::SegmentHeader;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ impl RetiredSegments {
     /// them.
     pub(super) fn before(next: &SegmentHeader, generation: u64) -> RetiredSegments {
         let identity = next.identity;
-        let Standing { vote, last, committed, floor } = next.standing;
+        let HardState { vote, last, committed, floor } = next.standing;
         let pair = |at: Option<LogPosition>| at.map(|at| (at.term, at.index));
         RetiredSegments {
             cluster: identity.cluster,
@@ -141,9 +141,9 @@ impl RetiredSegments {
     }
 
     /// The log's state after the removed segments.
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> HardState {
         let position = |at: Option<(u64, LogIndex)>| at.map(|(term, index)| LogPosition { term, index });
-        Standing {
+        HardState {
             vote: self.vote.map(|(term, node, committed)| VoteRecord { term, node, committed }),
             last: position(self.last),
             committed: position(self.committed),

@@ -12,7 +12,7 @@ use crate::view::LogEntry;
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::frame::frame_length;
-use events::log::hard_state::Standing;
+use events::log::hard_state::HardState;
 use events::log::record::{LogPosition, PurgeFloor, Record};
 use events::log::segment::HEADER_BYTES;
 
@@ -52,8 +52,8 @@ impl Hole {
 pub(super) fn take_apart(
     file: &SegmentFile,
     bytes: &[u8],
-    standing: Standing,
-    end: (Standing, u64),
+    standing: HardState,
+    end: (HardState, u64),
 ) -> Option<Vec<Piece>> {
     let mut pieces = Vec::new();
     let mut last: Option<LogPosition> = standing.last;
@@ -115,7 +115,7 @@ pub(super) fn take_apart(
 }
 
 /// A completely lost segment as one hole; none if it replaced entries of an earlier one.
-pub(super) fn all_missing(begin: Standing, end: (Standing, u64)) -> Option<Vec<Piece>> {
+pub(super) fn all_missing(begin: HardState, end: (HardState, u64)) -> Option<Vec<Piece>> {
     // Entries that were not known to be committed may have been replaced here; then the peers' entry differs.
     let after = begin.last.filter(|last| begin.committed < Some(*last));
     let first = after.map_or(begin.last.map_or(0, |last| last.index + 1), |after| after.index);
@@ -126,7 +126,7 @@ pub(super) fn all_missing(begin: Standing, end: (Standing, u64)) -> Option<Vec<P
 }
 
 /// All records, in order; none if they do not fill the holes exactly.
-pub(super) fn records(pieces: &[Piece], begin: Standing, end: Standing) -> Option<Vec<Record<Bytes>>> {
+pub(super) fn records(pieces: &[Piece], begin: HardState, end: HardState) -> Option<Vec<Record<Bytes>>> {
     let mut parts = Vec::new();
     for piece in pieces {
         match piece {
@@ -177,7 +177,7 @@ enum Part {
 }
 
 /// The parts of the final state that no intact record and no entry explains.
-fn unsaid(parts: &[Part], begin: Standing, end: Standing) -> Option<Vec<Record<Bytes>>> {
+fn unsaid(parts: &[Part], begin: HardState, end: HardState) -> Option<Vec<Record<Bytes>>> {
     let mut standing = begin;
     for part in parts {
         if let Part::Record(record) = part {
@@ -193,7 +193,7 @@ fn unsaid(parts: &[Part], begin: Standing, end: Standing) -> Option<Vec<Record<B
 }
 
 /// Records that do not change the log's state, with this total size.
-fn padding(bytes: u64, standing: &Standing) -> Option<Vec<Record<Bytes>>> {
+fn padding(bytes: u64, standing: &HardState) -> Option<Vec<Record<Bytes>>> {
     let again = standing.committed.map_or(Record::Closed, Record::Committed);
     let truncation = Record::Truncation { keep: standing.last };
     let vote = standing.vote.map(Record::Vote);
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn every_possible_length_can_be_padded_with_no_op_records() {
         let vote = VoteRecord { term: 2, node: 1, committed: false };
-        let standing = Standing { vote: Some(vote), last: Some(AT), committed: Some(AT), floor: None };
+        let standing = HardState { vote: Some(vote), last: Some(AT), committed: Some(AT), floor: None };
         for (bare, cuts, votes) in [(0, 0, 0), (3, 0, 0), (0, 2, 0), (1, 1, 1), (0, 0, 2), (40, 3, 5)] {
             let bytes = 56 * bare + 57 * cuts + 65 * votes;
             let made = padding(bytes, &standing).unwrap();
@@ -231,7 +231,10 @@ mod tests {
             made.iter().for_each(|record| after.follow(record).unwrap());
             assert_eq!(after, standing);
         }
-        assert!((3200..4000).all(|bytes| padding(bytes, &Standing::default()).is_some()), "long ones always");
+        assert!(
+            (3200..4000).all(|bytes| padding(bytes, &HardState::default()).is_some()),
+            "long ones always"
+        );
         assert!(padding(100, &standing).is_none());
     }
 }

@@ -1,7 +1,7 @@
 //! A chunk summarizes consecutive entries of one segment by the hashes needed to prove any entry outside it.
 
 use super::TreeIndex;
-use crate::log_reader::EntryPlace;
+use crate::log_reader::EntryLocation;
 use crate::view::LogEntry;
 use events::batch::{access, split_stamp};
 use events::ids::{ClusterId, Generation, LogIndex};
@@ -28,9 +28,9 @@ pub(super) struct Chunk {
     pub before: CompactRange,
     pub own: CompactRange,
     /// The location of the chunk's first entry, or of an earlier entry.
-    pub first: Option<EntryPlace>,
+    pub first: Option<EntryLocation>,
     /// The location of the chunk's last entry, or of an earlier entry.
-    pub last: Option<EntryPlace>,
+    pub last: Option<EntryLocation>,
     bytes: usize,
     /// A batch includes its time and its node's boot number, so it is unique to one history. Other entries are not.
     pub has_batch: bool,
@@ -84,7 +84,7 @@ impl Chunk {
     }
 
     /// Whether the entry at `place` belongs to the next chunk.
-    pub fn ends_before(&self, place: Option<EntryPlace>) -> bool {
+    pub fn ends_before(&self, place: Option<EntryLocation>) -> bool {
         let is_elsewhere = self.last.zip(place).is_some_and(|(last, next)| last.segment != next.segment);
         !self.entries().is_empty() && (is_elsewhere || self.bytes >= CHUNK_BYTES)
     }
@@ -94,7 +94,7 @@ impl Chunk {
         &mut self,
         index: &TreeIndex,
         entry: &LogEntry,
-        place: Option<EntryPlace>,
+        place: Option<EntryLocation>,
     ) -> Result<TreeHash, ProverError> {
         let leaf = leaf_of(entry, self.entries().end)?;
         if self.entries().is_empty() {

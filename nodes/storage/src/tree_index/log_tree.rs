@@ -9,7 +9,7 @@ use super::folder::IndexFolder;
 use super::{HistorySource, TreeIndex};
 use crate::LOG_FOLDER;
 use crate::gaps::BACKFILL_FOLDER;
-use crate::log_reader::EntryPlace;
+use crate::log_reader::EntryLocation;
 use crate::segment_file::{Owner, SegmentFile};
 use crate::stream::SegmentStream;
 use crate::view::LogEntry;
@@ -241,7 +241,7 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
         if self.keep_leaves(chunk, &entries) { Ok(entries) } else { Err(ProverError::OtherRoot.into()) }
     }
 
-    fn read_at(&self, folder: &Path, first: EntryPlace, wanted: Range<LogIndex>) -> Option<Vec<LogEntry>> {
+    fn read_at(&self, folder: &Path, first: EntryLocation, wanted: Range<LogIndex>) -> Option<Vec<LogEntry>> {
         let TreeIndex { disk, cluster, keys, .. } = self.index;
         let owner = Owner { cluster: Some(*cluster), node: None, keys: keys.clone() };
 

@@ -19,7 +19,7 @@ pub use log_tree::{LogTree, TreeError};
 pub use writer::IndexWriter;
 
 use super::disk::Disk;
-use super::log_reader::EntryPlace;
+use super::log_reader::EntryLocation;
 use super::view::LogEntry;
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, LogIndex};
@@ -45,7 +45,7 @@ pub struct TreeIndex {
 }
 
 /// Receives an entry, and its location if it was read from a file. Returns true once it needs no more entries.
-pub type EntrySink<'a> = &'a mut dyn FnMut(&LogEntry, Option<EntryPlace>) -> bool;
+pub type EntrySink<'a> = &'a mut dyn FnMut(&LogEntry, Option<EntryLocation>) -> bool;
 
 /// Committed history.
 pub trait HistorySource {
@@ -56,7 +56,7 @@ pub trait HistorySource {
     fn read_span(
         &mut self,
         span: RangeInclusive<LogIndex>,
-        hint: Option<EntryPlace>,
+        hint: Option<EntryLocation>,
         take: EntrySink<'_>,
     ) -> Result<(), Self::Error>;
 }

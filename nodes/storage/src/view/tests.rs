@@ -17,7 +17,7 @@ fn entry(term: u64, index: u64) -> LogEntry {
 }
 
 fn view_of(entries: &[LogEntry]) -> LogView {
-    let mut view = LogView::new(Standing::default(), usize::MAX);
+    let mut view = LogView::new(HardState::default(), usize::MAX);
     view.append(entries).unwrap();
     view
 }
@@ -134,7 +134,7 @@ fn place(offset: u32) -> FrameLocation {
         salt: [0; 32],
         previous_length: 0,
         birth: 0,
-        standing: Standing::default(),
+        standing: HardState::default(),
     };
     let (_, cipher) = header.seal(&KeyEncryptionKey::new(1, [1; 32]));
     let segment = SegmentFile { path: PathBuf::from("nowhere"), file: Arc::new(Nowhere), cipher };
@@ -143,7 +143,7 @@ fn place(offset: u32) -> FrameLocation {
 
 #[test]
 fn a_late_report_about_a_truncated_entry_does_not_affect_its_replacement() {
-    let mut view = LogView::new(Standing::default(), 0);
+    let mut view = LogView::new(HardState::default(), 0);
     let before = view.append(&[entry(1, 0)]).unwrap();
     view.truncate(None).unwrap();
     let after = view.append(&[entry(2, 0)]).unwrap();
@@ -162,7 +162,7 @@ fn a_late_report_about_a_truncated_entry_does_not_affect_its_replacement() {
 
 #[test]
 fn bodies_beyond_the_cache_size_are_evicted_oldest_first_and_only_once_written() {
-    let mut view = LogView::new(Standing::default(), 400);
+    let mut view = LogView::new(HardState::default(), 400);
     let ticket = view.append(&(0..5).map(|index| entry(1, index)).collect::<Vec<_>>()).unwrap();
     let cached = |view: &LogView| {
         view.find(0..9, usize::MAX)

@@ -20,7 +20,7 @@ use nodes::supervisor::Supervisor;
 use nodes::telemetry::measures::Measures;
 use nodes_api::roles::AccessRole;
 use nodes_common::entropy::OsEntropy;
-use nodes_storage::bootstrap::BirthFile;
+use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::{Disk, OsDisk};
 use nodes_storage::error::StorageError;
 use projector::StateDigest;
@@ -316,7 +316,7 @@ pub fn give_birth(data: &Path, node: NodeId) {
 }
 
 fn give_birth_on(disk: &dyn Disk, data: &Path, node: NodeId) {
-    BirthFile::fresh(CLUSTER, node, 1, &OsEntropy).write_to(disk, data).unwrap();
+    BootstrapFile::fresh(CLUSTER, node, 1, &OsEntropy).write_to(disk, data).unwrap();
 }
 
 pub fn lot(number: u32) -> LotId {

@@ -3,7 +3,7 @@
 use super::mem_disk::MemDisk;
 use super::{LOG_DIR, keys, options};
 use nodes_common::entropy::OsEntropy;
-use nodes_storage::backfill::BackfillPlace;
+use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::error::StorageError;
 use nodes_storage::gaps::GapTracker;
 use nodes_storage::log::LogOptions;
@@ -22,10 +22,10 @@ pub fn try_book(disk: &MemDisk) -> Result<GapTracker, StorageError> {
     GapTracker::open(disk.as_disk(), BACKFILL_DIR.into())
 }
 
-pub fn place(disk: &MemDisk) -> BackfillPlace {
+pub fn place(disk: &MemDisk) -> BackfillLocation {
     // Little segments, so that damage of one leaves others.
     let own = LogOptions { segment_bytes_target: 600, ..options(Path::new(LOG_DIR)) };
-    BackfillPlace::new(disk.as_disk(), Arc::new(OsEntropy), &own, BACKFILL_DIR.into())
+    BackfillLocation::new(disk.as_disk(), Arc::new(OsEntropy), &own, BACKFILL_DIR.into())
 }
 
 /// Fills the open gaps as a node does, from a peer with the full history.

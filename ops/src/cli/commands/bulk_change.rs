@@ -7,14 +7,14 @@ use clap::{Args, Subcommand};
 use control::listing::{Listing, pages};
 use control::output::{Column, joined, name_of};
 use events::ids::LogIndex;
-use nodes_api::{LargeChangeDecision, LargeChangeDone, LargeChangePage};
+use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangePage};
 use nodes_client::confirmation::warnings;
-use projector::view::{LargeChangeStanding, LargeChangeStep, LargeChangeView};
+use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView};
 
 const PATH: &str = "/v1/large-changes";
 
 #[derive(Subcommand)]
-pub(crate) enum LargeChangeCommand {
+pub(crate) enum BulkChangeCommand {
     /// List bulk changes, newest first
     List {
         /// List only changes that are waiting for a second approver
@@ -52,23 +52,23 @@ pub(crate) struct DecisionArguments {
     signature: Signature,
 }
 
-pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<()> {
+pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<()> {
     let api = global.api()?;
     let (verb, DecisionArguments { change, signature: Signature { reason, by } }) = match command {
-        LargeChangeCommand::List { waiting } => {
+        BulkChangeCommand::List { waiting } => {
             let query = Vec::from_iter(waiting.then(|| ("standing", "waiting".to_owned())));
             let listing = Listing::new(global.format(), COLUMNS);
-            return listing.print::<LargeChangePage>(&api, PATH, &query, usize::MAX, "bulk change").await;
+            return listing.print::<BulkChangePage>(&api, PATH, &query, usize::MAX, "bulk change").await;
         }
-        LargeChangeCommand::Show { change } => {
+        BulkChangeCommand::Show { change } => {
             return global.print(&api.get(&format!("{PATH}/{change}")).await?, in_lines);
         }
-        LargeChangeCommand::Confirm { decision, .. } => ("confirm", decision),
-        LargeChangeCommand::Reject(decision) => ("reject", decision),
-        LargeChangeCommand::Undo { decision, .. } => ("undo", decision),
+        BulkChangeCommand::Confirm { decision, .. } => ("confirm", decision),
+        BulkChangeCommand::Reject(decision) => ("reject", decision),
+        BulkChangeCommand::Undo { decision, .. } => ("undo", decision),
     };
-    let decision = LargeChangeDecision { by: Some(by), reason };
-    let done: LargeChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
+    let decision = BulkChangeDecision { by: Some(by), reason };
+    let done: BulkChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
         let left_alone = done.left_alone.iter().map(|what| format!("\nleft unchanged: {what}"));
@@ -76,17 +76,14 @@ pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<
     })
 }
 
-fn in_lines(change: &LargeChangeView) -> String {
-    let LargeChangeView { id, what, impact, .. } = change;
+fn in_lines(change: &BulkChangeView) -> String {
+    let BulkChangeView { id, what, impact, .. } = change;
     let standing = name_of(&change.standing);
-    let step = |name: &str, LargeChangeStep { by, reason, at }: &LargeChangeStep| {
+    let step = |name: &str, BulkChangeStep { by, reason, at }: &BulkChangeStep| {
         format!("{name} at {at} by {by}: {reason}")
     };
-    let undone = if change.standing == LargeChangeStanding::Undone {
-        "; the change has since been undone"
-    } else {
-        ""
-    };
+    let undone =
+        if change.standing == BulkChangeStatus::Undone { "; the change has since been undone" } else { "" };
     let mut lines = vec![format!("bulk change {id}, {standing}: {what}"), format!("{}{undone}", impact.says)];
     lines.extend(change.impact_now.iter().map(|now| format!("if it is confirmed now: {}", now.says)));
     lines.extend(change.changed_since.iter().map(|what| format!("since the request: {what}")));
@@ -108,7 +105,7 @@ fn in_lines(change: &LargeChangeView) -> String {
     lines.join("\n")
 }
 
-const COLUMNS: &[Column<LargeChangeView>] = &[
+const COLUMNS: &[Column<BulkChangeView>] = &[
     ("change", |change| change.id.to_string()),
     ("requested", |change| change.asked.at.to_string()),
     ("status", |change| name_of(&change.standing)),

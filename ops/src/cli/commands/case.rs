@@ -19,7 +19,7 @@ use nodes_api::{CaseDetail, CasePage, DecideCases, DecidedCases, DevicePage, Pol
 use nodes_client::Api;
 use nodes_client::exit::usage;
 use projector::view::FlagSubject;
-use projector::{CaseStanding, CaseView};
+use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
 
 /// Cases per request.
@@ -265,7 +265,7 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     let mut say = |head: &str, what: &str| text.push_str(&format!("{head:<14}{what}\n"));
     say("subject", &about(detail));
     say("reason", &case.reason);
-    if !case.effect.is_empty() && case.standing != CaseStanding::Ended {
+    if !case.effect.is_empty() && case.standing != CaseStatus::Ended {
         say("effect", &case.effect);
     }
     way_back(case).iter().for_each(|way| say("remedy", way));
@@ -275,7 +275,7 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     if case.asks.is_some() {
         say("approval", &human_ask(case));
     }
-    if case.standing == CaseStanding::Asks {
+    if case.standing == CaseStatus::Asks {
         let number = case.case;
         say(
             "next step",
@@ -295,9 +295,9 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
 
 fn standing(case: &CaseView, now: Timestamp) -> String {
     match case.standing {
-        CaseStanding::Ended => format!("ended {}", case.ended_at),
-        CaseStanding::Asks => "awaiting approval".to_owned(),
-        CaseStanding::InForce => format!("in force {}", until_when(case.until, now)),
+        CaseStatus::Ended => format!("ended {}", case.ended_at),
+        CaseStatus::Asks => "awaiting approval".to_owned(),
+        CaseStatus::InForce => format!("in force {}", until_when(case.until, now)),
     }
 }
 
@@ -322,7 +322,7 @@ fn held_besides(detail: &CaseDetail) -> Option<(DeviceId, Legitimacy)> {
     let CaseDetail { case, legitimacy, .. } = detail;
     let is_bound =
         |legitimacy: &Legitimacy| matches!(legitimacy, Legitimacy::Restricted | Legitimacy::Revoked);
-    let is_for_this = case.standing != CaseStanding::Ended
+    let is_for_this = case.standing != CaseStatus::Ended
         && matches!(case.step, Some(OperationKind::Restrict | OperationKind::Revoke));
     case.device.zip(legitimacy.filter(is_bound)).filter(|_| !is_for_this)
 }

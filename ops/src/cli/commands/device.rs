@@ -15,7 +15,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::listing::Listing;
 use control::offline::device_history::device_story;
-use control::offline::{Fold, Moment, open_logs, read_keyring};
+use control::offline::{Moment, Replay, open_logs, read_keyring};
 use control::output::{Column, or_dash};
 use control::views::search::service_text;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
@@ -191,11 +191,11 @@ fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring)?)?;
     let logs = open_logs(&arguments.data, &keyring)?;
     let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
-    let mut fold = Fold::new(logs);
+    let mut replay = Replay::new(logs);
     let (from, until) = (Moment::Index(0), Moment::END);
-    let story = device_story(&mut fold, arguments.device, from, until, |fold| progress.show(fold))?;
+    let story = device_story(&mut replay, arguments.device, from, until, |replay| progress.show(replay))?;
     progress.end();
-    warn_of_damage(&fold.compensated_damage());
+    warn_of_damage(&replay.compensated_damage());
     global.print(&story, human_replayed_story)
 }
 

@@ -18,7 +18,7 @@ use events::vocabulary::shared::FlagKind;
 use nodes_api::{ClearFlag, Done, FlagDetail, FlagPage};
 use nodes_client::Api;
 use nodes_client::unknown_kinds::MaybeKnown;
-use projector::CaseStanding;
+use projector::CaseStatus;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
 use std::time::Duration;
 
@@ -137,7 +137,7 @@ async fn judge(
 /// Closing a flag does not lift its restrictions. Describes the restriction that remains, and how to lift it.
 async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
     let detail: FlagDetail = api.get(&format!("/v1/flags/{flag}")).await.ok()?;
-    let case = detail.case.filter(|case| case.step.is_some() && case.standing != CaseStanding::Ended)?;
+    let case = detail.case.filter(|case| case.step.is_some() && case.standing != CaseStatus::Ended)?;
     let way_back = case_text::way_back(&case)?;
     let (number, until) = (case.case, until_when(case.until, control::times::now()));
     Some(format!("\nthe step taken in case {number} stays in force {until}: {way_back}"))

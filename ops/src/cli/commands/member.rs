@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use control::config::read_node_config;
 use control::output::{Table, or_dash};
 use events::ids::NodeId;
-use nodes_api::{AddMember, Done, MemberStanding, MemberView, RemoveMember, Status};
+use nodes_api::{AddMember, Done, MemberView, MembershipStatus, RemoveMember, Status};
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -103,10 +103,10 @@ async fn list(global: &Global) -> Result<()> {
 
 fn row(member: &MemberView) -> [String; 7] {
     let standing = match member.standing {
-        Some(MemberStanding::Voter) => "votes",
-        Some(MemberStanding::Learner) => "learner",
-        Some(MemberStanding::Joining) => "joining",
-        Some(MemberStanding::Leaving) => "leaving",
+        Some(MembershipStatus::Voter) => "votes",
+        Some(MembershipStatus::Learner) => "learner",
+        Some(MembershipStatus::Joining) => "joining",
+        Some(MembershipStatus::Leaving) => "leaving",
         None => "",
     };
     let answers = match (&member.why, member.reachable) {

@@ -13,8 +13,8 @@ use crate::cli::shared::time_text::when;
 use crate::spent::{Spent, memory_peak_bytes};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::offline::device_history::{DeviceStory, device_story};
-use control::offline::{Fold, Moment, Span};
+use control::offline::device_history::{ReplayedHistory, device_story};
+use control::offline::{Moment, Replay, Span};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -114,7 +114,7 @@ struct ReplayReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<EventCounts>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    story: Option<DeviceStory>,
+    story: Option<ReplayedHistory>,
 }
 
 /// Counts of events by name, from a given point in the log.
@@ -127,7 +127,7 @@ struct EventCounts {
 
 pub(crate) fn run(global: &Global, arguments: ReplayArguments) -> Result<()> {
     let ReplayArguments { files, window, command } = arguments;
-    let Some(command) = command else { return fold(global, &files, &window) };
+    let Some(command) = command else { return run_replay(global, &files, &window) };
     if window.until.is_some() || window.since.is_some() || window.device.is_some() {
         let what = "--until, --since and --device must come after the subcommand, if it accepts them";
         return Err(coded(USAGE, what));
@@ -147,49 +147,49 @@ fn settings(global: &Global) -> Result<()> {
     global.format().print(&settings, |_| text.trim_end().to_owned())
 }
 
-fn fold(global: &Global, files: &Files, window: &Window) -> Result<()> {
+fn run_replay(global: &Global, files: &Files, window: &Window) -> Result<()> {
     let until = window.until.unwrap_or(Moment::END);
     // Replay the entire log if no moment is given, or if a device's complete history is requested.
     let is_whole = window.device.is_some() || window.until.is_none();
     let from = window.since.unwrap_or(if is_whole { Moment::BEGINNING } else { Moment::END });
-    let (mut fold, mut progress) = files.open(global, Span { since: from, until })?;
+    let (mut replay, mut progress) = files.open(global, Span { since: from, until })?;
     let started = Spent::mark();
     let (mut since, mut story) = (window.since.map(|_| EventCounts::default()), None);
     match window.device {
         Some(device) => {
-            story = Some(device_story(&mut fold, device, from, until, |fold| progress.show(fold))?);
+            story = Some(device_story(&mut replay, device, from, until, |replay| progress.show(replay))?);
             since = None;
         }
         None => {
-            while let Some(folded) = fold.next_up_to(until)? {
-                progress.show(&fold);
+            while let Some(folded) = replay.next_up_to(until)? {
+                progress.show(&replay);
                 if let Some(count) = &mut since
-                    && !from.is_after(folded.index, fold.stamp())
+                    && !from.is_after(folded.index, replay.stamp())
                 {
                     count.add(&folded)?;
                 }
             }
-            fold.check_reached(until)?;
+            replay.check_reached(until)?;
         }
     }
     progress.end();
-    let report = replayed(&mut fold, files.threads(), started.since(), since, story);
+    let report = replayed(&mut replay, files.threads(), started.since(), since, story);
     warn_of_damage(&report.damaged);
     global.format().print(&report, human)
 }
 
 fn replayed(
-    fold: &mut Fold,
+    replay: &mut Replay,
     threads: usize,
     spent: Spent,
     since: Option<EventCounts>,
-    story: Option<DeviceStory>,
+    story: Option<ReplayedHistory>,
 ) -> ReplayReport {
-    let (report, started_after) = (fold.logs.report(), fold.started_after);
-    let (entries, events) = (fold.entries(), fold.events());
+    let (report, started_after) = (replay.logs.report(), replay.started_after);
+    let (entries, events) = (replay.entries(), replay.events());
     let (skipped, damaged, uncommitted) =
-        (fold.skipped().clone(), fold.compensated_damage(), fold.ended().then_some(report.uncommitted));
-    let projector = fold.projector();
+        (replay.skipped().clone(), replay.compensated_damage(), replay.ended().then_some(report.uncommitted));
+    let projector = replay.projector();
     let counts = projector.counts();
     let (digesting, digest) = (Spent::mark(), projector.digest().to_string());
     ReplayReport {
@@ -236,7 +236,7 @@ fn skipped_in_words(skipped: &BTreeMap<u16, u64>) -> Option<String> {
 }
 
 impl EventCounts {
-    fn add(&mut self, folded: &control::offline::FoldedEntry) -> Result<()> {
+    fn add(&mut self, folded: &control::offline::ReplayedEntry) -> Result<()> {
         self.first = self.first.or(Some(folded.index));
         let Some((bytes, _)) = &folded.batch else { return Ok(()) };
         let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;

@@ -19,7 +19,7 @@ use events::vocabulary::update::RolloutPhase;
 use nodes_api::{SwitchUpdate, UpdateDone, UpdateList};
 use nodes_client::exit::usage;
 use nodes_common::entropy::{Entropy as _, OsEntropy};
-use projector::view::{RolloutStanding, RolloutView};
+use projector::view::{RolloutStatus, RolloutView};
 use provisioning::armor::{self, Kind};
 use provisioning::ceremony::load_update_key;
 use sha2::{Digest, Sha384};
@@ -34,7 +34,7 @@ mod plan;
 const VALID_SECONDS_MAX: u64 = 3_650 * 86_400;
 
 #[derive(Subcommand)]
-pub(crate) enum UpdateCommand {
+pub(crate) enum RolloutCommand {
     Sign(SignArguments),
     Create(create::CreateArguments),
     /// List rollouts, or show the phases and results of one
@@ -122,18 +122,18 @@ pub(crate) struct SwitchArguments {
     signature: Signature,
 }
 
-pub(crate) async fn run(global: &Global, command: UpdateCommand) -> Result<()> {
+pub(crate) async fn run(global: &Global, command: RolloutCommand) -> Result<()> {
     match command {
-        UpdateCommand::Sign(arguments) => sign(global, arguments),
-        UpdateCommand::Create(arguments) => create::run(global, arguments).await,
-        UpdateCommand::Status { rollout } => status(global, rollout).await,
-        UpdateCommand::Devices(arguments) => devices::devices(global, arguments).await,
-        UpdateCommand::Retry(arguments) => switch(global, arguments, "retry").await,
-        UpdateCommand::Push { arguments, .. } => switch(global, arguments, "push").await,
-        UpdateCommand::Group(arguments) => devices::group(global, arguments).await,
-        UpdateCommand::Pause(arguments) => switch(global, arguments, "pause").await,
-        UpdateCommand::Resume(arguments) => switch(global, arguments, "resume").await,
-        UpdateCommand::Abort(arguments) => switch(global, arguments, "abort").await,
+        RolloutCommand::Sign(arguments) => sign(global, arguments),
+        RolloutCommand::Create(arguments) => create::run(global, arguments).await,
+        RolloutCommand::Status { rollout } => status(global, rollout).await,
+        RolloutCommand::Devices(arguments) => devices::devices(global, arguments).await,
+        RolloutCommand::Retry(arguments) => switch(global, arguments, "retry").await,
+        RolloutCommand::Push { arguments, .. } => switch(global, arguments, "push").await,
+        RolloutCommand::Group(arguments) => devices::group(global, arguments).await,
+        RolloutCommand::Pause(arguments) => switch(global, arguments, "pause").await,
+        RolloutCommand::Resume(arguments) => switch(global, arguments, "resume").await,
+        RolloutCommand::Abort(arguments) => switch(global, arguments, "abort").await,
     }
 }
 
@@ -330,7 +330,7 @@ fn planned(view: &RolloutView) -> Vec<String> {
 }
 
 fn waiting(view: &RolloutView) -> &'static str {
-    if view.awaits_results && view.standing == RolloutStanding::Running {
+    if view.awaits_results && view.standing == RolloutStatus::Running {
         ": the phase's time is over, but too few terminals run the new version yet"
     } else {
         ""

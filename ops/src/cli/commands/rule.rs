@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Subcommand)]
-pub(crate) enum ScenarioCommand {
+pub(crate) enum RuleCommand {
     /// List the active scenarios and built-in protocol checks, with statistics
     ///
     /// For each one, the list shows how many flags it raised, how many licensed devices it affects, and how often
@@ -126,24 +126,24 @@ pub(crate) struct AllowArguments {
     signature: Signature,
 }
 
-pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()> {
+pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
     match command {
-        ScenarioCommand::List => global.print(&in_force(global).await?, human_list),
-        ScenarioCommand::Show { name, from } => show(global, name.as_deref(), &from).await,
-        ScenarioCommand::Check { path } => {
+        RuleCommand::List => global.print(&in_force(global).await?, human_list),
+        RuleCommand::Show { name, from } => show(global, name.as_deref(), &from).await,
+        RuleCommand::Check { path } => {
             let set = scenarios::read(&path)?;
             global.print(&set, |set| match set.len() {
                 1 => "1 scenario, valid".to_owned(),
                 some => format!("{some} scenarios, all valid"),
             })
         }
-        ScenarioCommand::Test { path } => test(global, path.as_deref()),
-        ScenarioCommand::Copy { dir } => copy(global, &dir),
-        ScenarioCommand::Adopt(AdoptArguments { path, how, .. }) => {
+        RuleCommand::Test { path } => test(global, path.as_deref()),
+        RuleCommand::Copy { dir } => copy(global, &dir),
+        RuleCommand::Adopt(AdoptArguments { path, how, .. }) => {
             let set = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
             adopt::adopt(global, &how, |_| Ok(set.clone())).await
         }
-        ScenarioCommand::Add(AddArguments { source: AdoptArguments { path, how, .. }, keep_tuned }) => {
+        RuleCommand::Add(AddArguments { source: AdoptArguments { path, how, .. }, keep_tuned }) => {
             let more = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
             let add = |set: ScenarioSet| {
                 let kept = if keep_tuned { tuning::tuned(&set) } else { Vec::new() };
@@ -155,14 +155,14 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
             };
             adopt::adopt(global, &how, add).await
         }
-        ScenarioCommand::Remove(RemoveArguments { names, how }) => {
+        RuleCommand::Remove(RemoveArguments { names, how }) => {
             let remove = |set: ScenarioSet| match names.iter().find(|name| set.get(name).is_none()) {
                 Some(name) => Err(unknown(name, &set)),
                 None => Ok(set.without(&names)),
             };
             adopt::adopt(global, &how, remove).await
         }
-        ScenarioCommand::Allow(arguments) => allow(global, arguments).await,
+        RuleCommand::Allow(arguments) => allow(global, arguments).await,
     }
 }
 

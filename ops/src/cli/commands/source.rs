@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 pub(crate) enum SourceCommand {
     Init(InitArguments),
     Certify(CertifyArguments),
-    Gate(auth_callout::GateArguments),
+    Gate(auth_callout::AuthCalloutArguments),
     Websocket(websocket::WebsocketArguments),
     Limit(LimitArguments),
     Add(AddArguments),

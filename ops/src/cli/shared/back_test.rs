@@ -51,12 +51,12 @@ pub(crate) fn back_test(
     {
         return Ok(trial.report());
     }
-    let (fold, mut progress) = files.open(global, Span { since: Moment::Index(trial.next()), until })?;
-    let mut fold = fold.keeping_signals();
+    let (replay, mut progress) = files.open(global, Span { since: Moment::Index(trial.next()), until })?;
+    let mut replay = replay.keeping_signals();
 
-    let not_stored = trial.fold(&mut fold, store.as_ref(), |fold| progress.show(fold))?;
+    let not_stored = trial.fold(&mut replay, store.as_ref(), |replay| progress.show(replay))?;
     progress.end();
-    warn_of_damage(&fold.compensated_damage());
+    warn_of_damage(&replay.compensated_damage());
     if let Some(why) = not_stored {
         say(&format!(
             "muster: warning: cannot cache the log's signals, so the next run will take just as long: {why}. \
@@ -73,13 +73,13 @@ pub(crate) fn back_test_from_state(
     rules: TrialRules,
     span: Span,
 ) -> Result<BackTestReport> {
-    let (mut fold, mut progress) = files.open(global, span)?;
-    fold.run_before(span, |fold| progress.show(fold))?;
-    let mut trial = LogBackTest::after(fold.state(), rules, span.until);
-    let mut fold = fold.keeping_signals();
-    trial.fold(&mut fold, None, |fold| progress.show(fold))?;
+    let (mut replay, mut progress) = files.open(global, span)?;
+    replay.run_before(span, |replay| progress.show(replay))?;
+    let mut trial = LogBackTest::after(replay.state(), rules, span.until);
+    let mut replay = replay.keeping_signals();
+    trial.fold(&mut replay, None, |replay| progress.show(replay))?;
     progress.end();
-    warn_of_damage(&fold.compensated_damage());
+    warn_of_damage(&replay.compensated_damage());
     let report = trial.report();
     refuse_nothing(Some(span.since), &report).map(|()| report)
 }

@@ -2,14 +2,14 @@
 
 use super::time_text::until_when;
 use events::time::Timestamp;
-use projector::{AskView, CaseStanding, CaseView, LadderView};
+use projector::{AskView, CaseStatus, CaseView, EscalationView};
 
 /// A one-line summary of a case for a device's description, followed by how to restore service.
 pub(crate) fn human_case(case: &CaseView, now: Timestamp) -> String {
     let step = case.step.map_or("awaiting approval", |step| step.as_str());
     let until = match case.standing {
-        CaseStanding::Ended => format!("ended {}", case.ended_at),
-        CaseStanding::Asks | CaseStanding::InForce => until_when(case.until, now),
+        CaseStatus::Ended => format!("ended {}", case.ended_at),
+        CaseStatus::Asks | CaseStatus::InForce => until_when(case.until, now),
     };
     let way_back = way_back(case).map_or_else(String::new, |way| format!("  remedy      {way}\n"));
     format!("case          {}: {step} {until}. {}\n{way_back}", case.case, case.reason)
@@ -18,7 +18,7 @@ pub(crate) fn human_case(case: &CaseView, now: Timestamp) -> String {
 /// How to restore service before the case ends, with a command to copy. `None` if the case restricts nothing.
 pub(crate) fn way_back(case: &CaseView) -> Option<String> {
     let decide = format!("muster case decide {}", case.case);
-    let is_taken = case.standing != CaseStanding::Ended && !case.way_back.is_empty();
+    let is_taken = case.standing != CaseStatus::Ended && !case.way_back.is_empty();
     is_taken.then(|| case.way_back.replace("muster case decide", &decide))
 }
 
@@ -39,8 +39,8 @@ pub(crate) fn human_ask(case: &CaseView) -> String {
 }
 
 /// A device's position in the escalation steps of one policy.
-pub(crate) fn human_ladder(ladder: &LadderView) -> String {
-    let LadderView { policy, kind, flag, now, next, steps, .. } = ladder;
+pub(crate) fn human_ladder(ladder: &EscalationView) -> String {
+    let EscalationView { policy, kind, flag, now, next, steps, .. } = ladder;
     let steps: Vec<_> = steps
         .iter()
         .map(|step| if step.is_here { format!("[{}]", step.kind) } else { step.kind.to_string() })

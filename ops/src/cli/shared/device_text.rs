@@ -2,13 +2,13 @@
 
 use super::case_text::{human_case, human_ladder};
 use super::time_text::when;
-use control::offline::device_history::DeviceStory;
+use control::offline::device_history::ReplayedHistory;
 use control::output::{Table, counted, joined};
 use control::views::holders::proof_of;
 use control::views::sales::{entitlements_text, license_status};
 use control::views::search::service_text;
-use nodes_api::{DeviceDetail, Story};
-use projector::view::{DeviceSummary, Explanation, FlagView, RefusedView, Service, StoryLine};
+use nodes_api::{DeviceDetail, DeviceHistory};
+use projector::view::{DeviceHistoryLine, DeviceSummary, Explanation, FlagView, RefusedView, Service};
 
 /// The confirmed epoch. After activation, the first epoch is pending until a heartbeat or a resume confirms it.
 pub(crate) fn epoch_text(summary: &DeviceSummary) -> String {
@@ -81,7 +81,7 @@ pub(crate) fn human_detail(detail: &DeviceDetail) -> String {
     text
 }
 
-pub(crate) fn human_story(story: &Story) -> String {
+pub(crate) fn human_story(story: &DeviceHistory) -> String {
     let hint = match story.lines.iter().any(|line| line.left_out.is_some()) {
         true => "\n`muster device explain --whole` shows the omitted lines",
         false => "",
@@ -90,7 +90,7 @@ pub(crate) fn human_story(story: &Story) -> String {
     format!("{}{ladders}{}{hint}", human_present(story), human_lines(&story.lines))
 }
 
-pub(crate) fn human_replayed_story(story: &DeviceStory) -> String {
+pub(crate) fn human_replayed_story(story: &ReplayedHistory) -> String {
     let (summary, lines) = (&story.summary, human_lines(&story.lines));
     format!(
         "{} is {}, as of log index {}\n{lines}{} heartbeats, most recently {}",
@@ -103,8 +103,8 @@ pub(crate) fn human_replayed_story(story: &DeviceStory) -> String {
 }
 
 /// The current state of a device, the reason for it, and its cases.
-pub(crate) fn human_present(story: &Story) -> String {
-    let Story { summary, explanation, cases, .. } = story;
+pub(crate) fn human_present(story: &DeviceHistory) -> String {
+    let DeviceHistory { summary, explanation, cases, .. } = story;
     let now = control::times::now();
     let cases: String = cases.iter().map(|case| human_case(case, now)).collect();
     let why = match explanation {
@@ -161,7 +161,7 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
 }
 
 /// The lines of a history.
-fn human_lines(lines: &[StoryLine]) -> String {
+fn human_lines(lines: &[DeviceHistoryLine]) -> String {
     let mut table = Table::with_head(&["log index", "time", "event"]);
     for line in lines {
         table.row([line.index.to_string(), when(line.stamp), line.what.clone()]);

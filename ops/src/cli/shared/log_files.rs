@@ -4,7 +4,7 @@ use super::options::Global;
 use super::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Fold, Moment, Span, open_fold, read_keyring};
+use control::offline::{Moment, Replay, Span, open_replay, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
 use std::num::NonZero;
@@ -41,7 +41,7 @@ impl Files {
     }
 
     /// Starts to replay the logs, from the latest replay snapshot that `span` allows.
-    pub(crate) fn open(&self, global: &Global, span: Span) -> Result<(Fold, Progress)> {
+    pub(crate) fn open(&self, global: &Global, span: Span) -> Result<(Replay, Progress)> {
         self.open_these(global, self.data()?, span)
     }
 
@@ -50,16 +50,17 @@ impl Files {
         global: &Global,
         data: &[PathBuf],
         span: Span,
-    ) -> Result<(Fold, Progress)> {
+    ) -> Result<(Replay, Progress)> {
         let keyring = read_keyring(&self.keyring(global)?)?;
         // Counting skipped events requires a replay from the first entry.
         let since = if self.from_first_entry || self.skip_unknown { Moment::BEGINNING } else { span.since };
-        let mut fold = open_fold(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
-        let progress = Progress::new(global, self.progress, fold.logs.bytes_total()?);
+        let mut replay =
+            open_replay(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
+        let progress = Progress::new(global, self.progress, replay.logs.bytes_total()?);
         if self.threads() > 1 {
-            fold = fold.reading_ahead()?;
+            replay = replay.reading_ahead()?;
         }
-        Ok((fold, progress))
+        Ok((replay, progress))
     }
 
     pub(crate) fn data(&self) -> Result<&[PathBuf]> {

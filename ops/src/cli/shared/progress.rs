@@ -1,7 +1,7 @@
 //! Shows the progress of a long-running command on stderr: a bar on a TTY, and lines of text otherwise.
 
 use super::options::Global;
-use control::offline::Fold;
+use control::offline::Replay;
 use events::ids::LogIndex;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::{IsTerminal as _, Write as _};
@@ -42,8 +42,8 @@ impl Progress {
         Progress { bar, passed: 0, lines: None }
     }
 
-    pub(crate) fn show(&mut self, fold: &Fold) {
-        self.read(fold.bytes_passed(), fold.state().applied());
+    pub(crate) fn show(&mut self, replay: &Replay) {
+        self.read(replay.bytes_passed(), replay.state().applied());
     }
 
     /// The number of bytes read, and the entry that was reached.

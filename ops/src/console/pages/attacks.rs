@@ -18,7 +18,7 @@ use maud::{Markup, html};
 use nodes_api::{CasePage, FlagDetail, FlagPage, HeldPage};
 use nodes_client::{Api, Query};
 use projector::view::{FlagSubject, FlagView};
-use projector::{CaseStanding, CaseView, LadderView};
+use projector::{CaseStatus, CaseView, EscalationView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ pub(super) struct Attack {
     /// Steps that the circuit breaker is blocking.
     held: usize,
     /// The escalation state of the most recent subject that has no case.
-    ladder: Option<LadderView>,
+    ladder: Option<EscalationView>,
     /// If many devices are involved: how many recent ones were examined, and what they have in common.
     common: Option<(usize, Vec<SharedProperty>)>,
 }
@@ -113,7 +113,7 @@ fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView])
         }
     }
     let mut taken = BTreeMap::new();
-    for case in cases.iter().filter(|case| case.standing == CaseStanding::InForce) {
+    for case in cases.iter().filter(|case| case.standing == CaseStatus::InForce) {
         if let Some(step) = case.step {
             // `way_back` is empty if the owner lost nothing, and only copies were affected.
             *taken.entry((step, case.way_back.is_empty())).or_default() += 1;
@@ -126,7 +126,7 @@ fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView])
         latest: flags.iter().map(|flag| flag.raised_at).max().unwrap_or_default(),
         subjects,
         taken,
-        asks: cases.iter().filter(|case| case.standing == CaseStanding::Asks).count(),
+        asks: cases.iter().filter(|case| case.standing == CaseStatus::Asks).count(),
         held: 0,
         ladder: None,
         common: None,

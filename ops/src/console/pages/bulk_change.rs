@@ -12,11 +12,11 @@ use control::output::{name_of, thousands};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::LargeChangePage;
+use nodes_api::BulkChangePage;
 use nodes_api::roles::Right;
 use nodes_client::Api;
 use nodes_client::confirmation::warnings;
-use projector::view::{Impact, LargeChangeStanding, LargeChangeStep, LargeChangeView};
+use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView, Impact};
 
 /// The user for whom the buttons of a change are rendered.
 pub(super) struct Reader<'a> {
@@ -62,14 +62,14 @@ pub(in crate::console) fn question(
 }
 
 pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<LogIndex>) -> Page {
-    let change: LargeChangeView = console.api.get(&format!("/v1/large-changes/{id}")).await?;
+    let change: BulkChangeView = console.api.get(&format!("/v1/large-changes/{id}")).await?;
     let labels = Labels::of(&console.api, change.impact.devices.iter().copied().collect()).await;
     let main = screen(&change, &labels, &Reader::of(&console));
     Ok(page(&console, "/cases", &format!("Bulk change {id}"), &main))
 }
 
-fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup {
-    let step = |name: &str, LargeChangeStep { by, reason, at }: &LargeChangeStep| {
+fn screen(change: &BulkChangeView, labels: &Labels, reader: &Reader) -> Markup {
+    let step = |name: &str, BulkChangeStep { by, reason, at }: &BulkChangeStep| {
         html! { dt { (name) } dd { (time(*at)) " by " strong { (by) } ": " (reason) } }
     };
     let impact = &change.impact;
@@ -86,7 +86,7 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
                     (step("Requested", &change.asked))
                     @if let Some(confirmed) = &change.confirmed { (step("Confirmed", confirmed)) }
                     @if let Some(ended) = &change.ended {
-                        (step(if change.standing == LargeChangeStanding::Undone { "Undone" } else { "Rejected" }, ended))
+                        (step(if change.standing == BulkChangeStatus::Undone { "Undone" } else { "Rejected" }, ended))
                     }
                     @if let Some(until) = change.waits_until { dt { "Expires" } dd { (time(until)) } }
                 }
@@ -104,14 +104,14 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
 }
 
 /// Returns an empty list if the nodes are older, or if the user may not see bulk changes.
-pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<LargeChangeView> {
+pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<BulkChangeView> {
     let mut query = vec![("limit", limit.to_string())];
     query.extend(only_current.then(|| ("current", "true".to_owned())));
-    api.get_where::<LargeChangePage>("/v1/large-changes", &query).await.unwrap_or_default().large_changes
+    api.get_where::<BulkChangePage>("/v1/large-changes", &query).await.unwrap_or_default().large_changes
 }
 
 /// The changes that are pending or can be undone, each with its buttons.
-pub(super) fn current(changes: &[LargeChangeView], reader: &Reader, now: Timestamp) -> Markup {
+pub(super) fn current(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Markup {
     html! {
         @if !changes.is_empty() {
             ul.troubles aria-label="Bulk changes" {
@@ -127,8 +127,8 @@ pub(super) fn current(changes: &[LargeChangeView], reader: &Reader, now: Timesta
     }
 }
 
-pub(super) fn list(changes: &[LargeChangeView], reader: &Reader, now: Timestamp) -> Markup {
-    let row = |change: &LargeChangeView| {
+pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Markup {
+    let row = |change: &BulkChangeView| {
         html! {
             tr {
                 td { (since(change.asked.at, now)) }
@@ -153,15 +153,15 @@ pub(super) fn list(changes: &[LargeChangeView], reader: &Reader, now: Timestamp)
 }
 
 /// Describes the devices that the change affected, or would affect.
-pub(super) fn says(change: &LargeChangeView) -> String {
+pub(super) fn says(change: &BulkChangeView) -> String {
     match change.standing {
-        LargeChangeStanding::Done | LargeChangeStanding::Undone => change.impact.says.clone(),
-        LargeChangeStanding::Waiting => format!("If confirmed, {}", change.impact.says),
+        BulkChangeStatus::Done | BulkChangeStatus::Undone => change.impact.says.clone(),
+        BulkChangeStatus::Waiting => format!("If confirmed, {}", change.impact.says),
         _ => format!("Not applied. Expected impact: {}", change.impact.says),
     }
 }
 
-fn buttons(change: &LargeChangeView, reader: &Reader) -> Markup {
+fn buttons(change: &BulkChangeView, reader: &Reader) -> Markup {
     let waits = change.waits_until.is_some();
     let has_right = Right::named(&change.right).is_some_and(|right| reader.forms.may(right));
     // Nodes of earlier versions do not list the actions.
@@ -188,14 +188,14 @@ fn warning_list(impact: &Impact) -> Markup {
     html! { @for warning in warnings(impact) { p { (sentence(&warning)) } } }
 }
 
-fn link(change: &LargeChangeView, text: &str) -> Markup {
+fn link(change: &BulkChangeView, text: &str) -> Markup {
     html! { a href={ "/large-change/" (change.id) } { (text) } }
 }
 
-fn standing(change: &LargeChangeView) -> Markup {
+fn standing(change: &BulkChangeView) -> Markup {
     match change.standing {
-        LargeChangeStanding::Waiting => html! { span.state.suspect { "awaiting approval" } },
-        LargeChangeStanding::Done if change.can_be_undone => html! { span.state.restricted { "in effect" } },
+        BulkChangeStatus::Waiting => html! { span.state.suspect { "awaiting approval" } },
+        BulkChangeStatus::Done if change.can_be_undone => html! { span.state.restricted { "in effect" } },
         standing => html! { span.state { (name_of(&standing)) } },
     }
 }

@@ -22,7 +22,7 @@ use maud::{Markup, html};
 use nodes_api::HeldPage;
 use nodes_api::roles::Right;
 use projector::view::{FlagSubject, FlagView};
-use projector::{AskView, CaseStanding, CaseView};
+use projector::{AskView, CaseStatus, CaseView};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -128,7 +128,7 @@ fn open(
     now: Timestamp,
 ) -> Markup {
     let (asking, taken): (Vec<_>, Vec<_>) =
-        waiting.cases.iter().partition(|item| item.what.standing == CaseStanding::Asks);
+        waiting.cases.iter().partition(|item| item.what.standing == CaseStatus::Asks);
     let is_chosen = |list: &str| conditions.all == list;
     let choice = |list, right| Choice::of(forms, list, right, is_chosen(list));
     let (approvals, restrictions, flags) =
@@ -216,7 +216,7 @@ fn one(item: &WithHistory<CaseView>, choice: &Choice, now: Timestamp) -> Markup 
     let WithHistory { what: case, story } = item;
     let id = format!("case-{}", case.case);
     html! {
-        article.case.asks[case.standing == CaseStanding::Asks] {
+        article.case.asks[case.standing == CaseStatus::Asks] {
             (choice.tick("case", &case.case.to_string(), &id))
             div {
                 h3 { label for=(id) { (case.reason) } }
@@ -321,7 +321,7 @@ fn history(cases: &[CaseView], now: Timestamp) -> Markup {
                         td { (subject(&case.subject, case.label.as_deref())) }
                         td { (words(case.kind.as_str())) }
                         td { @if let Some(step) = case.step { (words(step.as_str())) } }
-                        td { @match (case.standing, case.until) { (CaseStanding::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no expiry", (_, until) => (time(until)) } }
+                        td { @match (case.standing, case.until) { (CaseStatus::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no expiry", (_, until) => (time(until)) } }
                         @match &case.decision {
                             Some(decision) => {
                                 td { (verdict(decision.decision)) " " span.quiet { "by " (decision.by) } }

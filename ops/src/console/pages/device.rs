@@ -24,12 +24,12 @@ use events::vocabulary::license::Plan;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes_api::roles::Right;
-use nodes_api::{DeviceDetail, Story};
+use nodes_api::{DeviceDetail, DeviceHistory};
 use projector::view::{
-    DeviceSummary, Explanation, FlagView, HardwareKeyView, OperationView, RefusedView, ServiceReason,
-    StoryLine, UnfinishedUpdate,
+    DeviceHistoryLine, DeviceSummary, Explanation, FlagView, HardwareKeyView, OperationView, RefusedView,
+    ServiceReason, UnfinishedUpdate,
 };
-use projector::{CaseStanding, CaseView, DecisionView};
+use projector::{CaseStatus, CaseView, DecisionView};
 
 /// How many recent commands are shown.
 const ORDERS_SHOWN: usize = 8;
@@ -38,18 +38,27 @@ pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<
     let id: DeviceId = device.parse().map_err(anyhow::Error::from)?;
     let (detail_path, story_path) = (format!("/v1/devices/{id}"), format!("/v1/devices/{id}/story"));
     let api = &console.api;
-    let (detail, story, plans) =
-        tokio::join!(api.get::<DeviceDetail>(&detail_path), api.get::<Story>(&story_path), sold_plans(api));
+    let (detail, story, plans) = tokio::join!(
+        api.get::<DeviceDetail>(&detail_path),
+        api.get::<DeviceHistory>(&story_path),
+        sold_plans(api)
+    );
     let (detail, story) = (detail?, story?);
     let title = detail.summary.label.clone().unwrap_or_else(|| id.to_string());
     let main = screen(&Forms::of(&console), &detail, &story, &plans, control::times::now());
     Ok(page(&console, "/device", &title, &main))
 }
 
-fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, plans: &[Plan], now: Timestamp) -> Markup {
+fn screen(
+    forms: &Forms,
+    detail: &DeviceDetail,
+    story: &DeviceHistory,
+    plans: &[Plan],
+    now: Timestamp,
+) -> Markup {
     let (summary, license) = (&detail.summary, detail.license.as_ref());
     let device = summary.device;
-    let open: Vec<_> = detail.cases.iter().filter(|case| case.standing != CaseStanding::Ended).collect();
+    let open: Vec<_> = detail.cases.iter().filter(|case| case.standing != CaseStatus::Ended).collect();
     let ends = open.iter().any(|case| case.until > Timestamp::ZERO);
     let is_copied = detail.explanation.as_ref().is_some_and(|why| !why.holders.is_empty());
     let next = detail.explanation.as_ref().and_then(|why| NextStep::of(forms, device, license, why));
@@ -175,16 +184,16 @@ fn ended_cases(cases: &[CaseView]) -> Markup {
                 }
         }
     };
-    let ended = cases.iter().rev().filter(|case| case.standing == CaseStanding::Ended);
+    let ended = cases.iter().rev().filter(|case| case.standing == CaseStatus::Ended);
     list_panel("Earlier cases", ended.map(item).collect())
 }
 
 /// The device history, newest first. Consecutive routine lines are collapsed into one.
-fn history(story: &Story, flags: &[FlagView]) -> Markup {
-    let is_evidence = |line: &StoryLine| flags.iter().any(|flag| flag.evidence.contains(&line.index));
-    let is_routine = |line: &StoryLine| line.routine && !is_evidence(line);
+fn history(story: &DeviceHistory, flags: &[FlagView]) -> Markup {
+    let is_evidence = |line: &DeviceHistoryLine| flags.iter().any(|flag| flag.evidence.contains(&line.index));
+    let is_routine = |line: &DeviceHistoryLine| line.routine && !is_evidence(line);
     let lines: Vec<_> = story.lines.iter().rev().collect();
-    let one = |line: &StoryLine| {
+    let one = |line: &DeviceHistoryLine| {
         html! {
             li.evidence[is_evidence(line)].gap[line.left_out.is_some()].routine[is_routine(line)] {
                 p { (event_text(&line.what)) @if is_evidence(line) { span.state.suspect { "evidence" } } }

@@ -16,7 +16,7 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 use maud::{Markup, html};
 use nodes_api::FlagDetail;
 use nodes_api::roles::Right;
-use projector::LadderView;
+use projector::EscalationView;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
 
 /// Participants and devices that are shown.
@@ -67,7 +67,7 @@ pub(super) fn title(flag: &FlagView, label: Option<&str>) -> String {
 }
 
 /// What automation did about a subject, and what it does next.
-pub(super) fn standing_on(ladder: &LadderView) -> Markup {
+pub(super) fn standing_on(ladder: &EscalationView) -> Markup {
     let is_told = ladder.steps.iter().any(|step| step.is_here && step.kind == OperationKind::Notify);
     html! {
         p {
@@ -113,7 +113,7 @@ fn screen(forms: &Forms, detail: &FlagDetail, labels: &Labels, now: Timestamp) -
 }
 
 /// The steps of the policy, with the current one highlighted.
-fn steps(ladder: &LadderView) -> Markup {
+fn steps(ladder: &EscalationView) -> Markup {
     html! {
         p.steps {
             "Policy " bdi { (ladder.policy) } @if ladder.simulate { " (simulated)" } ": "

@@ -18,7 +18,7 @@ use maud::{Markup, html};
 use nodes_api::Role;
 use nodes_api::health_issues::Severity;
 use nodes_api::roles::Right;
-use projector::view::{BreakerView, LargeChangeView, PLAYS, ServiceReason};
+use projector::view::{BreakerView, BulkChangeView, PLAYS, ServiceReason};
 
 /// How many bulk changes are shown. The Commands page has the rest.
 const CHANGES_SHOWN: usize = 5;
@@ -40,7 +40,7 @@ fn screen(
     now: &Overview,
     headline: Option<&str>,
     attacks: &[Attack],
-    changes: &[LargeChangeView],
+    changes: &[BulkChangeView],
     reader: &Reader,
 ) -> Markup {
     html! {
@@ -63,8 +63,8 @@ fn screen(
 }
 
 /// A recent loss of service that an operator caused, or else the pending bulk changes.
-fn news(changes: &[LargeChangeView], now: Timestamp) -> Option<String> {
-    let is_news = |change: &&LargeChangeView| {
+fn news(changes: &[BulkChangeView], now: Timestamp) -> Option<String> {
+    let is_news = |change: &&BulkChangeView| {
         let made = change.confirmed.as_ref().unwrap_or(&change.asked).at;
         change.can_be_undone && change.impact.takes_service() && now.millis_since(made) < NEWS_MILLIS
     };

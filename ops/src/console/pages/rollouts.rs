@@ -16,7 +16,7 @@ use events::vocabulary::update::RolloutPhase;
 use maud::{Markup, html};
 use nodes_api::roles::Right;
 use nodes_api::{DeviceGroups, OperationPage, UpdateList};
-use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
+use projector::view::{RolloutEnding, RolloutStatus, RolloutView};
 
 /// How many open commands are shown.
 const ORDERS_SHOWN: usize = 10;
@@ -35,7 +35,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
     let now = control::times::now();
     let (ended, running): (Vec<_>, Vec<_>) =
-        updates.updates.iter().partition(|update| matches!(update.standing, RolloutStanding::Ended(_)));
+        updates.updates.iter().partition(|update| matches!(update.standing, RolloutStatus::Ended(_)));
     let forms = Forms::of(&console);
     let main = html! {
         div.live data-live="" {
@@ -65,13 +65,13 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
 pub(super) fn standing(update: &RolloutView) -> Markup {
     html! {
         @match update.standing {
-            RolloutStanding::Running | RolloutStanding::Ended(RolloutEnding::Expired) if update.complete => span.state.legitimate { "complete" },
-            RolloutStanding::Running if update.stalled.is_some() => span.state.suspect { "needs attention" },
-            RolloutStanding::Running => span.state.legitimate { "running" },
-            RolloutStanding::Paused => span.state.suspect { "paused" },
-            RolloutStanding::Ended(RolloutEnding::Aborted) => span.state.restricted { "aborted" },
-            RolloutStanding::Ended(RolloutEnding::Replaced) => span.state { "replaced" },
-            RolloutStanding::Ended(RolloutEnding::Expired) => span.state { "expired" },
+            RolloutStatus::Running | RolloutStatus::Ended(RolloutEnding::Expired) if update.complete => span.state.legitimate { "complete" },
+            RolloutStatus::Running if update.stalled.is_some() => span.state.suspect { "needs attention" },
+            RolloutStatus::Running => span.state.legitimate { "running" },
+            RolloutStatus::Paused => span.state.suspect { "paused" },
+            RolloutStatus::Ended(RolloutEnding::Aborted) => span.state.restricted { "aborted" },
+            RolloutStatus::Ended(RolloutEnding::Replaced) => span.state { "replaced" },
+            RolloutStatus::Ended(RolloutEnding::Expired) => span.state { "expired" },
         }
     }
 }
@@ -127,14 +127,14 @@ pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
     let retry = has_failed.then_some(("retry", "Retry failed devices"));
     let push = (!is_last).then_some(("push", "Start next phase"));
     let acts: Vec<(&str, &str)> = match update.standing {
-        RolloutStanding::Running => {
+        RolloutStatus::Running => {
             [retry, push, Some(("pause", "Pause")), Some(("abort", "Abort"))].into_iter().flatten().collect()
         }
-        RolloutStanding::Paused => {
+        RolloutStatus::Paused => {
             [Some(("resume", "Resume")), retry, Some(("abort", "Abort"))].into_iter().flatten().collect()
         }
-        RolloutStanding::Ended(RolloutEnding::Aborted) => retry.into_iter().collect(),
-        RolloutStanding::Ended(_) => Vec::new(),
+        RolloutStatus::Ended(RolloutEnding::Aborted) => retry.into_iter().collect(),
+        RolloutStatus::Ended(_) => Vec::new(),
     };
     html! {
         @if !acts.is_empty() && forms.may(Right::Operate) {

@@ -38,7 +38,9 @@ impl WorkingState {
         let Some(device) = self.device_at(slot) else {
             return Factors::NONE;
         };
-        let rung = self.wanting(&device, OperationKind::Challenge, *flag).and_then(|key| self.rung_of(&key));
+        let rung = self
+            .wanting(&device, OperationKind::Challenge, *flag)
+            .and_then(|key| self.escalation_step_of(&key));
         let names = rung.map(|rung| rung.factors.as_slice()).unwrap_or_default();
         let named = |factor: &Factor| names.iter().any(|name| name == factor.as_str());
         Factor::ALL.iter().copied().filter(named).collect()
@@ -63,7 +65,9 @@ impl WorkingState {
 
     fn policy_on(&self, flag: u32) -> Option<String> {
         let subject = self.subject_of(flag)?;
-        self.climbs_of(&subject).find(|(_, climb)| climb.flag == flag).map(|(key, _)| key.1.clone())
+        self.escalations_of(&subject)
+            .find(|(_, escalation)| escalation.flag == flag)
+            .map(|(key, _)| key.1.clone())
     }
 
     /// What the terminal with this epoch must prove now. An agent that cannot answer challenges gets none.

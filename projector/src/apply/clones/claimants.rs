@@ -1,6 +1,6 @@
 //! Determines whether several terminals still use one identity.
 
-use super::holder::HolderPlace;
+use super::holder::HolderPosition;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::holder::Proof;
@@ -13,7 +13,7 @@ use events::vocabulary::shared::Legitimacy;
 /// One of the terminals with an identity.
 #[derive(Clone, Copy)]
 pub(crate) struct Claimant<'a> {
-    pub place: HolderPlace,
+    pub place: HolderPosition,
     pub row: &'a Row,
     pub session: &'a Session,
     pub proof: &'a Proof,
@@ -36,9 +36,9 @@ impl WorkingState {
         };
         let contest = &record.incidents.contest;
         let own =
-            Claimant { place: HolderPlace::Device, row, session: &record.session, proof: &contest.proof };
+            Claimant { place: HolderPosition::Device, row, session: &record.session, proof: &contest.proof };
         let others = contest.holders.iter().enumerate().map(|(at, holder)| Claimant {
-            place: HolderPlace::Beside(at),
+            place: HolderPosition::Beside(at),
             row: &holder.row,
             session: &holder.session,
             proof: &holder.proof,

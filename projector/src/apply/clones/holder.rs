@@ -26,7 +26,7 @@ use events::vocabulary::shared::{Factors, FlagKind, Legitimacy};
 
 /// Where the state stores a terminal that uses a device's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HolderPlace {
+pub(crate) enum HolderPosition {
     /// In the device's row.
     Device,
     Beside(usize),
@@ -44,16 +44,16 @@ impl WorkingState {
 
     /// Finds the terminal that requests a re-key. Only the terminal knows its agent's random boot ID, so that ID
     /// identifies the terminal that was granted an epoch with it.
-    pub(crate) fn place_of(&self, slot: Slot, boot: &BootId) -> HolderPlace {
-        let Some(record) = self.records.get(slot) else { return HolderPlace::Device };
+    pub(crate) fn place_of(&self, slot: Slot, boot: &BootId) -> HolderPosition {
+        let Some(record) = self.records.get(slot) else { return HolderPosition::Device };
         let beside = || record.incidents.contest.holders.iter().position(|holder| holder.session.is_of(boot));
         if record.session.current.is_none() || record.session.is_of(boot) {
-            return HolderPlace::Device;
+            return HolderPosition::Device;
         }
         match beside() {
-            Some(at) => HolderPlace::Beside(at),
-            None if self.is_contested(slot) => HolderPlace::Unknown,
-            None => HolderPlace::Device,
+            Some(at) => HolderPosition::Beside(at),
+            None if self.is_contested(slot) => HolderPosition::Unknown,
+            None => HolderPosition::Device,
         }
     }
 

@@ -11,7 +11,7 @@
 //! An offline terminal has not failed. It is challenged when it reconnects.
 
 use super::claimants::Claimant;
-use super::holder::HolderPlace;
+use super::holder::HolderPosition;
 use crate::apply::decide::POLICY;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
@@ -64,7 +64,7 @@ impl WorkingState {
     }
 
     /// The progress of all terminals, starting with the one in the device's row.
-    fn claims(&self, slot: Slot, asked: &Challenge) -> Vec<(HolderPlace, Claim)> {
+    fn claims(&self, slot: Slot, asked: &Challenge) -> Vec<(HolderPosition, Claim)> {
         let claim = |one: Claimant<'_>| (one.place, self.claim(one.row, one.session, one.proof, asked));
         self.claimants(slot).into_iter().map(claim).collect()
     }
@@ -121,7 +121,7 @@ impl WorkingState {
 
 impl Step<'_> {
     /// Checks whether a new proof decides who owns the identity.
-    pub(crate) fn weigh_answer(&mut self, slot: Slot, place: HolderPlace, brought_code: bool) {
+    pub(crate) fn weigh_answer(&mut self, slot: Slot, place: HolderPosition, brought_code: bool) {
         if brought_code && self.state.is_contested(slot) {
             return self.settle_by_code(slot, place);
         }
@@ -135,7 +135,7 @@ impl Step<'_> {
         match (judged, place) {
             (Some(ChallengeResult::NotYet), _) => self.weigh_claims(slot),
             // The first terminal was accepted too early, so the decision is made again.
-            (Some(ChallengeResult::ForOne), HolderPlace::Beside(at)) if late(at) => {
+            (Some(ChallengeResult::ForOne), HolderPosition::Beside(at)) if late(at) => {
                 self.judge(slot, ChallengeResult::Undecided);
                 self.close_clone(slot, "another terminal proved the same");
             }
@@ -162,13 +162,13 @@ impl Step<'_> {
             (0, 0, _) => {}
             (1, 0, 0) if may_show_up => {}
             (1, _, 0) => {
-                self.settle_for(slot, first.unwrap_or(HolderPlace::Device), asked.factors, has_rival);
+                self.settle_for(slot, first.unwrap_or(HolderPosition::Device), asked.factors, has_rival);
             }
             // Old software can also present the code.
             (1, _, _)
                 if asked.factors.has(Factor::Code) && self.state.has_level(features::CODE_CHALLENGES) =>
             {
-                self.settle_for(slot, first.unwrap_or(HolderPlace::Device), asked.factors, has_rival);
+                self.settle_for(slot, first.unwrap_or(HolderPosition::Device), asked.factors, has_rival);
             }
             (0, _, 0) => self.leave_undecided(slot),
             (_, _, _) => self.leave_to_people(slot, first),
@@ -184,8 +184,8 @@ impl Step<'_> {
     }
 
     /// One terminal proved what no other could: it owns the identity. If it has no rival, there is nothing to decide.
-    fn settle_for(&mut self, slot: Slot, winner: HolderPlace, factors: Factors, has_rival: bool) {
-        if let HolderPlace::Beside(at) = winner {
+    fn settle_for(&mut self, slot: Slot, winner: HolderPosition, factors: Factors, has_rival: bool) {
+        if let HolderPosition::Beside(at) = winner {
             self.give_place_to(slot, at);
         }
         // This applies even without a rival, because a copy may use the service without ever contacting the cluster.
@@ -237,9 +237,9 @@ impl Step<'_> {
 
     /// The terminal that presents the license's own code owns it. The last one to present it counts, so that the
     /// buyer is never locked out.
-    fn settle_by_code(&mut self, slot: Slot, place: HolderPlace) {
+    fn settle_by_code(&mut self, slot: Slot, place: HolderPosition) {
         let Some(at) = self.state.open_clone(slot) else { return };
-        if let HolderPlace::Beside(beside) = place {
+        if let HolderPosition::Beside(beside) = place {
             self.give_place_to(slot, beside);
         }
         let asked_at = self.state.flags.get(at).map_or(self.now, |flag| flag.raised_at);
@@ -257,7 +257,7 @@ impl Step<'_> {
         record.incidents.contest.proof = Proof { proven: factors, ..Proof::asks(factors) };
         self.for_others(slot, |step| step.require_proof(slot, factors));
         let order = self.state.binding_order(slot);
-        self.settle_for(slot, HolderPlace::Device, factors, has_rival);
+        self.settle_for(slot, HolderPosition::Device, factors, has_rival);
         if let Some(order) = order {
             self.for_others(slot, |step| step.bind_too(slot, order));
         }
@@ -297,7 +297,7 @@ impl Step<'_> {
         let owner = self.state.likely_owner(slot).filter(|_| self.state.claimants(slot).len() > 1);
         self.end_challenge(slot, Settlement::Expired);
         let Some(owner) = owner else { return self.judge(slot, ChallengeResult::Undecided) };
-        if let HolderPlace::Beside(at) = owner {
+        if let HolderPosition::Beside(at) = owner {
             self.give_place_to(slot, at);
         }
         let (factors, judged) = (Factors::CODE, ChallengeResult::ForOne);
@@ -364,8 +364,8 @@ impl Step<'_> {
     }
 
     /// A terminal whose agent cannot answer challenges is not punished for that.
-    fn leave_to_people(&mut self, slot: Slot, proven: Option<HolderPlace>) {
-        if let Some(HolderPlace::Beside(at)) = proven {
+    fn leave_to_people(&mut self, slot: Slot, proven: Option<HolderPosition>) {
+        if let Some(HolderPosition::Beside(at)) = proven {
             self.give_place_to(slot, at);
         }
         self.end_challenge(slot, Settlement::Refused);
@@ -382,7 +382,7 @@ impl Step<'_> {
         else {
             return;
         };
-        self.forget_climbs(&subject, Some(at));
+        self.forget_escalations(&subject, Some(at));
         self.give_back_for(slot, flag);
         self.end_case(at);
         self.clear_flag(at, POLICY, why);

@@ -37,12 +37,13 @@ impl WorkingState {
                 !policy.simulate && policy.ladder.iter().any(|step| step.kind == OperationKind::Challenge)
             })
         };
-        let running =
-            self.climbs_of(&subject).filter(|(key, climb)| climb.phase != Phase::Over && challenges(&key.1));
+        let running = self
+            .escalations_of(&subject)
+            .filter(|(key, escalation)| escalation.phase != Phase::Over && challenges(&key.1));
         let is_open = |at: &u32| {
             self.flags.get(*at).is_some_and(|flag| flag.cleared.is_none() && flag.is_about_usage())
         };
-        running.map(|(_, climb)| climb.flag).filter(is_open).collect()
+        running.map(|(_, escalation)| escalation.flag).filter(is_open).collect()
     }
 
     /// Whether the activation code has ended this epoch: it was superseded when the owner typed the code.
@@ -109,7 +110,7 @@ impl Step<'_> {
             && bound_by.and_then(|order| self.state.usage_flag_of(order)) == Some(flag);
         self.signal_challenge(slot, SignalKind::ChallengePassed, factors);
         self.note_challenge(&subject, true);
-        self.forget_climbs(&subject, Some(flag));
+        self.forget_escalations(&subject, Some(flag));
         self.give_back_for(slot, id);
         self.end_case(flag);
         self.clear_flag(flag, POLICY, "the terminal proved what it was asked for");

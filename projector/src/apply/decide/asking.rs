@@ -3,7 +3,7 @@
 use crate::apply::step::Step;
 use crate::features;
 use crate::rules::policy::Policy;
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 
@@ -12,12 +12,12 @@ pub(crate) const ASK_MILLIS: u64 = 7 * 86_400_000;
 
 impl Step<'_> {
     /// Requests approval. Meanwhile, the last restriction before this step is extended as far as allowed.
-    pub(crate) fn ask(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
-        let asked = usize::from(climb.rung);
+    pub(crate) fn ask(&mut self, policy: &Policy, key: EscalationKey, escalation: Escalation) {
+        let asked = usize::from(escalation.rung);
         let Some(rung) = policy.ladder.get(asked) else { return };
         let lasts = if rung.kind == OperationKind::Revoke { rung.lasts_ms } else { ASK_MILLIS };
         let until = self.now.plus_millis(lasts);
-        self.open_ask(climb.flag, &policy.name, rung, until);
+        self.open_ask(escalation.flag, &policy.name, rung, until);
         let holds = |at: &usize| {
             let before = policy.ladder.get(*at);
             before.is_some_and(|rung| {
@@ -29,42 +29,47 @@ impl Step<'_> {
                     }
             })
         };
-        let asks = Some(climb.rung);
+        let asks = Some(escalation.rung);
         let held =
             (0..asked).rev().find(holds).and_then(|at| Some((at as u8, policy.ladder.get(at)?.longest())));
-        let climb = match held {
-            Some((rung, repeats)) => Climb { rung, repeats, asks, ..climb },
-            None => Climb { phase: Phase::Asking, until, asks, ..climb },
+        let escalation = match held {
+            Some((rung, repeats)) => Escalation { rung, repeats, asks, ..escalation },
+            None => Escalation { phase: Phase::Asking, until, asks, ..escalation },
         };
-        self.state.set_climb(key.clone(), Some(climb));
+        self.state.set_escalation(key.clone(), Some(escalation));
         self.want(&key);
     }
 
     /// Handles a step that has enough approvals: the leader can now issue its command.
     pub(crate) fn allow_step(&mut self, flag: u32) {
-        let of_flag = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
+        let of_flag = |(_, escalation): &(&EscalationKey, &Escalation)| {
+            escalation.flag == flag && escalation.asks.is_some()
+        };
         let Some(subject) = self.state.subject_of(flag) else { return };
-        let found =
-            self.state.climbs_of(&subject).find(of_flag).map(|(key, climb)| (key.clone(), climb.clone()));
-        let Some((key, climb)) = found else { return };
-        let Some(rung) = climb.asks else { return };
-        let (climb, repeats) = self.decide_by_approval(&key, climb);
+        let found = self
+            .state
+            .escalations_of(&subject)
+            .find(of_flag)
+            .map(|(key, escalation)| (key.clone(), escalation.clone()));
+        let Some((key, escalation)) = found else { return };
+        let Some(rung) = escalation.asks else { return };
+        let (escalation, repeats) = self.decide_by_approval(&key, escalation);
         let policy = self.state.policy(&key.1).cloned();
         let asked = policy.as_ref().and_then(|policy| policy.ladder.get(usize::from(rung)));
         if let (Some(policy), false) = (&policy, asked.is_some_and(|rung| self.state.fits(&key.0, rung))) {
             // Skip the step if the owner has since proved ownership, or the license is gone.
             return self.enter(policy, key, flag, (usize::from(rung), 0));
         }
-        let climb = Climb {
+        let escalation = Escalation {
             rung,
             repeats,
             phase: Phase::Wanted,
             until: Timestamp::ZERO,
             asks: None,
             approved: true,
-            ..climb
+            ..escalation
         };
-        self.state.set_climb(key.clone(), Some(climb));
+        self.state.set_escalation(key.clone(), Some(escalation));
         self.want(&key);
     }
 
@@ -72,11 +77,16 @@ impl Step<'_> {
     pub(crate) fn refuse_step(&mut self, flag: u32) {
         let Some(subject) = self.state.subject_of(flag) else { return };
         self.end_undecided(&subject);
-        let asking = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
-        let found =
-            self.state.climbs_of(&subject).find(asking).map(|(key, climb)| (key.clone(), climb.clone()));
-        let Some((key, climb)) = found else { return };
-        match climb.phase {
+        let asking = |(_, escalation): &(&EscalationKey, &Escalation)| {
+            escalation.flag == flag && escalation.asks.is_some()
+        };
+        let found = self
+            .state
+            .escalations_of(&subject)
+            .find(asking)
+            .map(|(key, escalation)| (key.clone(), escalation.clone()));
+        let Some((key, escalation)) = found else { return };
+        match escalation.phase {
             Phase::Asking => {
                 let policy = self.state.policy(&key.1).cloned();
                 if let Some(policy) = policy {
@@ -84,7 +94,7 @@ impl Step<'_> {
                 }
             }
             Phase::Wanted | Phase::Running | Phase::Over => {
-                self.state.set_climb(key, Some(Climb { asks: None, ..climb }));
+                self.state.set_escalation(key, Some(Escalation { asks: None, ..escalation }));
             }
         }
     }

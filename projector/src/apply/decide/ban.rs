@@ -7,8 +7,8 @@ use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::rules::policy::Rung;
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::rules::policy::EscalationStep;
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::state::row::Row;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, SourceId};
@@ -103,27 +103,29 @@ impl WorkingState {
     }
 
     /// The ban that the leader should propose for one escalation, unless a guard blocks it.
-    pub(crate) fn want_ban_of(&self, key: &ClimbKey) -> Option<WantBan> {
-        let (climb, FlagSubject::Source(source)) = (self.reactions.climbs.get(key)?, &key.0) else {
+    pub(crate) fn want_ban_of(&self, key: &EscalationKey) -> Option<WantBan> {
+        let (escalation, FlagSubject::Source(source)) = (self.reactions.escalations.get(key)?, &key.0) else {
             return None;
         };
-        let is_wanted = self.is_wanted(key, climb) && self.rung_of(key)?.kind == OperationKind::BanSource;
-        if !is_wanted || self.is_let_alone(&key.0) || !climb.approved && self.ban_guard(source).is_some() {
+        let is_wanted =
+            self.is_wanted(key, escalation) && self.escalation_step_of(key)?.kind == OperationKind::BanSource;
+        if !is_wanted || self.is_let_alone(&key.0) || !escalation.approved && self.ban_guard(source).is_some()
+        {
             return None;
         }
-        let cause = Cause::Flag(self.flags.get(climb.flag)?.id);
+        let cause = Cause::Flag(self.flags.get(escalation.flag)?.id);
         Some(WantBan { source: source.clone(), cause, until: self.step_ends(key)? })
     }
 
     /// The escalation that requests this ban for this flag.
-    pub(crate) fn wanting_ban(&self, source: &SourceId, flag: FlagId) -> Option<ClimbKey> {
+    pub(crate) fn wanting_ban(&self, source: &SourceId, flag: FlagId) -> Option<EscalationKey> {
         let subject = FlagSubject::Source(source.clone());
-        let is_cause = |(key, climb): &(&ClimbKey, &Climb)| {
-            self.is_wanted(key, climb)
-                && self.rung_of(key).is_some_and(|rung| rung.kind == OperationKind::BanSource)
-                && self.flags.get(climb.flag).is_some_and(|found| found.id == flag)
+        let is_cause = |(key, escalation): &(&EscalationKey, &Escalation)| {
+            self.is_wanted(key, escalation)
+                && self.escalation_step_of(key).is_some_and(|rung| rung.kind == OperationKind::BanSource)
+                && self.flags.get(escalation.flag).is_some_and(|found| found.id == flag)
         };
-        self.climbs_of(&subject).find(is_cause).map(|(key, _)| key.clone())
+        self.escalations_of(&subject).find(is_cause).map(|(key, _)| key.clone())
     }
 
     /// Like [`Projector::wanted_bans`].
@@ -142,13 +144,13 @@ impl Projector {
 
 impl Step<'_> {
     /// Whether the step applies to the subject, and automation may execute it or request approval for it.
-    pub(crate) fn may_enter(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
+    pub(crate) fn may_enter(&mut self, subject: &FlagSubject, rung: &EscalationStep) -> bool {
         self.state.fits(subject, rung) && !self.needs_person(subject, rung)
     }
 
     /// Whether this step would ban a NATS user that only an operator may ban, because many terminals or a licensed
     /// terminal use it. A step that requires approval counts as the operator's decision.
-    pub(crate) fn needs_person(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
+    pub(crate) fn needs_person(&mut self, subject: &FlagSubject, rung: &EscalationStep) -> bool {
         let (FlagSubject::Source(source), OperationKind::BanSource) = (subject, rung.kind) else {
             return false;
         };
@@ -176,10 +178,16 @@ impl Step<'_> {
 
     /// Leaves a ban to operators, because the terminals that use the NATS user have changed since the ban was
     /// requested.
-    fn pass_ban_over(&mut self, key: &ClimbKey) {
+    fn pass_ban_over(&mut self, key: &EscalationKey) {
         let policy = self.state.policy(&key.1).cloned();
-        if let (Some(policy), Some(climb)) = (policy, self.state.reactions.climbs.get(key).cloned()) {
-            self.enter(&policy, key.clone(), climb.flag, (usize::from(climb.rung), climb.repeats));
+        if let (Some(policy), Some(escalation)) = (policy, self.state.reactions.escalations.get(key).cloned())
+        {
+            self.enter(
+                &policy,
+                key.clone(),
+                escalation.flag,
+                (usize::from(escalation.rung), escalation.repeats),
+            );
         }
     }
 
@@ -187,8 +195,8 @@ impl Step<'_> {
     pub(crate) fn last_as_ban(&mut self, source: &SourceId, until: Timestamp) {
         for subject in self.state.names_on_ladders(source) {
             let bans = self.on_step(&subject, OperationKind::BanSource).into_iter();
-            for (key, climb) in bans.filter(|(_, climb)| climb.phase == Phase::Running) {
-                self.state.set_climb(key, Some(Climb { until, ..climb }));
+            for (key, escalation) in bans.filter(|(_, escalation)| escalation.phase == Phase::Running) {
+                self.state.set_escalation(key, Some(Escalation { until, ..escalation }));
             }
         }
     }
@@ -197,18 +205,18 @@ impl Step<'_> {
 /// Admits a policy's ban and returns its end time, or returns the guard that blocked it.
 pub(crate) fn admit_ban(
     step: &mut Step<'_>,
-    key: &ClimbKey,
+    key: &EscalationKey,
     source: &SourceId,
 ) -> Result<Timestamp, Decline> {
     let until = step.state.step_ends(key).ok_or(Decline::CauseNotOpen)?;
     if step.state.is_let_alone(&key.0) {
         return Err(Decline::CauseNotOpen);
     }
-    if step.state.rung_of(key).cloned().is_some_and(|rung| step.needs_person(&key.0, &rung)) {
+    if step.state.escalation_step_of(key).cloned().is_some_and(|rung| step.needs_person(&key.0, &rung)) {
         step.pass_ban_over(key);
         return Err(Decline::PersonOnly);
     }
-    if step.state.reactions.climbs.get(key).is_some_and(|climb| climb.approved) {
+    if step.state.reactions.escalations.get(key).is_some_and(|escalation| escalation.approved) {
         return Ok(until);
     }
     if let Some(BanGuard::CoolDown(_)) = step.state.ban_guard(source) {

@@ -8,7 +8,7 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::breaker::{Limits, PartBreaker, PeriodCount};
-use crate::state::escalation::ClimbKey;
+use crate::state::escalation::EscalationKey;
 use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{BreakerPeriod, FleetPart};
@@ -167,7 +167,11 @@ impl Step<'_> {
 }
 
 /// Counts a step against the breakers of the fleet and of these parts, unless one of them blocks it.
-pub(crate) fn pass_breakers(step: &mut Step<'_>, key: &ClimbKey, parts: &[FleetPart]) -> Result<(), Decline> {
+pub(crate) fn pass_breakers(
+    step: &mut Step<'_>,
+    key: &EscalationKey,
+    parts: &[FleetPart],
+) -> Result<(), Decline> {
     let is_full = !step.state.breaker.is_open() && !step.parts_allow(parts);
     if is_full || pass_breaker(step).is_err() {
         step.report_if_held(key);

@@ -1,6 +1,6 @@
 //! Runs the escalation steps of policies. A flag triggers a step. After that step ends, a new flag triggers the next
-//! step, and a quiet period de-escalates by one step. In identifiers, a `ladder` is a policy's list of steps, a `Rung`
-//! is one step, and a `Climb` is one subject's escalation.
+//! step, and a quiet period de-escalates by one step. In identifiers, a `ladder` is a policy's list of steps, a `EscalationStep`
+//! is one step, and a `Escalation` is one subject's escalation.
 //!
 //! ```text
 //!   flag raised ─▶ Wanted ─▶ leader issues ─▶ Running ─┬─ restrictive: ends, the flag closes ─▶ Over ─▶ down, removed
@@ -16,9 +16,9 @@ use super::POLICY;
 use crate::apply::changes::Change;
 use crate::apply::effects::Effect;
 use crate::apply::step::Step;
-use crate::rules::policy::{Policy, Rung, answering};
+use crate::rules::policy::{EscalationStep, Policy, answering};
 use crate::state::device_history::HistoryEvent;
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
@@ -34,20 +34,20 @@ impl Step<'_> {
             return;
         }
         for policy in answering(&policies, &finding) {
-            self.climb(policy, (subject.clone(), policy.name.clone()), at);
+            self.escalation(policy, (subject.clone(), policy.name.clone()), at);
         }
     }
 
-    fn climb(&mut self, policy: &Policy, key: ClimbKey, flag: u32) {
-        let Some(climb) = self.state.reactions.climbs.get(&key) else {
+    fn escalation(&mut self, policy: &Policy, key: EscalationKey, flag: u32) {
+        let Some(escalation) = self.state.reactions.escalations.get(&key) else {
             return self.enter(policy, key, flag, (0, 0));
         };
         // A flag triggers each step at most once.
-        if climb.phase != Phase::Over || climb.flag == flag {
+        if escalation.phase != Phase::Over || escalation.flag == flag {
             return;
         }
-        let reached = (climb.rung, climb.repeats);
-        let next = policy.step_after(climb.rung, climb.repeats);
+        let reached = (escalation.rung, escalation.repeats);
+        let next = policy.step_after(escalation.rung, escalation.repeats);
         let is_device = matches!(key.0, FlagSubject::Device(_));
         match policy.challenge_before(next.0).filter(|_| is_device) {
             Some(challenge) => self.enter_again(policy, key, flag, (challenge, 0), Some(reached)),
@@ -56,7 +56,7 @@ impl Step<'_> {
     }
 
     /// Enters a step, or the next one that applies to the subject.
-    pub(crate) fn enter(&mut self, policy: &Policy, key: ClimbKey, flag: u32, from: (usize, u8)) {
+    pub(crate) fn enter(&mut self, policy: &Policy, key: EscalationKey, flag: u32, from: (usize, u8)) {
         self.enter_again(policy, key, flag, from, None);
     }
 
@@ -64,14 +64,15 @@ impl Step<'_> {
     fn enter_again(
         &mut self,
         policy: &Policy,
-        key: ClimbKey,
+        key: EscalationKey,
         flag: u32,
         (from, repeats): (usize, u8),
         reached: Option<(u8, u8)>,
     ) {
         let may_be_framed = self.state.may_be_framed(flag);
-        let is_unsafe =
-            |rung: &Rung| may_be_framed && rung.kind != OperationKind::Notify && rung.approvals == 0;
+        let is_unsafe = |rung: &EscalationStep| {
+            may_be_framed && rung.kind != OperationKind::Notify && rung.approvals == 0
+        };
         let mut steps = policy.ladder.iter().enumerate().skip(from);
         let Some((at, _)) = steps.find(|(_, rung)| !is_unsafe(rung) && self.may_enter(&key.0, rung)) else {
             let left_out = policy.ladder.get(from..).unwrap_or_default();
@@ -84,7 +85,7 @@ impl Step<'_> {
         };
         let Some(rung) = policy.ladder.get(at) else { return };
         let repeats = if at == from { repeats } else { 0 };
-        let climb = Climb {
+        let escalation = Escalation {
             flag,
             rung: at as u8,
             repeats,
@@ -96,15 +97,15 @@ impl Step<'_> {
             resumed_at: Timestamp::ZERO,
         };
         if policy.simulate {
-            return self.simulate_step(policy, key, climb);
+            return self.simulate_step(policy, key, escalation);
         }
         if rung.approvals > 0 {
-            return self.ask(policy, key, climb);
+            return self.ask(policy, key, escalation);
         }
         match (&key.0, rung.kind) {
             (FlagSubject::Device(device), kind) => {
                 let slot = self.state.slot_of(device);
-                self.state.set_climb(key.clone(), Some(climb));
+                self.state.set_escalation(key.clone(), Some(escalation));
                 if slot.is_some_and(|slot| self.state.waits_for_software(slot, kind)) {
                     self.notify_of(policy, flag);
                     self.ask_in_place_of_challenge(&key);
@@ -112,18 +113,19 @@ impl Step<'_> {
                 self.want(&key);
             }
             (FlagSubject::Source(_), OperationKind::BanSource) => {
-                self.state.set_climb(key.clone(), Some(climb));
+                self.state.set_escalation(key.clone(), Some(escalation));
                 self.want(&key);
             }
             (_, _) => {
                 self.notify_of(policy, flag);
                 let until = self.now.plus_millis(rung.lasts_ms);
-                self.state.set_climb(key, Some(Climb { phase: Phase::Running, until, ..climb }));
+                self.state
+                    .set_escalation(key, Some(Escalation { phase: Phase::Running, until, ..escalation }));
             }
         }
     }
 
-    pub(crate) fn want(&mut self, key: &ClimbKey) {
+    pub(crate) fn want(&mut self, key: &EscalationKey) {
         self.effects.extend(self.state.want_of(key).map(Effect::Want));
         self.effects.extend(self.state.want_ban_of(key).map(Effect::WantBan));
         self.report_if_held(key);
@@ -137,9 +139,9 @@ impl Step<'_> {
     }
 
     /// Records what a simulated policy would do, and waits for the step's duration.
-    fn simulate_step(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
-        let Some(rung) = policy.ladder.get(usize::from(climb.rung)) else { return };
-        if self.state.is_outdated(&key, &climb) {
+    fn simulate_step(&mut self, policy: &Policy, key: EscalationKey, escalation: Escalation) {
+        let Some(rung) = policy.ladder.get(usize::from(escalation.rung)) else { return };
+        if self.state.is_outdated(&key, &escalation) {
             return self.rest(policy, key);
         }
         let counts = self.state.reactions.simulated.entry(policy.name.clone()).or_default();
@@ -151,90 +153,97 @@ impl Step<'_> {
         }
         let (kind, subject, policy) = (rung.kind, key.0.clone(), policy.name.clone());
         self.changed(Change::OperationSimulated { subject, kind, policy });
-        let until = self.now.plus_millis(rung.lasts_at(climb.repeats));
-        self.state.set_climb(key, Some(Climb { phase: Phase::Running, until, ..climb }));
+        let until = self.now.plus_millis(rung.lasts_at(escalation.repeats));
+        self.state.set_escalation(key, Some(Escalation { phase: Phase::Running, until, ..escalation }));
     }
 
     /// Handles the leader's command for the requested step.
-    pub(crate) fn step_taken(&mut self, key: ClimbKey, expires: Timestamp) {
-        let Some(climb) = self.state.reactions.climbs.get(&key).cloned() else { return };
+    pub(crate) fn step_taken(&mut self, key: EscalationKey, expires: Timestamp) {
+        let Some(escalation) = self.state.reactions.escalations.get(&key).cloned() else { return };
         let Some(rung) =
-            self.state.policy(&key.1).and_then(|policy| policy.ladder.get(usize::from(climb.rung)))
+            self.state.policy(&key.1).and_then(|policy| policy.ladder.get(usize::from(escalation.rung)))
         else {
             return;
         };
         let until = match rung.kind {
-            _ if self.state.undecided_until(&key, &climb).is_some() => climb.until,
+            _ if self.state.undecided_until(&key, &escalation).is_some() => escalation.until,
             OperationKind::Revoke => Timestamp::ZERO,
             OperationKind::Notify => self.now.plus_millis(rung.lasts_ms),
             // A challenge ends when the terminal answers. A back-test gets no answers, so there it times out.
             OperationKind::Challenge if self.state.trial.is_none() => Timestamp::ZERO,
             _ => expires,
         };
-        self.state.set_climb(key, Some(Climb { phase: Phase::Running, until, approved: false, ..climb }));
+        self.state.set_escalation(
+            key,
+            Some(Escalation { phase: Phase::Running, until, approved: false, ..escalation }),
+        );
     }
 
     /// Handles the end of a challenge, answered or not. If the terminal passed, the flag causes no further steps.
     pub(crate) fn challenge_settled(&mut self, subject: &FlagSubject, is_proven: bool) {
         self.note_challenge(subject, is_proven);
-        for (key, climb) in self.challenged(subject) {
+        for (key, escalation) in self.challenged(subject) {
             let Some(policy) = self.state.policy(&key.1).cloned() else { continue };
-            if self.state.undecided_until(&key, &climb).is_some() {
-                self.end_ask(climb.flag);
+            if self.state.undecided_until(&key, &escalation).is_some() {
+                self.end_ask(escalation.flag);
             }
             if !is_proven {
-                self.see_again(climb.flag, self.now);
-                self.enter(&policy, key, climb.flag, climb.next(&policy));
+                self.see_again(escalation.flag, self.now);
+                self.enter(&policy, key, escalation.flag, escalation.next(&policy));
                 continue;
             }
-            match climb.reached {
+            match escalation.reached {
                 Some(_) => self.rest(&policy, key),
-                None => self.state.set_climb(key, None),
+                None => self.state.set_escalation(key, None),
             }
-            if self.state.is_open(climb.flag) {
-                self.clear_flag(climb.flag, POLICY, "the terminal proved what it was asked for");
+            if self.state.is_open(escalation.flag) {
+                self.clear_flag(escalation.flag, POLICY, "the terminal proved what it was asked for");
             }
         }
     }
 
     /// Handles terminals that do not support challenges: notifies operators and, for a clone, requests their approval.
     pub(crate) fn leave_challenge_to_people(&mut self, subject: &FlagSubject) {
-        for (key, climb) in self.challenged(subject) {
+        for (key, escalation) in self.challenged(subject) {
             if let Some(policy) = self.state.policy(&key.1).cloned() {
-                self.notify_of(&policy, climb.flag);
+                self.notify_of(&policy, escalation.flag);
             }
             self.ask_in_place_of_challenge(&key);
         }
     }
 
-    fn challenged(&self, subject: &FlagSubject) -> Vec<(ClimbKey, Climb)> {
-        let mut climbs = self.on_step(subject, OperationKind::Challenge);
-        climbs.retain(|(key, climb)| {
-            climb.phase == Phase::Running || self.state.undecided_until(key, climb).is_some()
+    fn challenged(&self, subject: &FlagSubject) -> Vec<(EscalationKey, Escalation)> {
+        let mut escalations = self.on_step(subject, OperationKind::Challenge);
+        escalations.retain(|(key, escalation)| {
+            escalation.phase == Phase::Running || self.state.undecided_until(key, escalation).is_some()
         });
-        climbs
+        escalations
     }
 
     /// The escalations that are on a step of this kind. Simulated policies execute nothing, so theirs are excluded.
-    pub(crate) fn on_step(&self, subject: &FlagSubject, kind: OperationKind) -> Vec<(ClimbKey, Climb)> {
-        let is_there = |(key, _): &(&ClimbKey, &Climb)| {
-            self.state.rung_of(key).is_some_and(|rung| rung.kind == kind)
+    pub(crate) fn on_step(
+        &self,
+        subject: &FlagSubject,
+        kind: OperationKind,
+    ) -> Vec<(EscalationKey, Escalation)> {
+        let is_there = |(key, _): &(&EscalationKey, &Escalation)| {
+            self.state.escalation_step_of(key).is_some_and(|rung| rung.kind == kind)
                 && self.state.policy(&key.1).is_some_and(|policy| !policy.simulate)
         };
-        let climbs = self.state.climbs_of(subject).filter(is_there);
-        climbs.map(|(key, climb)| (key.clone(), climb.clone())).collect()
+        let escalations = self.state.escalations_of(subject).filter(is_there);
+        escalations.map(|(key, escalation)| (key.clone(), escalation.clone())).collect()
     }
 
     /// Skips license suspension because the owner proved ownership, and must not lose the license for another
     /// terminal's behavior. Escalations continue with the next step.
     pub(crate) fn pass_over_license(&mut self, subject: &FlagSubject) {
-        for (key, climb) in self.on_step(subject, OperationKind::SuspendLicense) {
-            if climb.phase == Phase::Over {
+        for (key, escalation) in self.on_step(subject, OperationKind::SuspendLicense) {
+            if escalation.phase == Phase::Over {
                 continue;
             }
             let Some(policy) = self.state.policy(&key.1).cloned() else { continue };
-            let next = climb.asks.unwrap_or(climb.rung + 1);
-            self.enter(&policy, key, climb.flag, (usize::from(next), 0));
+            let next = escalation.asks.unwrap_or(escalation.rung + 1);
+            self.enter(&policy, key, escalation.flag, (usize::from(next), 0));
         }
     }
 
@@ -242,9 +251,9 @@ impl Step<'_> {
     /// the operator's end time; zero means no end time.
     pub(crate) fn prolong_restriction(&mut self, subject: &FlagSubject, until: Timestamp) {
         for kind in [OperationKind::Restrict, OperationKind::Revoke] {
-            for (key, climb) in self.on_step(subject, kind) {
-                if climb.phase == Phase::Running {
-                    self.state.set_climb(key, Some(Climb { until, ..climb }));
+            for (key, escalation) in self.on_step(subject, kind) {
+                if escalation.phase == Phase::Running {
+                    self.state.set_escalation(key, Some(Escalation { until, ..escalation }));
                 }
             }
         }
@@ -260,32 +269,35 @@ impl Step<'_> {
         }
     }
 
-    fn end_phase(&mut self, key: ClimbKey) {
+    fn end_phase(&mut self, key: EscalationKey) {
         let policy = self.state.policy(&key.1).cloned();
-        let (Some(policy), Some(climb)) = (policy, self.state.reactions.climbs.get(&key).cloned()) else {
-            return self.state.set_climb(key, None);
+        let (Some(policy), Some(escalation)) = (policy, self.state.reactions.escalations.get(&key).cloned())
+        else {
+            return self.state.set_escalation(key, None);
         };
-        let rung = policy.ladder.get(usize::from(climb.rung));
-        let is_open = self.state.is_open(climb.flag);
-        match climb.phase {
-            _ if self.state.undecided_until(&key, &climb).is_some() => self.close_undecided(key),
-            Phase::Over => self.come_down(&policy, key, climb),
-            Phase::Wanted => self.state.set_climb(key, Some(Climb { until: Timestamp::ZERO, ..climb })),
+        let rung = policy.ladder.get(usize::from(escalation.rung));
+        let is_open = self.state.is_open(escalation.flag);
+        match escalation.phase {
+            _ if self.state.undecided_until(&key, &escalation).is_some() => self.close_undecided(key),
+            Phase::Over => self.come_down(&policy, key, escalation),
+            Phase::Wanted => {
+                self.state.set_escalation(key, Some(Escalation { until: Timestamp::ZERO, ..escalation }))
+            }
             Phase::Asking => {
-                self.end_case(climb.flag);
+                self.end_case(escalation.flag);
                 self.rest(&policy, key);
             }
             Phase::Running => {
                 let only_told = rung.is_some_and(|rung| is_only_told(rung.kind));
-                let next = climb.next(&policy);
+                let next = escalation.next(&policy);
                 if only_told && is_open && next.0 < policy.ladder.len() {
-                    return self.enter(&policy, key, climb.flag, next);
+                    return self.enter(&policy, key, escalation.flag, next);
                 }
                 if !only_told && !policy.simulate {
-                    self.end_case(climb.flag);
+                    self.end_case(escalation.flag);
                     if is_open {
                         let took = rung.map_or("step", |rung| rung.kind.as_str());
-                        self.clear_flag(climb.flag, POLICY, &format!("its {took} ended"));
+                        self.clear_flag(escalation.flag, POLICY, &format!("its {took} ended"));
                     }
                 }
                 self.rest(&policy, key);
@@ -294,10 +306,10 @@ impl Step<'_> {
     }
 
     /// Marks an escalation as having no running step. Its position is kept for a while.
-    pub(crate) fn rest(&mut self, policy: &Policy, key: ClimbKey) {
-        let Some(climb) = self.state.reactions.climbs.get(&key).cloned() else { return };
-        let (rung, repeats) = climb.reached.unwrap_or((climb.rung, climb.repeats));
-        let climb = Climb {
+    pub(crate) fn rest(&mut self, policy: &Policy, key: EscalationKey) {
+        let Some(escalation) = self.state.reactions.escalations.get(&key).cloned() else { return };
+        let (rung, repeats) = escalation.reached.unwrap_or((escalation.rung, escalation.repeats));
+        let escalation = Escalation {
             rung,
             repeats,
             phase: Phase::Over,
@@ -305,29 +317,31 @@ impl Step<'_> {
             asks: None,
             approved: false,
             reached: None,
-            ..climb
+            ..escalation
         };
-        self.state.set_climb(key, Some(climb));
+        self.state.set_escalation(key, Some(escalation));
     }
 
-    fn come_down(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
+    fn come_down(&mut self, policy: &Policy, key: EscalationKey, escalation: Escalation) {
         let until = self.now.plus_millis(policy.quiet_ms);
-        let lower = match (climb.rung, climb.repeats) {
+        let lower = match (escalation.rung, escalation.repeats) {
             (0, 0) => None,
             (rung, 0) => {
-                let repeats = policy.ladder.get(usize::from(rung) - 1).map_or(0, Rung::longest);
-                Some(Climb { rung: rung - 1, repeats, until, ..climb })
+                let repeats = policy.ladder.get(usize::from(rung) - 1).map_or(0, EscalationStep::longest);
+                Some(Escalation { rung: rung - 1, repeats, until, ..escalation })
             }
-            (_, repeats) => Some(Climb { repeats: repeats - 1, until, ..climb }),
+            (_, repeats) => Some(Escalation { repeats: repeats - 1, until, ..escalation }),
         };
-        self.state.set_climb(key, lower);
+        self.state.set_escalation(key, lower);
     }
 
     /// Removes escalations after an operator's decision, so that the flag causes no further steps.
-    pub(crate) fn forget_climbs(&mut self, subject: &FlagSubject, flag: Option<u32>) {
-        let meant = |(_, climb): &(&ClimbKey, &Climb)| flag.is_none_or(|flag| climb.flag == flag);
-        let keys: Vec<_> = self.state.climbs_of(subject).filter(meant).map(|(key, _)| key.clone()).collect();
-        keys.into_iter().for_each(|key| self.state.set_climb(key, None));
+    pub(crate) fn forget_escalations(&mut self, subject: &FlagSubject, flag: Option<u32>) {
+        let meant =
+            |(_, escalation): &(&EscalationKey, &Escalation)| flag.is_none_or(|flag| escalation.flag == flag);
+        let keys: Vec<_> =
+            self.state.escalations_of(subject).filter(meant).map(|(key, _)| key.clone()).collect();
+        keys.into_iter().for_each(|key| self.state.set_escalation(key, None));
     }
 
     /// Starts escalations for open flags that have none, and requests blocked steps again.
@@ -337,7 +351,7 @@ impl Step<'_> {
                 self.react(at);
             }
         }
-        let wanted: Vec<_> = self.state.climbs_of(subject).map(|(key, _)| key.clone()).collect();
+        let wanted: Vec<_> = self.state.escalations_of(subject).map(|(key, _)| key.clone()).collect();
         for key in wanted {
             self.want(&key);
         }

@@ -8,17 +8,18 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::takes;
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::vocabulary::{HeldStepAllowed, HeldStepDropped};
 
 impl WorkingState {
     /// Whether a circuit breaker is the only guard that blocks this escalation's step.
-    fn is_held(&self, key: &ClimbKey, climb: &Climb) -> bool {
-        let Some(kind) = self.rung_of(key).map(|rung| rung.kind).filter(|kind| takes(*kind)) else {
+    fn is_held(&self, key: &EscalationKey, escalation: &Escalation) -> bool {
+        let Some(kind) = self.escalation_step_of(key).map(|rung| rung.kind).filter(|kind| takes(*kind))
+        else {
             return false;
         };
-        if climb.phase != Phase::Wanted || climb.approved || self.is_let_alone(&key.0) {
+        if escalation.phase != Phase::Wanted || escalation.approved || self.is_let_alone(&key.0) {
             return false;
         }
         let FlagSubject::Device(device) = &key.0 else { return self.breaker_holds_ban(&key.0) };
@@ -28,28 +29,35 @@ impl WorkingState {
 
     /// The escalations whose steps a circuit breaker blocks. Skips the search in the common case that no breaker is
     /// open.
-    pub(crate) fn held(&self) -> impl Iterator<Item = (&ClimbKey, &Climb)> {
+    pub(crate) fn held(&self) -> impl Iterator<Item = (&EscalationKey, &Escalation)> {
         let wanted = self.is_stopped().then_some(&self.index.reactions.wanted);
-        let climbs =
-            wanted.into_iter().flatten().filter_map(move |key| self.reactions.climbs.get_key_value(key));
-        climbs.filter(move |(key, climb)| self.is_held(key, climb))
+        let escalations =
+            wanted.into_iter().flatten().filter_map(move |key| self.reactions.escalations.get_key_value(key));
+        escalations.filter(move |(key, escalation)| self.is_held(key, escalation))
     }
 
     /// The escalation of this flag and policy whose step a circuit breaker blocks. `None` matches any policy.
-    pub(crate) fn held_for(&self, flag: u32, policy: Option<&str>) -> Option<(&ClimbKey, &Climb)> {
+    pub(crate) fn held_for(&self, flag: u32, policy: Option<&str>) -> Option<(&EscalationKey, &Escalation)> {
         let subject = &self.flags.get(flag)?.subject;
-        self.climbs_of(subject).find(|(key, climb)| {
-            climb.flag == flag && policy.is_none_or(|policy| key.1 == policy) && self.is_held(key, climb)
+        self.escalations_of(subject).find(|(key, escalation)| {
+            escalation.flag == flag
+                && policy.is_none_or(|policy| key.1 == policy)
+                && self.is_held(key, escalation)
         })
     }
 }
 
 impl Step<'_> {
     /// Notifies operators if a circuit breaker blocks the step.
-    pub(crate) fn report_if_held(&mut self, key: &ClimbKey) {
-        let climb = self.state.reactions.climbs.get(key).filter(|climb| self.state.is_held(key, climb));
-        let flag = climb.and_then(|climb| self.state.flags.get(climb.flag));
-        if let Some((flag, rung)) = flag.zip(self.state.rung_of(key)) {
+    pub(crate) fn report_if_held(&mut self, key: &EscalationKey) {
+        let escalation = self
+            .state
+            .reactions
+            .escalations
+            .get(key)
+            .filter(|escalation| self.state.is_held(key, escalation));
+        let flag = escalation.and_then(|escalation| self.state.flags.get(escalation.flag));
+        if let Some((flag, rung)) = flag.zip(self.state.escalation_step_of(key)) {
             let ((subject, policy), step, kind, flag) = (key.clone(), rung.kind, flag.kind, flag.id);
             self.changed(Change::OperationHeld { subject, step, policy, flag, kind });
         }
@@ -68,9 +76,10 @@ impl Step<'_> {
 
     /// Returns true if a step of this policy was blocked. `None` matches any policy.
     pub(crate) fn allow_held(&mut self, flag: u32, policy: Option<&str>) -> bool {
-        let held = self.state.held_for(flag, policy).map(|(key, climb)| (key.clone(), climb.clone()));
-        let Some((key, climb)) = held else { return false };
-        self.state.set_climb(key.clone(), Some(Climb { approved: true, ..climb }));
+        let held =
+            self.state.held_for(flag, policy).map(|(key, escalation)| (key.clone(), escalation.clone()));
+        let Some((key, escalation)) = held else { return false };
+        self.state.set_escalation(key.clone(), Some(Escalation { approved: true, ..escalation }));
         self.want(&key);
         if let Some(kind) = self.state.flags.get(flag).map(|flag| flag.kind) {
             self.note(|| Note::HeldStepAllowed { kind, subject: key.0 });

@@ -23,7 +23,7 @@ use super::outcome::Decline;
 use super::step::Step;
 use super::working_state::WorkingState;
 use crate::rules::policy;
-use crate::state::escalation::ClimbKey;
+use crate::state::escalation::EscalationKey;
 use crate::state::flag::Flag;
 use crate::vocabulary::subject::FlagSubject;
 use breaker::{pass_breaker, pass_breakers};
@@ -39,7 +39,7 @@ pub(crate) const POLICY: &str = "policy";
 /// breaker is open.
 pub(crate) fn wanted(state: &WorkingState) -> Vec<WantOperation> {
     if state.has_policies() {
-        let flag = |key| state.reactions.climbs.get(key).map(|climb| climb.flag);
+        let flag = |key| state.reactions.escalations.get(key).map(|escalation| escalation.flag);
         let wanted = state.index.reactions.wanted.iter();
         let mut wanted: Vec<_> = wanted.filter_map(|key| Some((flag(key)?, state.want_of(key)?))).collect();
         wanted.sort_by_key(|(flag, _)| *flag);
@@ -105,7 +105,7 @@ pub(crate) fn may_step(
 /// An automated command that passed all guards.
 pub(crate) struct Admission {
     /// The escalation that requested it, and the step's end time. `None` before policies are first adopted.
-    pub by_policy: Option<(ClimbKey, Timestamp)>,
+    pub by_policy: Option<(EscalationKey, Timestamp)>,
 }
 
 /// Admits an automated command, or returns the guard that blocked it.
@@ -144,7 +144,7 @@ fn admit_by_policy(
 ) -> Result<Admission, Decline> {
     let device = step.state.device_at(slot).ok_or(Decline::UnknownDevice)?;
     let key = step.state.wanting(&device, kind, flag).ok_or(Decline::CauseNotOpen)?;
-    let approved = step.state.reactions.climbs.get(&key).is_some_and(|climb| climb.approved);
+    let approved = step.state.reactions.escalations.get(&key).is_some_and(|escalation| escalation.approved);
     may_step(step.state, slot, kind, approved)?;
     // Approved steps do not count toward the circuit breaker.
     if policy::takes(kind) && !approved {

@@ -6,7 +6,7 @@ use super::escalation::is_only_told;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
@@ -18,13 +18,13 @@ const BAN_LATE_MILLIS_MAX: u64 = 3 * 3_600_000;
 
 impl WorkingState {
     /// Whether the flag was last seen too long ago for this step. The time that the policy itself waits does not count.
-    pub(crate) fn is_outdated(&self, key: &ClimbKey, climb: &Climb) -> bool {
-        if !self.has_level(features::STALE_FLAGS) || climb.approved {
+    pub(crate) fn is_outdated(&self, key: &EscalationKey, escalation: &Escalation) -> bool {
+        if !self.has_level(features::STALE_FLAGS) || escalation.approved {
             return false;
         }
-        let steps = self.policy(&key.1).and_then(|policy| policy.ladder.get(..=usize::from(climb.rung)));
+        let steps = self.policy(&key.1).and_then(|policy| policy.ladder.get(..=usize::from(escalation.rung)));
         let (Some((step, before)), Some(flag)) =
-            (steps.and_then(<[_]>::split_last), self.flags.get(climb.flag))
+            (steps.and_then(<[_]>::split_last), self.flags.get(escalation.flag))
         else {
             return false;
         };
@@ -34,12 +34,12 @@ impl WorkingState {
             _ => LATE_MILLIS_MAX,
         };
         let waits: u64 = before.iter().filter(|rung| is_only_told(rung.kind)).map(|rung| rung.lasts_ms).sum();
-        self.stamp.millis_since(flag.last_seen().max(climb.resumed_at)) >= late + waits
+        self.stamp.millis_since(flag.last_seen().max(escalation.resumed_at)) >= late + waits
     }
 
     /// Whether an escalation's step has yet to be issued.
-    pub(crate) fn is_wanted(&self, key: &ClimbKey, climb: &Climb) -> bool {
-        climb.phase == Phase::Wanted && !self.is_outdated(key, climb)
+    pub(crate) fn is_wanted(&self, key: &EscalationKey, escalation: &Escalation) -> bool {
+        escalation.phase == Phase::Wanted && !self.is_outdated(key, escalation)
     }
 }
 
@@ -48,11 +48,17 @@ impl Step<'_> {
     pub(crate) fn see_again(&mut self, at: u32, when: Timestamp) {
         let flag = self.state.flags.get(at).filter(|flag| flag.last_seen() < when);
         let Some(flag) = flag.filter(|_| self.state.has_level(features::STALE_FLAGS)) else { return };
-        let was_outdated = |(key, climb): &(&ClimbKey, &Climb)| {
-            climb.flag == at && climb.phase == Phase::Wanted && self.state.is_outdated(key, climb)
+        let was_outdated = |(key, escalation): &(&EscalationKey, &Escalation)| {
+            escalation.flag == at
+                && escalation.phase == Phase::Wanted
+                && self.state.is_outdated(key, escalation)
         };
-        let keys: Vec<_> =
-            self.state.climbs_of(&flag.subject).filter(was_outdated).map(|(key, _)| key.clone()).collect();
+        let keys: Vec<_> = self
+            .state
+            .escalations_of(&flag.subject)
+            .filter(was_outdated)
+            .map(|(key, _)| key.clone())
+            .collect();
         if let Some(flag) = self.state.flags.get_mut(at) {
             flag.seen_again = when;
         }
@@ -64,10 +70,11 @@ impl Step<'_> {
         if !self.state.has_level(features::STALE_FLAGS) {
             return;
         }
-        let of_device = |(key, _): &(&ClimbKey, &Climb)| matches!(key.0, FlagSubject::Device(_));
-        let held = self.state.held().filter(of_device).map(|(key, climb)| (key.clone(), climb.clone()));
-        for (key, climb) in held.collect::<Vec<_>>() {
-            self.state.set_climb(key, Some(Climb { resumed_at: self.now, ..climb }));
+        let of_device = |(key, _): &(&EscalationKey, &Escalation)| matches!(key.0, FlagSubject::Device(_));
+        let held =
+            self.state.held().filter(of_device).map(|(key, escalation)| (key.clone(), escalation.clone()));
+        for (key, escalation) in held.collect::<Vec<_>>() {
+            self.state.set_escalation(key, Some(Escalation { resumed_at: self.now, ..escalation }));
         }
     }
 }

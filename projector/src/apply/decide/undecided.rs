@@ -14,12 +14,12 @@
 use super::asking::ASK_MILLIS;
 use super::escalation::is_only_told;
 use crate::apply::clones::claimants::Claimant;
-use crate::apply::clones::holder::HolderPlace;
+use crate::apply::clones::holder::HolderPosition;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::rules::policy::Rung;
-use crate::state::escalation::{Climb, ClimbKey, Phase};
+use crate::rules::policy::EscalationStep;
+use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
 use events::time::Timestamp;
@@ -33,24 +33,24 @@ const SPEAKS_MILLIS: u64 = 3_600_000;
 impl WorkingState {
     /// If an escalation waits for a decision instead of a challenge, the time from which its next step runs
     /// automatically.
-    pub(crate) fn undecided_until(&self, key: &ClimbKey, climb: &Climb) -> Option<Timestamp> {
-        let asks_later = climb.asks.is_some_and(|asked| asked != climb.rung);
-        let waits = asks_later && self.rung_of(key)?.kind == OperationKind::Challenge;
+    pub(crate) fn undecided_until(&self, key: &EscalationKey, escalation: &Escalation) -> Option<Timestamp> {
+        let asks_later = escalation.asks.is_some_and(|asked| asked != escalation.rung);
+        let waits = asks_later && self.escalation_step_of(key)?.kind == OperationKind::Challenge;
         waits.then(|| {
-            Timestamp::from_millis(climb.until.as_millis().saturating_sub(ASK_MILLIS - DECIDE_MILLIS))
+            Timestamp::from_millis(escalation.until.as_millis().saturating_sub(ASK_MILLIS - DECIDE_MILLIS))
         })
     }
 
     /// Like [`WorkingState::undecided_until`], for any escalation of a device.
     pub(crate) fn undecided(&self, subject: &FlagSubject) -> Option<Timestamp> {
-        self.climbs_of(subject).find_map(|(key, climb)| self.undecided_until(key, climb))
+        self.escalations_of(subject).find_map(|(key, escalation)| self.undecided_until(key, escalation))
     }
 
     /// The terminal that keeps its service if no code decides. The software version is no evidence: anybody can claim
     /// to run old software, and a legitimate terminal can fall back to it. The likely owner is the terminal on the NATS
     /// user where the license was activated. Failing that, it is the one that passed the challenge, except at the auth
     /// callout, where every terminal proves the device key.
-    pub(crate) fn likely_owner(&self, slot: Slot) -> Option<HolderPlace> {
+    pub(crate) fn likely_owner(&self, slot: Slot) -> Option<HolderPosition> {
         let all = self.claimants(slot);
         let license = self.records.get(slot)?.license.and_then(|at| self.licenses.get(at));
         let has_failed = |one: &Claimant<'_>| one.proof.told_at > Timestamp::ZERO && !one.proof.is_complete();
@@ -74,22 +74,27 @@ impl WorkingState {
 impl Step<'_> {
     /// Handles an escalation whose challenge cannot resolve its flag. For a clone, requests approval for the next step
     /// that affects a terminal.
-    pub(crate) fn ask_in_place_of_challenge(&mut self, key: &ClimbKey) {
+    pub(crate) fn ask_in_place_of_challenge(&mut self, key: &EscalationKey) {
         let state = &*self.state;
-        let (Some(policy), Some(climb)) = (state.policy(&key.1), state.reactions.climbs.get(key)) else {
+        let (Some(policy), Some(escalation)) = (state.policy(&key.1), state.reactions.escalations.get(key))
+        else {
             return;
         };
-        let is_clone = state.flags.get(climb.flag).is_some_and(|flag| flag.kind == FlagKind::Clone);
-        if !state.has_level(features::CODE_CHALLENGES) || !is_clone || climb.asks.is_some() {
+        let is_clone = state.flags.get(escalation.flag).is_some_and(|flag| flag.kind == FlagKind::Clone);
+        if !state.has_level(features::CODE_CHALLENGES) || !is_clone || escalation.asks.is_some() {
             return;
         }
-        let mut later = policy.ladder.iter().enumerate().skip(climb.next(policy).0);
+        let mut later = policy.ladder.iter().enumerate().skip(escalation.next(policy).0);
         let next = later.find(|(_, rung)| !is_only_told(rung.kind) && state.fits(&key.0, rung));
         let Some((at, rung)) = next else { return };
-        let rung = Rung { approvals: rung.approvals.max(1), ..rung.clone() };
-        let climb = Climb { asks: Some(at as u8), until: self.now.plus_millis(ASK_MILLIS), ..climb.clone() };
-        self.open_ask(climb.flag, &key.1, &rung, climb.until);
-        self.state.set_climb(key.clone(), Some(climb));
+        let rung = EscalationStep { approvals: rung.approvals.max(1), ..rung.clone() };
+        let escalation = Escalation {
+            asks: Some(at as u8),
+            until: self.now.plus_millis(ASK_MILLIS),
+            ..escalation.clone()
+        };
+        self.open_ask(escalation.flag, &key.1, &rung, escalation.until);
+        self.state.set_escalation(key.clone(), Some(escalation));
     }
 
     /// Handles a message from a terminal with a cloned identity. A challenge may be possible now, or the decision
@@ -103,15 +108,17 @@ impl Step<'_> {
         {
             return;
         }
-        let mut climbs = self.on_step(&subject, OperationKind::Challenge).into_iter();
-        let Some((key, climb)) = climbs.find(|(_, climb)| climb.flag == flag) else { return };
-        match climb.phase {
+        let mut escalations = self.on_step(&subject, OperationKind::Challenge).into_iter();
+        let Some((key, escalation)) = escalations.find(|(_, escalation)| escalation.flag == flag) else {
+            return;
+        };
+        match escalation.phase {
             Phase::Wanted if self.state.can_answer_challenge(slot) => return self.want(&key),
             Phase::Wanted => {}
             Phase::Running if self.state.is_left_to_people(slot) => {}
             Phase::Running | Phase::Asking | Phase::Over => return,
         }
-        let Some(until) = self.state.undecided_until(&key, &climb) else {
+        let Some(until) = self.state.undecided_until(&key, &escalation) else {
             return self.ask_in_place_of_challenge(&key);
         };
         let together =
@@ -124,36 +131,40 @@ impl Step<'_> {
 
     /// Handles approval of the step that was requested instead of a challenge. Returns the escalation as if it had
     /// reached that step, and the step's repetitions.
-    pub(crate) fn decide_by_approval(&mut self, key: &ClimbKey, climb: Climb) -> (Climb, u8) {
+    pub(crate) fn decide_by_approval(
+        &mut self,
+        key: &EscalationKey,
+        escalation: Escalation,
+    ) -> (Escalation, u8) {
         let (Some(_), Some(slot)) =
-            (self.state.undecided_until(key, &climb), self.state.slot_of_subject(&key.0))
+            (self.state.undecided_until(key, &escalation), self.state.slot_of_subject(&key.0))
         else {
-            return (climb, 0);
+            return (escalation, 0);
         };
         self.spare_likely_owner(slot);
         self.note_challenge(&key.0, false);
-        let next = self.state.policy(&key.1).map(|policy| climb.next(policy));
+        let next = self.state.policy(&key.1).map(|policy| escalation.next(policy));
         let repeats =
-            next.filter(|(at, _)| climb.asks.map(usize::from) == Some(*at)).map_or(0, |next| next.1);
-        (Climb { reached: None, ..climb }, repeats)
+            next.filter(|(at, _)| escalation.asks.map(usize::from) == Some(*at)).map_or(0, |next| next.1);
+        (Escalation { reached: None, ..escalation }, repeats)
     }
 
     /// Handles a different decision by an operator: ends the approval request, and no step runs automatically.
     pub(crate) fn end_undecided(&mut self, subject: &FlagSubject) {
-        for (key, climb) in self.on_step(subject, OperationKind::Challenge) {
+        for (key, escalation) in self.on_step(subject, OperationKind::Challenge) {
             let policy = self.state.policy(&key.1).cloned();
-            if let (Some(policy), Some(_)) = (policy, self.state.undecided_until(&key, &climb)) {
-                self.end_ask(climb.flag);
+            if let (Some(policy), Some(_)) = (policy, self.state.undecided_until(&key, &escalation)) {
+                self.end_ask(escalation.flag);
                 self.rest(&policy, key);
             }
         }
     }
 
     /// Closes the flag because nobody decided, and no second terminal was active concurrently when the deadline passed.
-    pub(crate) fn close_undecided(&mut self, key: ClimbKey) {
+    pub(crate) fn close_undecided(&mut self, key: EscalationKey) {
         if let Some(slot) = self.state.slot_of_subject(&key.0) {
             self.close_clone(slot, "for days no two terminals spoke side by side");
         }
-        self.state.set_climb(key, None);
+        self.state.set_escalation(key, None);
     }
 }

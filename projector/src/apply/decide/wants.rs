@@ -3,8 +3,8 @@
 use super::may_step;
 use crate::apply::effects::WantOperation;
 use crate::apply::working_state::WorkingState;
-use crate::rules::policy::{Finding, Policy, Rung, takes};
-use crate::state::escalation::{Climb, ClimbKey};
+use crate::rules::policy::{EscalationStep, Finding, Policy, takes};
+use crate::state::escalation::{Escalation, EscalationKey};
 use crate::state::flag::Flag;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
@@ -15,28 +15,29 @@ use events::vocabulary::shared::OperationKind;
 
 impl WorkingState {
     /// The operation that the leader must issue for one escalation, unless a guard blocks it.
-    pub(crate) fn want_of(&self, key: &ClimbKey) -> Option<WantOperation> {
-        let (climb, FlagSubject::Device(device)) = (self.reactions.climbs.get(key)?, &key.0) else {
+    pub(crate) fn want_of(&self, key: &EscalationKey) -> Option<WantOperation> {
+        let (escalation, FlagSubject::Device(device)) = (self.reactions.escalations.get(key)?, &key.0) else {
             return None;
         };
-        let rung = self.policy(&key.1)?.ladder.get(usize::from(climb.rung))?;
+        let rung = self.policy(&key.1)?.ladder.get(usize::from(escalation.rung))?;
         let slot = self.slot_of(device)?;
-        let held =
-            takes(rung.kind) && !climb.approved && (self.breaker.is_open() || self.part_is_stopped(slot));
-        if !self.is_wanted(key, climb)
+        let held = takes(rung.kind)
+            && !escalation.approved
+            && (self.breaker.is_open() || self.part_is_stopped(slot));
+        if !self.is_wanted(key, escalation)
             || held
             || self.waits_for_software(slot, rung.kind)
             || self.is_let_alone(&key.0)
-            || may_step(self, slot, rung.kind, climb.approved).is_err()
+            || may_step(self, slot, rung.kind, escalation.approved).is_err()
         {
             return None;
         }
-        let cause = Cause::Flag(self.flags.get(climb.flag)?.id);
+        let cause = Cause::Flag(self.flags.get(escalation.flag)?.id);
         Some(WantOperation {
             kind: rung.kind,
             device: *device,
             cause,
-            expires: self.end_of(rung, climb.repeats),
+            expires: self.end_of(rung, escalation.repeats),
         })
     }
 
@@ -61,13 +62,13 @@ impl WorkingState {
     }
 
     /// The current step of an escalation.
-    pub(crate) fn rung_of(&self, key: &ClimbKey) -> Option<&Rung> {
-        let climb = self.reactions.climbs.get(key)?;
-        self.policy(&key.1)?.ladder.get(usize::from(climb.rung))
+    pub(crate) fn escalation_step_of(&self, key: &EscalationKey) -> Option<&EscalationStep> {
+        let escalation = self.reactions.escalations.get(key)?;
+        self.policy(&key.1)?.ladder.get(usize::from(escalation.rung))
     }
 
     /// The end time of a step that starts now. Zero if it has no end or completes immediately.
-    fn end_of(&self, rung: &Rung, repeats: u8) -> Timestamp {
+    fn end_of(&self, rung: &EscalationStep, repeats: u8) -> Timestamp {
         match rung.kind {
             OperationKind::Revoke | OperationKind::Notify => Timestamp::ZERO,
             _ => self.stamp.plus_millis(rung.lasts_at(repeats)),
@@ -78,7 +79,7 @@ impl WorkingState {
     pub(crate) fn interval_asked(&self, slot: u32, flag: &FlagId) -> Option<u32> {
         let device = self.records.get(slot)?.factory.device;
         let key = self.wanting(&device, OperationKind::Throttle, *flag)?;
-        let rung = self.reactions.climbs.get(&key)?.rung;
+        let rung = self.reactions.escalations.get(&key)?.rung;
         let interval = self.policy(&key.1)?.ladder.get(usize::from(rung))?.interval_ms;
         (interval > 0).then_some(interval)
     }
@@ -105,26 +106,31 @@ impl WorkingState {
     }
 
     /// The end time of an escalation's requested step, if it starts now.
-    pub(crate) fn step_ends(&self, key: &ClimbKey) -> Option<Timestamp> {
-        let climb = self.reactions.climbs.get(key)?;
-        let rung = self.policy(&key.1)?.ladder.get(usize::from(climb.rung))?;
-        Some(self.end_of(rung, climb.repeats))
+    pub(crate) fn step_ends(&self, key: &EscalationKey) -> Option<Timestamp> {
+        let escalation = self.reactions.escalations.get(key)?;
+        let rung = self.policy(&key.1)?.ladder.get(usize::from(escalation.rung))?;
+        Some(self.end_of(rung, escalation.repeats))
     }
 
     /// The escalation that requests this step for this flag.
-    pub(crate) fn wanting(&self, device: &DeviceId, kind: OperationKind, flag: FlagId) -> Option<ClimbKey> {
+    pub(crate) fn wanting(
+        &self,
+        device: &DeviceId,
+        kind: OperationKind,
+        flag: FlagId,
+    ) -> Option<EscalationKey> {
         let subject = FlagSubject::Device(*device);
-        let wants = |(key, climb): &(&ClimbKey, &Climb)| {
-            let rung = self.policy(&key.1).and_then(|policy| policy.ladder.get(usize::from(climb.rung)));
-            self.is_wanted(key, climb)
+        let wants = |(key, escalation): &(&EscalationKey, &Escalation)| {
+            let rung = self.policy(&key.1).and_then(|policy| policy.ladder.get(usize::from(escalation.rung)));
+            self.is_wanted(key, escalation)
                 && rung.is_some_and(|rung| rung.kind == kind)
-                && self.flags.get(climb.flag).is_some_and(|found| found.id == flag)
+                && self.flags.get(escalation.flag).is_some_and(|found| found.id == flag)
         };
-        self.climbs_of(&subject).find(wants).map(|(key, _)| key.clone())
+        self.escalations_of(&subject).find(wants).map(|(key, _)| key.clone())
     }
 
     /// Whether a step applies to this kind of subject.
-    pub(crate) fn fits(&self, subject: &FlagSubject, rung: &Rung) -> bool {
+    pub(crate) fn fits(&self, subject: &FlagSubject, rung: &EscalationStep) -> bool {
         let slot = self.slot_of_subject(subject);
         match rung.kind {
             OperationKind::Notify => true,
@@ -145,7 +151,7 @@ impl WorkingState {
     }
 
     /// Whether one of these steps is skipped only because the license's owner proved ownership.
-    pub(crate) fn spares_license(&self, subject: &FlagSubject, steps: &[Rung]) -> bool {
+    pub(crate) fn spares_license(&self, subject: &FlagSubject, steps: &[EscalationStep]) -> bool {
         let FlagSubject::Device(device) = subject else { return false };
         steps.iter().any(|rung| rung.kind == OperationKind::SuspendLicense)
             && self.slot_of(device).is_some_and(|slot| self.is_spared(slot))
@@ -161,27 +167,27 @@ impl WorkingState {
     }
 
     /// The only function that changes an escalation.
-    pub(crate) fn set_climb(&mut self, key: ClimbKey, climb: Option<Climb>) {
-        if let Some(before) = self.stored.reactions.climbs.get(&key) {
+    pub(crate) fn set_escalation(&mut self, key: EscalationKey, escalation: Option<Escalation>) {
+        if let Some(before) = self.stored.reactions.escalations.get(&key) {
             self.index.reactions.remove(&key, before);
         }
-        match climb {
-            Some(climb) => {
-                self.index.reactions.add(&key, &climb);
-                self.reactions.climbs.insert(key, climb);
+        match escalation {
+            Some(escalation) => {
+                self.index.reactions.add(&key, &escalation);
+                self.reactions.escalations.insert(key, escalation);
             }
             None => {
-                self.reactions.climbs.remove(&key);
+                self.reactions.escalations.remove(&key);
             }
         }
     }
 
     /// The escalations of one subject, by policy.
-    pub(crate) fn climbs_of<'a>(
+    pub(crate) fn escalations_of<'a>(
         &'a self,
         subject: &'a FlagSubject,
-    ) -> impl Iterator<Item = (&'a ClimbKey, &'a Climb)> + 'a {
-        let all = self.reactions.climbs.range((subject.clone(), String::new())..);
+    ) -> impl Iterator<Item = (&'a EscalationKey, &'a Escalation)> + 'a {
+        let all = self.reactions.escalations.range((subject.clone(), String::new())..);
         all.take_while(move |((of, _), _)| of == subject)
     }
 
@@ -189,7 +195,8 @@ impl WorkingState {
     pub(crate) fn is_on_ladder(&self, flag: u32) -> bool {
         let Some(found) = self.flags.get(flag) else { return false };
         let acts = |name: &str| self.policy(name).is_some_and(|policy| !policy.simulate);
-        self.climbs_of(&found.subject).any(|((_, policy), climb)| climb.flag == flag && acts(policy))
+        self.escalations_of(&found.subject)
+            .any(|((_, policy), escalation)| escalation.flag == flag && acts(policy))
     }
 
     pub(crate) fn policy(&self, name: &str) -> Option<&Policy> {

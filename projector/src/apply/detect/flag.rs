@@ -144,7 +144,7 @@ impl Step<'_> {
     /// cool-down.
     pub(crate) fn close_finding(&mut self, at: u32, by: &str, reason: &str) {
         let Some(subject) = self.state.subject_of(at) else { return };
-        self.forget_climbs(&subject, Some(at));
+        self.forget_escalations(&subject, Some(at));
         self.end_ask(at);
         self.clear_flag(at, by, reason);
         self.leave_alone(&subject);

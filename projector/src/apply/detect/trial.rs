@@ -7,7 +7,7 @@ use crate::rules::signal::{GroupSizes, Signal};
 use crate::state::device::{FactoryData, Record};
 use crate::state::index::Index;
 use crate::state::license::{Code, CodeBatch, CodeStatus, License};
-use crate::state::networks::Places;
+use crate::state::networks::RecentNetworks;
 use crate::state::row::{Row, marks};
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{FleetPart, LicenseState};
@@ -158,7 +158,7 @@ impl Step<'_> {
             }
         }
         if let (Some(address), Some(row)) = (known.address, self.state.rows.get_mut(slot)) {
-            row.places = Places::at(*address.as_bytes());
+            row.places = RecentNetworks::at(*address.as_bytes());
         }
         if let Some(trial) = &mut self.state.trial {
             match known.answers {

@@ -5,7 +5,7 @@ use crate::apply::changes::Change;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::rules::policy::Rung;
+use crate::rules::policy::EscalationStep;
 use crate::state::case::Ask;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
@@ -16,7 +16,7 @@ use events::vocabulary::{StepApproved, StepRejected};
 
 impl Step<'_> {
     /// Opens an approval request for a step, in the flag's case.
-    pub(crate) fn open_ask(&mut self, flag: u32, policy: &str, rung: &Rung, until: Timestamp) {
+    pub(crate) fn open_ask(&mut self, flag: u32, policy: &str, rung: &EscalationStep, until: Timestamp) {
         let (kind, needed) = (rung.kind, rung.approvals);
         let ask = Ask { kind, needed, until, given: Vec::new(), settled: false };
         match self.state.index.reactions.cases.get(&flag).copied() {

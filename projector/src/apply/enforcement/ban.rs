@@ -109,7 +109,7 @@ impl Step<'_> {
             if wrong.is_some() {
                 self.reverse_cases(&subject, by, reason);
             }
-            self.forget_climbs(&subject, None);
+            self.forget_escalations(&subject, None);
             for at in self.state.open_flags_of(&subject) {
                 let (by, reason) = if wrong == Some(at) { (by, reason) } else { (POLICY, LET_IN) };
                 self.close_finding(at, by, reason);

@@ -161,7 +161,7 @@ impl Step<'_> {
             return self.let_in(ban, by, reason);
         }
         // The restriction had ended already, so only the flag is closed.
-        self.forget_climbs(subject, Some(flag));
+        self.forget_escalations(subject, Some(flag));
         self.end_case(flag);
         if self.state.is_open(flag) {
             self.clear_flag(flag, by, reason);

@@ -7,7 +7,7 @@ use crate::apply::effects::{Effect, Notice};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::features;
-use crate::state::command::{Order, OrderResult};
+use crate::state::command::{Command, CommandResult};
 use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
 use crate::state::device_history::HistoryEvent;
 use crate::state::license::License;
@@ -71,7 +71,7 @@ impl Step<'_> {
             Cause::Operator { .. } => {
                 let tells_ends_apart = self.state.has_policies();
                 let ends = |at: Timestamp| tells_ends_apart && at > Timestamp::ZERO;
-                let same = |operation: &Order| {
+                let same = |operation: &Command| {
                     operation.directive.kind == event.kind
                         && operation.cause == event.cause
                         && ends(operation.directive.expires) == ends(event.expires)
@@ -151,7 +151,7 @@ impl Step<'_> {
         event: &OperationOrdered,
     ) -> u32 {
         let by_person = matches!(event.cause, Cause::Operator { .. });
-        let operation = Order {
+        let operation = Command {
             directive,
             device: event.device,
             cause: event.cause.clone(),
@@ -268,7 +268,7 @@ impl Step<'_> {
         let Some(record) = self.state.records.get(slot) else { return };
         let subject = FlagSubject::Device(record.factory.device);
         if let Cause::Operator { name, reason } = cause {
-            self.forget_climbs(&subject, None);
+            self.forget_escalations(&subject, None);
             self.reverse_cases(&subject, name, reason);
             let of_device = |((_, of), at): (&(_, FlagSubject), &u32)| (*of == subject).then_some(*at);
             let open: Vec<u32> = self.state.index.open_flags.iter().filter_map(of_device).collect();
@@ -376,7 +376,7 @@ impl Step<'_> {
             return;
         }
         let Some(operation) = self.state.operations.get_mut(at) else { return };
-        operation.settled = Some(OrderResult { index: self.index, stamp: self.now, settlement });
+        operation.settled = Some(CommandResult { index: self.index, stamp: self.now, settlement });
         let (device, order) = (operation.device, operation.directive.id);
         self.add_history(slot, HistoryEvent::Settled { kind, settlement });
         self.changed(Change::OperationSettled { device, order, kind, settlement });

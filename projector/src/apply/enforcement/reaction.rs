@@ -7,7 +7,7 @@ use crate::apply::step::{RENEWALS_PER_LEASE, Step};
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy;
 use crate::state::detection::Adoption;
-use crate::state::escalation::ClimbKey;
+use crate::state::escalation::EscalationKey;
 use crate::state::incidents::Throttle;
 use crate::state::row::marks;
 use crate::text::clip;
@@ -76,7 +76,11 @@ impl Step<'_> {
     }
 
     /// Records an executed command: an automated one in a case, and an operator's as the decision on open cases.
-    pub(crate) fn keep_case(&mut self, event: &OperationOrdered, by_policy: Option<(ClimbKey, Timestamp)>) {
+    pub(crate) fn keep_case(
+        &mut self,
+        event: &OperationOrdered,
+        by_policy: Option<(EscalationKey, Timestamp)>,
+    ) {
         let flag = match &event.cause {
             Cause::Flag(flag) => self.state.index.flags.get(flag).copied(),
             Cause::Operator { name, reason } => {

@@ -6,10 +6,10 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::rollout_progress::{Report, Steering};
+use crate::state::rollout_progress::{Report, RolloutProgress};
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
-use crate::vocabulary::{RolloutEnding, RolloutStanding};
+use crate::vocabulary::{RolloutEnding, RolloutStatus};
 use events::ids::{DeviceId, LotId, Slot};
 use events::limits::{
     GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX,
@@ -35,7 +35,7 @@ impl Step<'_> {
             return Outcome::Declined(decline);
         }
         self.make_room_for(&offer, &event.by);
-        let steering = Some(Box::new(Steering::of(event.plan)));
+        let steering = Some(Box::new(RolloutProgress::of(event.plan)));
         let rollout = Rollout {
             steering,
             ..self.new_rollout(ordinal, event.offer, event.rules, &event.by, &event.reason)
@@ -115,10 +115,10 @@ impl Step<'_> {
         self.forget_failures(at);
         let now = self.now;
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
-            let steering = rollout.steering.get_or_insert_with(|| Box::new(Steering::late()));
+            let steering = rollout.steering.get_or_insert_with(|| Box::new(RolloutProgress::late()));
             steering.attempt = attempt.saturating_add(1);
             rollout.end = None;
-            rollout.standing = RolloutStanding::Running;
+            rollout.standing = RolloutStatus::Running;
             (rollout.by, rollout.reason) = (clip(&event.by), clip(&event.reason));
             rollout.begin_phase(rollout.phase, now);
             let without = rollout.without.clone();

@@ -9,7 +9,7 @@ use crate::apply::step::Step;
 use crate::state::factory::Lot;
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
-use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStanding};
+use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStatus};
 use events::ids::{RolloutId, Slot};
 use events::limits::UPDATE_PHASES_MAX;
 use events::update::{Offer, PERMILLE, SignedOffer, failure_in};
@@ -62,7 +62,7 @@ impl Step<'_> {
             created_at: self.now,
             by: clip(by),
             reason: clip(reason),
-            standing: RolloutStanding::Running,
+            standing: RolloutStatus::Running,
             phase: 0,
             phase_began: self.now,
             awaits_results: false,
@@ -126,22 +126,16 @@ impl Step<'_> {
     }
 
     pub(crate) fn update_paused(&mut self, event: &UpdatePaused) -> Outcome {
-        self.switch_rollout(&event.rollout, RolloutStanding::Paused, &event.by, &event.reason)
+        self.switch_rollout(&event.rollout, RolloutStatus::Paused, &event.by, &event.reason)
     }
 
     pub(crate) fn update_resumed(&mut self, event: &UpdateResumed) -> Outcome {
-        self.switch_rollout(&event.rollout, RolloutStanding::Running, &event.by, &event.reason)
+        self.switch_rollout(&event.rollout, RolloutStatus::Running, &event.by, &event.reason)
     }
 
     /// The phase begins again, so that a rollout that was paused for a month does not continue with the next phase at
     /// once.
-    fn switch_rollout(
-        &mut self,
-        rollout: &RolloutId,
-        to: RolloutStanding,
-        by: &str,
-        reason: &str,
-    ) -> Outcome {
+    fn switch_rollout(&mut self, rollout: &RolloutId, to: RolloutStatus, by: &str, reason: &str) -> Outcome {
         let now = self.now;
         let Some((at, rollout)) = self.state.rollout_mut(rollout) else {
             return Outcome::Declined(Decline::UnknownUpdate);
@@ -154,7 +148,7 @@ impl Step<'_> {
         }
         rollout.standing = to;
         (rollout.by, rollout.reason) = (clip(by), clip(reason));
-        if to == RolloutStanding::Running {
+        if to == RolloutStatus::Running {
             rollout.begin_phase(rollout.phase, now);
         }
         self.report_rollout(at);

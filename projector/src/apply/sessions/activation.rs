@@ -2,7 +2,7 @@
 
 use super::judgement::epoch_after;
 use crate::apply::changes::Change;
-use crate::apply::clones::holder::HolderPlace;
+use crate::apply::clones::holder::HolderPosition;
 use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
 use crate::features;
@@ -40,12 +40,14 @@ impl Step<'_> {
         let license = self.state.records.get(slot).and_then(|record| record.license);
         let usage_flags = self.state.answerable_usage_flags(slot);
         let (place, outcome) = match self.state.place_of(slot, &event.boot) {
-            HolderPlace::Device => (HolderPlace::Device, self.begin_root(slot, event, transcript, seen)),
-            HolderPlace::Beside(at) => {
-                let begin = |step: &mut Self| step.begin_root(slot, event, transcript, seen);
-                (HolderPlace::Beside(at), self.in_place_of(slot, at, begin))
+            HolderPosition::Device => {
+                (HolderPosition::Device, self.begin_root(slot, event, transcript, seen))
             }
-            HolderPlace::Unknown => {
+            HolderPosition::Beside(at) => {
+                let begin = |step: &mut Self| step.begin_root(slot, event, transcript, seen);
+                (HolderPosition::Beside(at), self.in_place_of(slot, at, begin))
+            }
+            HolderPosition::Unknown => {
                 if let Err(reason) = self.state.judge_root(slot, event.code.as_ref(), &event.boot) {
                     return Outcome::Refused(reason);
                 }
@@ -58,7 +60,7 @@ impl Step<'_> {
                     self.remove_holder(slot, at);
                     return outcome;
                 }
-                (HolderPlace::Beside(at), outcome)
+                (HolderPosition::Beside(at), outcome)
             }
         };
         let Outcome::Activated(mut grant) = outcome else { return outcome };

@@ -1,7 +1,7 @@
 //! Validates a message against the applied state before it is proposed. `apply` validates it again, because the state
 //! may have changed.
 
-use crate::apply::clones::holder::HolderPlace;
+use crate::apply::clones::holder::HolderPosition;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
 use crate::state::license::CodeStatus;
@@ -155,9 +155,11 @@ impl WorkingState {
     fn is_asked(&self, slot: Slot, boot: &BootId) -> bool {
         let Some(record) = self.records.get(slot) else { return false };
         let proof = match self.place_of(slot, boot) {
-            HolderPlace::Device => Some(&record.incidents.contest.proof),
-            HolderPlace::Beside(at) => record.incidents.contest.holders.get(at).map(|holder| &holder.proof),
-            HolderPlace::Unknown => None,
+            HolderPosition::Device => Some(&record.incidents.contest.proof),
+            HolderPosition::Beside(at) => {
+                record.incidents.contest.holders.get(at).map(|holder| &holder.proof)
+            }
+            HolderPosition::Unknown => None,
         };
         proof.is_some_and(|proof| !proof.missing().without(Factors::CODE).is_empty())
     }

@@ -35,7 +35,7 @@ impl Step<'_> {
         for part in heartbeats.parts(PREFETCH_ROWS) {
             self.prefetch(part.slots());
             for heard in part.rows() {
-                if !told_of_updates && self.hear_usual(&heard) {
+                if !told_of_updates && self.apply_next_heartbeat(&heard) {
                     outcomes.push_usual();
                 } else {
                     let outcome = self.routine(&heard);
@@ -56,7 +56,7 @@ impl Step<'_> {
 
     /// Applies the common case, a row that is the next heartbeat of its device's session. Returns false without a
     /// change if the row may be anything else.
-    fn hear_usual(&mut self, heard: &HeartbeatRow) -> bool {
+    fn apply_next_heartbeat(&mut self, heard: &HeartbeatRow) -> bool {
         let Some(row) = self.state.rows.get_mut(heard.slot) else { return false };
         let usual = row.epoch as u16 == heard.epoch_low
             && row.epoch != 0

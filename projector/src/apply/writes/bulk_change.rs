@@ -16,12 +16,12 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::bulk_change::{
-    HELD_BYTES_MAX, HELD_EVENTS_MAX, Harm, Hits, LargeChange, PARTS_WITHIN_MILLIS, Signature, WAITING_MAX,
+    BulkChange, HELD_BYTES_MAX, HELD_EVENTS_MAX, Harm, Hits, PARTS_WITHIN_MILLIS, Signature, WAITING_MAX,
     WAITING_OF_AUTHOR_MAX,
 };
 use crate::state::pages::Pages;
 use crate::text::clip;
-use crate::vocabulary::LargeChangeStanding::{Done, Failed, Rejected, Undone, Waiting};
+use crate::vocabulary::BulkChangeStatus::{Done, Failed, Rejected, Undone, Waiting};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded};
@@ -39,7 +39,7 @@ pub(crate) struct GuardedWrite {
 }
 
 enum Admitted {
-    Alone(Box<LargeChange>),
+    Alone(Box<BulkChange>),
     Confirmed(u64),
 }
 
@@ -60,7 +60,7 @@ impl GuardedWrite {
     }
 }
 
-impl LargeChange {
+impl BulkChange {
     /// Creates a change from a single write that is applied at this index and time.
     pub(crate) fn of(
         write: &WriteGuarded,
@@ -68,7 +68,7 @@ impl LargeChange {
         list: Option<String>,
         (index, now): (LogIndex, Timestamp),
     ) -> Self {
-        LargeChange {
+        BulkChange {
             id: index,
             standing: Done,
             author: name_key(&write.author),
@@ -116,7 +116,7 @@ impl LargeChange {
     }
 
     /// Whether the part being applied continues this change, which has already taken effect.
-    pub(crate) fn is_continued_by(&self, part: &LargeChange) -> bool {
+    pub(crate) fn is_continued_by(&self, part: &BulkChange) -> bool {
         let is_same = match part.list {
             Some(_) => self.right == part.right,
             None => {
@@ -140,7 +140,7 @@ impl LargeChange {
 
 impl WorkingState {
     /// A program's token cannot confirm a user's change, because that user may know the token.
-    pub(crate) fn may_confirm(&self, change: &LargeChange, name: &str, is_person: bool) -> bool {
+    pub(crate) fn may_confirm(&self, change: &BulkChange, name: &str, is_person: bool) -> bool {
         !self.names_of_caller(name, is_person).contains(&change.author) && (is_person || !change.is_person)
     }
 
@@ -202,7 +202,7 @@ impl Step<'_> {
             .all
             .iter()
             .filter(|_| self.state.has_level(features::BULK_LISTS));
-        let compare = |change: &LargeChange| {
+        let compare = |change: &BulkChange| {
             let is_same_request = change.asked.reason == clip(&write.reason);
             match overlap((&change.held_events(), change.asked.at), (&self.guarded.events, self.now)) {
                 Overlap::Repeats if !is_same_request => Overlap::Adds,
@@ -250,7 +250,7 @@ impl Step<'_> {
                 }
                 let change = self.new_change(write, Hits::default());
                 let change =
-                    LargeChange { standing: Waiting, is_counted: false, entries: Vec::new(), ..change };
+                    BulkChange { standing: Waiting, is_counted: false, entries: Vec::new(), ..change };
                 self.state.additions.large_changes.all.push(change);
                 (self.index, hits)
             }
@@ -264,8 +264,8 @@ impl Step<'_> {
         Some(())
     }
 
-    fn new_change(&self, write: &WriteGuarded, hits: Hits) -> LargeChange {
-        LargeChange::of(write, hits, self.guarded.list.clone(), (self.index, self.now))
+    fn new_change(&self, write: &WriteGuarded, hits: Hits) -> BulkChange {
+        BulkChange::of(write, hits, self.guarded.list.clone(), (self.index, self.now))
     }
 
     pub(crate) fn large_change_confirmed(&mut self, event: &LargeChangeConfirmed) -> Outcome {

@@ -112,17 +112,19 @@ impl WorkingState {
             Guarded::HeldStepAllowed(event) => {
                 let flag = self.index.flags.get(&event.flag);
                 let held = flag.and_then(|flag| self.held_for(*flag, event.policy.as_deref()));
-                if let Some((rung, (_, climb))) = held.and_then(|held| Some((self.rung_of(held.0)?, held))) {
-                    self.add_step(climb.flag, rung.kind, targets);
+                if let Some((rung, (_, escalation))) =
+                    held.and_then(|held| Some((self.escalation_step_of(held.0)?, held)))
+                {
+                    self.add_step(escalation.flag, rung.kind, targets);
                 }
             }
             // A reset releases held steps only up to the limit. The circuit breaker then blocks the rest again.
             Guarded::BreakerReset(_) => {
                 let allowed = Breaker::default().left(self.stamp, &self.limits()) as usize;
-                for (at, (key, climb)) in self.held().enumerate() {
-                    targets.findings.insert(climb.flag);
-                    if let Some(rung) = self.rung_of(key).filter(|_| at < allowed) {
-                        self.add_step(climb.flag, rung.kind, targets);
+                for (at, (key, escalation)) in self.held().enumerate() {
+                    targets.findings.insert(escalation.flag);
+                    if let Some(rung) = self.escalation_step_of(key).filter(|_| at < allowed) {
+                        self.add_step(escalation.flag, rung.kind, targets);
                     }
                 }
             }

@@ -1,6 +1,6 @@
 //! Validates policies, individually and as a set.
 
-use super::{INTERVAL_MS_MAX, Policy, Rung, takes};
+use super::{EscalationStep, INTERVAL_MS_MAX, Policy, takes};
 use events::span::millis_in_words;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
@@ -44,8 +44,8 @@ pub(crate) fn alone(policy: &Policy) -> CheckResult {
 
 /// Checks the limits that older policy texts may exceed.
 pub(crate) fn limits(policy: &Policy) -> CheckResult {
-    let longest = |rung: &Rung| u64::from(INTERVAL_MS_MAX).min(rung.lasts_ms);
-    let is_wrong = |rung: &Rung| u64::from(rung.interval_ms) > longest(rung);
+    let longest = |rung: &EscalationStep| u64::from(INTERVAL_MS_MAX).min(rung.lasts_ms);
+    let is_wrong = |rung: &EscalationStep| u64::from(rung.interval_ms) > longest(rung);
     match policy.ladder.iter().enumerate().find(|(_, rung)| is_wrong(rung)) {
         None => Ok(()),
         Some((at, rung)) => {
@@ -61,11 +61,11 @@ pub(crate) fn limits(policy: &Policy) -> CheckResult {
 }
 
 /// Whether the next step is of the same kind, but shorter.
-fn eases(rung: &Rung, next: &Rung) -> bool {
+fn eases(rung: &EscalationStep, next: &EscalationStep) -> bool {
     rung.takes() && rung.kind == next.kind && next.lasts_ms < rung.most()
 }
 
-impl Rung {
+impl EscalationStep {
     fn most(&self) -> u64 {
         if self.doubles { self.most_ms } else { self.lasts_ms }
     }

@@ -46,7 +46,7 @@ pub struct Policy {
     pub scenarios: Option<Vec<String>>,
     /// Limits the policy to devices of these lots; null means all.
     pub lots: Option<Vec<LotId>>,
-    pub ladder: Vec<Rung>,
+    pub ladder: Vec<EscalationStep>,
     /// After this many milliseconds without a flag, a subject moves down by one step.
     pub quiet_ms: u64,
     /// It only reports what it would do.
@@ -55,8 +55,8 @@ pub struct Policy {
 
 /// One escalation step of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Rung {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Rung))]
+pub struct EscalationStep {
     pub kind: OperationKind,
     /// For a restricting step: its first duration. For others: the time until the next step, while the flag is open. In
     /// milliseconds; zero means no end.
@@ -72,7 +72,7 @@ pub struct Rung {
     pub interval_ms: u32,
 }
 
-impl Rung {
+impl EscalationStep {
     /// Whether it restricts a terminal, a license or a source.
     #[must_use]
     pub fn takes(&self) -> bool {
@@ -165,7 +165,7 @@ impl Policy {
     }
 }
 
-impl Rung {
+impl EscalationStep {
     /// For example, `restrict for 1 day; each repetition lasts twice as long, up to 30 days`.
     fn describe(&self) -> String {
         let duration = match self.kind {
@@ -189,7 +189,7 @@ impl Rung {
 }
 
 /// Describes the step in isolation, for comparing two policies. To list a policy, use [`Policy::describe_steps`].
-impl std::fmt::Display for Rung {
+impl std::fmt::Display for EscalationStep {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.describe())?;
         match self.kind {

@@ -1,6 +1,6 @@
 //! Parses policies from TOML, strictly. Each error names the line and what is allowed.
 
-use super::{POLICIES_MAX, Policy, Rung, STEPS_MAX, TEXT_BYTES_MAX, check};
+use super::{EscalationStep, POLICIES_MAX, Policy, STEPS_MAX, TEXT_BYTES_MAX, check};
 use crate::rules::file::{Item, Mistakes, Name, Read, Reader, RuleError};
 use crate::rules::scenario::limits::NAME_CHARS_MAX as SCENARIO_CHARS_MAX;
 use crate::text::{excerpt, near};
@@ -171,7 +171,7 @@ impl Reader<'_> {
         Ok(values)
     }
 
-    fn ladder(&self, item: &Item<'_>) -> Read<Vec<Rung>> {
+    fn ladder(&self, item: &Item<'_>) -> Read<Vec<EscalationStep>> {
         let Some(steps) = item.get_ref().as_array() else {
             return self.wrong(item, "ladder", &format!("a list of steps, such as {LADDER_EXAMPLE}"));
         };
@@ -187,7 +187,7 @@ impl Reader<'_> {
         wrong.none_in(Some(rungs))
     }
 
-    fn step(&self, item: &Item<'_>) -> Read<Rung> {
+    fn step(&self, item: &Item<'_>) -> Read<EscalationStep> {
         let table = self.table(item, "a step", "{ restrict = \"24h\" }")?;
         let named = |(name, _, _): &&(&str, OperationKind, &[&str])| table.get(*name).is_some();
         let kinds: Vec<_> = STEPS.iter().filter(named).collect();
@@ -213,7 +213,7 @@ impl Reader<'_> {
         self.known(table, &format!("a step `{name}`"), &allowed)?;
         let value = table.get(*name).unwrap_or(item);
         let time = |key: &str, default| table.get(key).map_or(Ok(default), |item| self.lasts(item, key));
-        let mut rung = Rung {
+        let mut rung = EscalationStep {
             kind: *kind,
             lasts_ms: 0,
             doubles: self.doubles(table)?,

@@ -1,4 +1,4 @@
-//! Finds the command (`Order`) that currently restricts a terminal, and the case number under which support can look it
+//! Finds the command (`Command`) that currently restricts a terminal, and the case number under which support can look it
 //! up.
 
 use super::DeviceView;
@@ -6,7 +6,7 @@ use crate::apply::lookup::NumberedCase;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::bans::Ban;
-use crate::state::command::Order;
+use crate::state::command::Command;
 use crate::state::flag::Flag;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
@@ -19,15 +19,15 @@ use events::vocabulary::shared::Legitimacy;
 
 /// A command in force that restricts a terminal or suspends its license.
 #[derive(Clone, Copy)]
-pub(crate) struct OrderInForce<'a> {
-    pub order: &'a Order,
+pub(crate) struct CommandInForce<'a> {
+    pub order: &'a Command,
     /// `None` if automation was not involved.
     pub case: Option<NumberedCase<'a>>,
 }
 
 impl WorkingState {
     /// A restricted terminal gets no license token either, so a restriction takes precedence over a license suspension.
-    pub(crate) fn taken(&self, slot: Slot, epoch: Epoch) -> Option<OrderInForce<'_>> {
+    pub(crate) fn taken(&self, slot: Slot, epoch: Epoch) -> Option<CommandInForce<'_>> {
         let (row, record) = (self.rows.get(slot)?, self.records.get(slot)?);
         let incidents = &record.incidents;
         let (legitimacy, bound_by) =
@@ -42,7 +42,7 @@ impl WorkingState {
             }
         };
         let order = self.operations.get(order?)?;
-        Some(OrderInForce { order, case: self.case_of_order(order) })
+        Some(CommandInForce { order, case: self.case_of_order(order) })
     }
 
     /// The command with which automation suspended the device's license.
@@ -53,7 +53,7 @@ impl WorkingState {
     }
 
     /// The case of a command. An operator's extension of an automated restriction continues the same case.
-    fn case_of_order(&self, order: &Order) -> Option<NumberedCase<'_>> {
+    fn case_of_order(&self, order: &Command) -> Option<NumberedCase<'_>> {
         match &order.cause {
             Cause::Flag(flag) => self.case_of_flag(*self.index.flags.get(flag)?),
             Cause::Operator { .. } => self.case_in_force(&FlagSubject::Device(order.device)),
@@ -62,7 +62,7 @@ impl WorkingState {
 }
 
 impl<'a> DeviceView<'a> {
-    pub(crate) fn taken(&self) -> Option<OrderInForce<'a>> {
+    pub(crate) fn taken(&self) -> Option<CommandInForce<'a>> {
         self.state.taken(self.slot, self.epoch())
     }
 
@@ -99,7 +99,7 @@ impl Projector {
     /// The notice that the terminal with this epoch displays while an automated restriction is in force.
     #[must_use]
     pub fn case_notice(&self, slot: Slot, epoch: Epoch) -> Option<CaseNotice> {
-        let OrderInForce { order, case } = self.state.taken(slot, epoch)?;
+        let CommandInForce { order, case } = self.state.taken(slot, epoch)?;
         let (at, case) = case?;
         let kind = self.state.flags.get(case.flag).and_then(Flag::shown_kind);
         Some(CaseNotice { case: CaseNumber::of(at), kind, until: order.directive.expires })

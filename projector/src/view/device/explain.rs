@@ -4,7 +4,7 @@
 //! commands in backticks, because released consoles parse them to build their buttons.
 
 use super::DeviceView;
-use super::command_in_force::OrderInForce;
+use super::command_in_force::CommandInForce;
 use crate::apply::lookup::NumberedCase;
 use crate::state::bans::Ban;
 use crate::state::holder::ChallengeResult;
@@ -337,8 +337,8 @@ impl DeviceView<'_> {
         NextStep::new(text, &Vec::from_iter(actions.into_iter().flatten()))
     }
 
-    pub(super) fn why_and_until(&self, taken: &OrderInForce<'_>) -> String {
-        let OrderInForce { order, case } = taken;
+    pub(super) fn why_and_until(&self, taken: &CommandInForce<'_>) -> String {
+        let CommandInForce { order, case } = taken;
         time_and_reason(order.ordered_at, order.directive.expires, *case, &self.why(&order.cause))
     }
 

@@ -21,7 +21,7 @@ pub use report::{LoginsReport, Measured};
 use super::machine::Machine;
 use super::processes::CpuMark;
 use super::report::{millis, percentile};
-use crate::auth_callout::GateStage;
+use crate::auth_callout::CalloutStage;
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
@@ -83,7 +83,7 @@ pub async fn run_in(dir: &Path, plan: &LoginsPlan, say: &dyn Fn(&str)) -> Result
         tls_logins_per_second: Some(plan.logins_per_second),
         ..LocalPlan::new(&plan.muster, &plan.nats_server, dir, plan.nodes)
     };
-    let stage = GateStage::of(cluster, plan.staying + IDENTITIES as u32).await?;
+    let stage = CalloutStage::of(cluster, plan.staying + IDENTITIES as u32).await?;
     let (mut staying, _thread) = start_staying(&stage, dir, plan.staying).await?;
     let terminals = (0..IDENTITIES).map(|number| stage.terminal(number)).collect::<Result<_>>()?;
     let region = Region::new(&stage.nats, terminals, plan)?;
@@ -146,7 +146,7 @@ fn allow_files(logins: u64) -> Result<()> {
 /// Starts the terminals that stay connected. They run on their own thread, so that their verdicts do not queue behind
 /// the storm's tasks. The thread exits when the sender is dropped.
 async fn start_staying(
-    stage: &GateStage,
+    stage: &CalloutStage,
     dir: &Path,
     count: u32,
 ) -> Result<(SimulatedFleet, oneshot::Sender<()>)> {
@@ -176,7 +176,7 @@ fn waited(verdicts: &[Acknowledgement], from: Instant, until: Instant) -> Result
     Ok([0.5, 0.99].map(|part| millis(percentile(&waited, part))))
 }
 
-async fn gate_counters(stage: &GateStage) -> BTreeMap<String, u64> {
+async fn gate_counters(stage: &CalloutStage) -> BTreeMap<String, u64> {
     let mut all = BTreeMap::new();
     for (name, count) in stage.cluster.statuses().await.into_iter().flat_map(|status| status.counters) {
         if name.starts_with("gate_") && count > 0 {

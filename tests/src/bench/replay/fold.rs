@@ -2,7 +2,7 @@
 //! be measured.
 
 use anyhow::{Context as _, Result, bail};
-use control::offline::{Fold, Moment, open_logs, read_keyring};
+use control::offline::{Moment, Replay, open_logs, read_keyring};
 use ops::spent::{Spent, memory_bytes};
 use serde::{Deserialize, Serialize};
 use std::process::Command;
@@ -44,7 +44,7 @@ pub fn fold(task: &str) -> Result<FoldFigures> {
     if threads > 1 {
         logs = logs.reading_ahead()?;
     }
-    let mut fold = Fold::new(logs);
+    let mut fold = Replay::new(logs);
     let began = Spent::mark();
     fold.run_to(Moment::Index(beats_from - 1))?;
     let (events_before, seconds_before) = (fold.events(), began.since().cpu_seconds);

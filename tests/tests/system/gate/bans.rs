@@ -5,7 +5,7 @@ use async_nats::{ConnectOptions, Event};
 use events::envelope::ticket::encode_hello;
 use events::envelope::{Refusal, Ticket};
 use events::ids::SourceId;
-use events::keyring::GateSecret;
+use events::keyring::CalloutSecret;
 use events::vocabulary::operation::Cause;
 use futures::StreamExt;
 use nodes::auth_callout::SourcePasswords;
@@ -52,7 +52,7 @@ async fn a_banned_terminal_is_disconnected_within_a_second_and_refused_until_the
 #[tokio::test]
 async fn a_banned_gateway_loses_all_its_connections() {
     let world = World::new(1).await;
-    let passwords = SourcePasswords::new(world.keyring.gate_secret(GateSecret::Passwords));
+    let passwords = SourcePasswords::new(world.keyring.gate_secret(CalloutSecret::Passwords));
     let gateway = crowd_by_gate(&passwords, &"home".parse().unwrap(), &"gateway".parse().unwrap(), "many");
     let login = || ConnectOptions::with_user_and_password(gateway.name.clone(), gateway.password.clone());
     let mut connections = [world.enter_by(login).await, world.enter_by(login).await];
@@ -72,7 +72,7 @@ async fn a_policy_disconnects_a_flooding_gateway_and_no_other_terminal() {
     let adopt = AdoptPolicies { text: text.to_owned(), by, reason, beyond_breaker: false };
     let _: Done = world.cluster.api.post("/v1/policies", &adopt).await.unwrap();
 
-    let passwords = SourcePasswords::new(world.keyring.gate_secret(GateSecret::Passwords));
+    let passwords = SourcePasswords::new(world.keyring.gate_secret(CalloutSecret::Passwords));
     let gateway = crowd_by_gate(&passwords, &"home".parse().unwrap(), &"garage".parse().unwrap(), "many");
     let login = || ConnectOptions::with_user_and_password(gateway.name.clone(), gateway.password.clone());
     let mut connection = world.enter_by(login).await;

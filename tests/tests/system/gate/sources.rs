@@ -4,7 +4,7 @@ use super::support::{PATIENCE, REGION, World};
 use async_nats::ConnectOptions;
 use events::envelope::Ticket;
 use events::envelope::ticket::encode_hello;
-use events::keyring::GateSecret;
+use events::keyring::CalloutSecret;
 use futures::StreamExt;
 use nodes::auth_callout::SourcePasswords;
 use testbed::cluster::sources::crowd_by_gate;
@@ -17,7 +17,7 @@ async fn static_users_and_new_gateways_work_alongside_terminals_without_disconne
     let mut inside = world.enter(&terminal).await;
 
     // This user was created after the server started, and is not in its configuration.
-    let passwords = SourcePasswords::new(world.keyring.gate_secret(GateSecret::Passwords));
+    let passwords = SourcePasswords::new(world.keyring.gate_secret(CalloutSecret::Passwords));
     let gateway = crowd_by_gate(&passwords, &REGION.parse().unwrap(), &"gateway".parse().unwrap(), "many");
     for (user, token) in [(&world.shop, "crowd"), (&gateway, "many")] {
         let login = || ConnectOptions::with_user_and_password(user.name.clone(), user.password.clone());

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 pub use testbed::cluster::REGION;
-use tests::auth_callout::GateStage;
+use tests::auth_callout::CalloutStage;
 pub use tests::auth_callout::{Terminal, signed};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -17,20 +17,20 @@ use tokio::time::timeout;
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
 pub struct World {
-    stage: GateStage,
+    stage: CalloutStage,
     dir: TempDir,
 }
 
 impl Deref for World {
-    type Target = GateStage;
+    type Target = CalloutStage;
 
-    fn deref(&self) -> &GateStage {
+    fn deref(&self) -> &CalloutStage {
         &self.stage
     }
 }
 
 impl DerefMut for World {
-    fn deref_mut(&mut self) -> &mut GateStage {
+    fn deref_mut(&mut self) -> &mut CalloutStage {
         &mut self.stage
     }
 }
@@ -51,7 +51,7 @@ impl World {
         let (muster, nats_server) = (tests::muster(), tests::nats_server());
 
         World {
-            stage: GateStage::set_up(&muster, &nats_server, dir.path(), nodes, terminals).await.unwrap(),
+            stage: CalloutStage::set_up(&muster, &nats_server, dir.path(), nodes, terminals).await.unwrap(),
             dir,
         }
     }

@@ -1,7 +1,7 @@
 //! Tests terminals that log in through the auth callout, each on its own connection.
 
 use super::support::{PATIENCE, World};
-use control::offline::{Fold, open_log};
+use control::offline::{Replay, open_log};
 use events::batch::access;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ConnectionSeen, Event};
@@ -65,7 +65,7 @@ async fn the_log_records_from_which_network_a_terminal_activated_and_resumed() {
     world.cluster.stop(1).await.unwrap();
 
     let log = open_log(&world.cluster.data_directory(1).unwrap(), &world.keyring).unwrap();
-    let (mut fold, mut told) = (Fold::new(log), Vec::new());
+    let (mut fold, mut told) = (Replay::new(log), Vec::new());
     while let Some(folded) = fold.next_within(u64::MAX).unwrap() {
         let Some((batch, _)) = &folded.batch else { continue };
         for event in access(batch).unwrap().decode_events() {

@@ -11,7 +11,7 @@ use testbed::cluster::nats::{Permissions, User};
 use testbed::cluster::sales::issue_codes;
 use testbed::cluster::sources::terminal_at_gate;
 use testbed::{children, ports};
-use tests::auth_callout::GateStage;
+use tests::auth_callout::CalloutStage;
 
 fn insert_after(file: &Path, after: &str, line: &str) {
     let text = fs::read_to_string(file).unwrap();
@@ -23,8 +23,8 @@ fn insert_after(file: &Path, after: &str, line: &str) {
 async fn terminals_activate_and_send_heartbeats_over_wss_with_auth_callout_and_as_static_users() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
-    let stage = GateStage::set_up(&tests::muster(), &tests::nats_server(), dir, 1, 2).await.unwrap();
-    let GateStage { mut cluster, nats, burned, .. } = stage;
+    let stage = CalloutStage::set_up(&tests::muster(), &tests::nats_server(), dir, 1, 2).await.unwrap();
+    let CalloutStage { mut cluster, nats, burned, .. } = stage;
     let codes = issue_codes(&cluster.api, dir, 2).await.unwrap();
     let (listen, websocket) = (nats.address.to_string(), ports::free(1).unwrap()[0]);
     cluster.stop(1).await.unwrap();

@@ -7,7 +7,7 @@ use events::ids::{LogIndex, NodeId};
 use events::vocabulary::license::Plan;
 use nodes::config::NodeConfig;
 use nodes_api::Status;
-use nodes_api::health_issues::Trouble;
+use nodes_api::health_issues::HealthIssue;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
@@ -138,7 +138,7 @@ pub async fn sell(api: &Api, reseller: &str) -> Option<LogIndex> {
     register_codes(api, &codes.unwrap(), None).await.ok().map(|done| done.index)
 }
 
-pub fn reports(status: &Status, trouble: &Trouble) -> bool {
+pub fn reports(status: &Status, trouble: &HealthIssue) -> bool {
     status.troubles.iter().flatten().any(|it| it.code == trouble.code)
 }
 
@@ -294,7 +294,7 @@ impl Site {
         }
     }
 
-    pub async fn until_all_report(&mut self, trouble: &Trouble) {
+    pub async fn until_all_report(&mut self, trouble: &HealthIssue) {
         let is_reported = |all: &[Status]| all.iter().all(|status| reports(status, trouble));
         self.until(trouble.code, |all| is_reported(all) && common_leader(all, all.len()).is_some()).await;
     }

@@ -4,7 +4,7 @@
 use super::checker::{ConfirmedSale, ReplacedSite, STOPS_WITHIN, Violation, check};
 use super::site::{Shared, Site, faketime, free_ports, sell};
 use nodes_api::health_issues::PREDECESSOR_RUNNING;
-use nodes_api::{MemberStanding, Status};
+use nodes_api::{MembershipStatus, Status};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -271,7 +271,7 @@ impl Drill {
 }
 
 fn voters(status: &Status) -> usize {
-    status.members.iter().filter(|member| member.standing == Some(MemberStanding::Voter)).count()
+    status.members.iter().filter(|member| member.standing == Some(MembershipStatus::Voter)).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]

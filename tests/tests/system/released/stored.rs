@@ -3,7 +3,7 @@
 use super::text_of;
 use crate::support::CommandOutput;
 use control::cluster::certificates::Authority;
-use control::offline::{Fold, Moment, open_logs, read_keyring};
+use control::offline::{Moment, Replay, open_logs, read_keyring};
 use events::time::Timestamp;
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
@@ -91,7 +91,8 @@ impl RestartedNode {
         let config = NodeConfig::load(&file(CONFIG)).unwrap();
         let time = Timestamp::from_millis(text_of(release.join("time.txt")).trim().parse().unwrap());
         // Do not set the clock behind the log time, because log time would then keep advancing.
-        let mut fold = Fold::new(open_logs(std::slice::from_ref(&config.data_directory), &keyring).unwrap());
+        let mut fold =
+            Replay::new(open_logs(std::slice::from_ref(&config.data_directory), &keyring).unwrap());
         while fold.next_up_to(Moment::Index(u64::MAX)).unwrap().is_some() {}
         let clock = Arc::new(StoppedClock(time.max(fold.stamp()), SystemClock::new()));
         let deps = NodeDeps { clock, ..NodeDeps::system(&config).await.unwrap() };

@@ -3,7 +3,7 @@
 use super::observer::Observer;
 use control::cluster::certificates::{Authority, CertificateWithKey};
 use edge_agent::machine::Settings;
-use nodes::auth_callout::{GatePublic, SpeaksFor};
+use nodes::auth_callout::{CalloutPublicKeys, SpeaksFor};
 use nodes_api::health_issues::{
     GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_REFUSES, NATS_UNREACHABLE,
     NATS_UNTRUSTED, TERMINALS_REFUSED, TERMINALS_SILENT,
@@ -34,7 +34,7 @@ struct Site {
     url: String,
     authority: Authority,
     public: events::keyring::ClusterPublic,
-    gate: GatePublic,
+    gate: CalloutPublicKeys,
     shop: User,
     burned: BurnedLot,
     codes: Vec<String>,
@@ -66,7 +66,7 @@ impl Site {
         }
         let config = std::fs::read_to_string(dir.path().join("nats/nats.conf")).unwrap()
             + &format!("tls {{ cert_file: \"{at}/tls.pem\", key_file: \"{at}/tls.key\", timeout: 5 }}\n");
-        let (server, fleet, gate) = (None, None, GatePublic::of(&keyring));
+        let (server, fleet, gate) = (None, None, CalloutPublicKeys::of(&keyring));
         let mut site =
             Site { cluster, server, fleet, config, url, authority, public, gate, shop, burned, codes, dir };
         site.mend_server();
@@ -202,7 +202,7 @@ async fn wrong_terminal_and_server_settings_are_reported_everywhere() {
         &mut nodes_common::entropy::EntropyRng(&nodes_common::entropy::OsEntropy),
         site.public.cluster,
     );
-    site.restart_server(&[(&site.gate.xkey.clone(), &GatePublic::of(&other).xkey)]);
+    site.restart_server(&[(&site.gate.xkey.clone(), &CalloutPublicKeys::of(&other).xkey)]);
     site.mend_fleet().await;
     assert!(observer.sees(&GATE_FAILS, ALL, 5).await.contains("does not match this keyring"));
     site.restart_server(&[("user: \"nodes\", password: \"", "user: \"nodes\", password: \"new")]);

@@ -4,7 +4,7 @@
 use super::rules::firing;
 use crate::support::muster;
 use events::ids::NodeId;
-use nodes_api::health_issues::{DISK_LOW, Seen, TIMERS_DO_NOT_FIT, Trouble, VERDICTS_SLOW};
+use nodes_api::health_issues::{DISK_LOW, HealthIssue, Seen, TIMERS_DO_NOT_FIT, VERDICTS_SLOW};
 use nodes_client::context::Context;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use testbed::cluster::members::DevCluster;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 /// Health issues that depend on the machine that runs the test.
-static OF_THE_MACHINE: &[&Trouble] = &[&DISK_LOW, &VERDICTS_SLOW, &TIMERS_DO_NOT_FIT];
+static OF_THE_MACHINE: &[&HealthIssue] = &[&DISK_LOW, &VERDICTS_SLOW, &TIMERS_DO_NOT_FIT];
 
 /// The result of a check. The error describes what is still missing.
 type Check = Result<(), String>;
@@ -29,7 +29,7 @@ pub struct Observer {
     cookie: String,
     _console: Child,
     /// The health issues seen since the last all-clear.
-    seen: Vec<&'static Trouble>,
+    seen: Vec<&'static HealthIssue>,
 }
 
 impl Observer {
@@ -69,7 +69,7 @@ impl Observer {
 
     /// Waits until every interface shows the health issue: `nodes` report it, and `cluster status` exits with
     /// `exit_code`. Returns that command's output.
-    pub async fn sees(&mut self, trouble: &'static Trouble, nodes: &[NodeId], exit_code: i32) -> String {
+    pub async fn sees(&mut self, trouble: &'static HealthIssue, nodes: &[NodeId], exit_code: i32) -> String {
         self.seen.push(trouble);
         assert_eq!(nodes.is_empty(), trouble.seen == Seen::FromOutside);
         for &node in nodes {
@@ -186,7 +186,7 @@ impl Observer {
     }
 
     /// The last log line about this health issue from the node's current process.
-    fn last_line(&self, node: NodeId, trouble: &Trouble) -> String {
+    fn last_line(&self, node: NodeId, trouble: &HealthIssue) -> String {
         let (log, field) = (self.log(node), format!("trouble=\"{}\"", trouble.code));
         let mut lines = log.lines().rev().take_while(|line| !line.contains("the node is running"));
         lines.find(|line| line.contains(&field)).unwrap_or_default().to_owned()
@@ -234,7 +234,7 @@ fn check(holds: bool, otherwise: &str) -> Check {
     if holds { Ok(()) } else { Err(otherwise.to_owned()) }
 }
 
-fn names(trouble: &Trouble, text: &str) -> Check {
+fn names(trouble: &HealthIssue, text: &str) -> Check {
     let has_next_step = text.contains(trouble.next_step);
     check(
         text.contains(trouble.code) && has_next_step,

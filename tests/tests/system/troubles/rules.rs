@@ -1,6 +1,6 @@
 //! Generates the alert rules, and checks that they match the list of health issues and the guide.
 
-use nodes_api::health_issues::{ALL, Alert, Seen, Trouble};
+use nodes_api::health_issues::{ALL, Alert, HealthIssue, Seen};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -36,7 +36,7 @@ fn rules_file() -> PathBuf {
     tests::root().join("ops/deploy/prometheus/muster.rules.yml")
 }
 
-fn expression(trouble: &Trouble) -> String {
+fn expression(trouble: &HealthIssue) -> String {
     let own = format!("muster_trouble{{code=\"{}\"}}", trouble.code);
     match (trouble.expression, trouble.seen) {
         (Some(expression), _) => expression.to_owned(),
@@ -45,7 +45,7 @@ fn expression(trouble: &Trouble) -> String {
     }
 }
 
-fn rule(trouble: &Trouble) -> Option<String> {
+fn rule(trouble: &HealthIssue) -> Option<String> {
     let (Alert { name, label, after }, expression) = (trouble.alert?, expression(trouble));
     let is_of_one = expression.starts_with("muster_") || expression.starts_with("up{");
     let at = if is_of_one { " at {{ $labels.instance }}" } else { "" };
@@ -156,7 +156,7 @@ pub fn firing(series: &[(String, String)]) -> Option<Vec<(String, String)>> {
 
 #[test]
 fn each_alert_fires_while_its_health_issue_lasts_and_then_resolves() {
-    let case = |trouble: &&Trouble| {
+    let case = |trouble: &&HealthIssue| {
         let name = trouble.alert.filter(|_| expression(trouble).contains(trouble.code))?.name;
         let expr = format!("count(ALERTS{{alertname=\"{name}\", alertstate=\"firing\"}}) or vector(0)");
         let at = |(time, count)| json!({"expr": expr, "eval_time": time, "exp_samples": [{"labels": "{}", "value": count}]});

@@ -2,7 +2,7 @@
 //!
 //! | File | Checks |
 //! |---|---|
-//! | `readiness` | what currently prevents the node from serving, and the `TroubleBoard` |
+//! | `readiness` | what currently prevents the node from serving, and the `HealthBoard` |
 //! | `reported` | the node's status |
 //! | `measured` | measurements that are not in the status |
 //! | `banned` | whether a ban explains silent terminals |
@@ -25,9 +25,9 @@ use super::status;
 use crate::api::ApiState;
 use nodes_api::Status;
 use nodes_api::health_issues::{
-    ARCHIVE_FAILS, ARCHIVE_MISSING, DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS, HEARTBEATS_FELL, LAGGING,
-    LOG_STANDS_STILL, NATS_FULL, NATS_SERVER_FAILS, NO_LEADER, NO_QUORUM, NO_ROOM, NotReadyCode,
-    RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT, Trouble, position,
+    ARCHIVE_FAILS, ARCHIVE_MISSING, DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS, HEARTBEATS_FELL,
+    HealthIssue, LAGGING, LOG_STANDS_STILL, NATS_FULL, NATS_SERVER_FAILS, NO_LEADER, NO_QUORUM, NO_ROOM,
+    NotReadyCode, RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT, position,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,7 +40,7 @@ const LOGGED_AT_LOOK: u32 = 3;
 const LOOKS_PER_LINE: u32 = 60;
 
 /// In each pair, the first issue makes the second redundant.
-static INCLUDES: [(&Trouble, &Trouble); 12] = [
+static INCLUDES: [(&HealthIssue, &HealthIssue); 12] = [
     (&ARCHIVE_MISSING, &ARCHIVE_FAILS),
     (&NATS_FULL, &NATS_SERVER_FAILS),
     (&RESTORE_WAITS, &NO_LEADER),
@@ -63,7 +63,7 @@ pub(in crate::api) fn all(state: &ApiState, status: &Status, counted: &FleetCoun
     found.extend(times::others(state));
     banned::explain_silence(&mut found, counted);
     restore::explain_silence(&mut found, status);
-    let has = |trouble: &Trouble| found.iter().any(|finding| finding.trouble == trouble);
+    let has = |trouble: &HealthIssue| found.iter().any(|finding| finding.trouble == trouble);
     let mut included: Vec<_> =
         INCLUDES.iter().filter(|(worse, _)| has(worse)).map(|(_, lesser)| *lesser).collect();
     if found.iter().any(|finding| finding.trouble.unready == Some(NotReadyCode::NoBus)) {
@@ -76,7 +76,7 @@ pub(in crate::api) fn all(state: &ApiState, status: &Status, counted: &FleetCoun
 
 /// Checks for health issues once a second, even if no client asks.
 pub(in crate::api) async fn watch(state: ApiState) {
-    let (mut trends, mut log) = (Trends::default(), TroubleLog::default());
+    let (mut trends, mut log) = (Trends::default(), HealthIssueLog::default());
     loop {
         let counted = state.census.now(&state).await;
         let status = status::without_troubles(&state, &counted);
@@ -92,9 +92,9 @@ pub(in crate::api) async fn watch(state: ApiState) {
 
 /// For each code, the number of checks that the issue has lasted, and its last log line.
 #[derive(Default)]
-struct TroubleLog(BTreeMap<&'static str, (u32, Option<String>)>);
+struct HealthIssueLog(BTreeMap<&'static str, (u32, Option<String>)>);
 
-impl TroubleLog {
+impl HealthIssueLog {
     fn follow(&mut self, found: &[Finding]) {
         self.0.retain(|code, (_, logged)| {
             let lasts = found.iter().any(|finding| finding.trouble.code == *code);
@@ -104,7 +104,7 @@ impl TroubleLog {
             lasts
         });
         for same in found.chunk_by(|one, other| one.trouble == other.trouble) {
-            let Trouble { code, severity, next_step, .. } = same[0].trouble;
+            let HealthIssue { code, severity, next_step, .. } = same[0].trouble;
             let what = same.iter().map(|finding| finding.what.as_str()).collect::<Vec<_>>().join("; ");
             let (looks, logged) = self.0.entry(code).or_default();
             *looks = (*looks + 1) % LOOKS_PER_LINE;

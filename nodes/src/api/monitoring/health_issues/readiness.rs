@@ -116,5 +116,5 @@ pub fn lag_entries(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> u64 {
     let told = metrics.cluster_committed.map_or(0, |log_id| log_id.index);
     let reports = state.deps.reports.borrow().clone();
     let peers = reports.values().filter_map(|report| report.status.as_ref()).map(|status| status.applied);
-    peers.max().unwrap_or(0).max(told).saturating_sub(state.read(|fold| fold.applied()))
+    peers.max().unwrap_or(0).max(told).saturating_sub(state.read(|projector| projector.applied()))
 }

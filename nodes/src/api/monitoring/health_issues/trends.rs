@@ -4,8 +4,8 @@
 use super::reported::{FLEET_MIN, are_all_silent, heard_and_silent};
 use crate::telemetry::measures::Measures;
 use events::ids::LogIndex;
-use nodes_api::health_issues::{self, Trouble};
-use nodes_api::{MemberStanding, MemberView, Status};
+use nodes_api::health_issues::{self, HealthIssue};
+use nodes_api::{MemberView, MembershipStatus, Status};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A leader commits at least one entry a second.
@@ -32,7 +32,7 @@ pub(super) struct Sample {
 impl Sample {
     pub fn of(status: &Status, measures: &Measures) -> Self {
         let votes = |member: &&MemberView| {
-            matches!(member.standing, Some(MemberStanding::Voter | MemberStanding::Leaving))
+            matches!(member.standing, Some(MembershipStatus::Voter | MembershipStatus::Leaving))
         };
         let voters: Vec<_> = status.members.iter().filter(votes).collect();
         let answering: Vec<_> = voters.iter().filter(|member| member.reachable).collect();
@@ -66,7 +66,7 @@ pub(super) struct Trends {
 
 impl Trends {
     /// Adds a sample. Returns each health issue of this module, with its cause if it is active.
-    pub fn after(&mut self, now: Sample) -> [(&'static Trouble, Option<String>); 4] {
+    pub fn after(&mut self, now: Sample) -> [(&'static HealthIssue, Option<String>); 4] {
         let stands =
             now.applied.is_some() && self.minute.back().is_some_and(|last| last.applied == now.applied);
         self.still_looks = if stands { self.still_looks + 1 } else { 0 };

@@ -13,7 +13,7 @@ use crate::leader::automation::Automation;
 use crate::leader::distance::Distance;
 use crate::telemetry::measures::Measures;
 use crate::webhooks::{WebhookReading, receivers_digest};
-use nodes_api::health_issues::{ALL, Finding, Seen, Trouble};
+use nodes_api::health_issues::{ALL, Finding, HealthIssue, Seen};
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use openraft::async_runtime::watch::WatchReceiver;
 use prometheus_client::collector::Collector;
@@ -33,7 +33,7 @@ use std::path::Path;
 pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fmt::Error> {
     let mut page = Page::default();
     raft(&state.deps, &mut page);
-    fold(&state.deps, counted, &mut page);
+    projector(&state.deps, counted, &mut page);
     // Otherwise the scrape could hang with the disk.
     if hanging_disk(state).is_none() {
         disk(&state.deps.config.data_directory, &mut page);
@@ -64,7 +64,7 @@ fn present(found: &[Finding], page: &mut Page, registry: &mut Registry) {
         of_nodes.map(|trouble| (trouble.code, found.iter().any(|finding| finding.trouble == *trouble)));
     page.gauges("trouble", "1 while this node has the health issue; see docs/troubles.md", "code", each);
     let advice = Family::<Vec<(Text, Text)>, Gauge>::default();
-    for Trouble { code, severity, next_step, .. } in found.iter().map(|finding| finding.trouble) {
+    for HealthIssue { code, severity, next_step, .. } in found.iter().map(|finding| finding.trouble) {
         advice
             .get_or_create(&vec![("code", *code), ("severity", severity.as_str()), ("next_step", *next_step)])
             .set(1);
@@ -123,9 +123,9 @@ fn measured(measures: &Measures) -> Registry {
 fn raft(deps: &ApiDeps, page: &mut Page) {
     let raft = deps.raft.metrics().borrow_watched().clone();
     let distance = Distance::measured(&deps.config.raft, &deps.roster, &deps.reports.borrow());
-    let (applied, checkpoint_entries) = deps
-        .projector
-        .read(|fold| (fold.applied(), fold.checkpoints().next_back().map_or(0, |last| last.size)));
+    let (applied, checkpoint_entries) = deps.projector.read(|projector| {
+        (projector.applied(), projector.checkpoints().next_back().map_or(0, |last| last.size))
+    });
     let leads = raft.current_leader == Some(raft.id);
     let committed = raft.cluster_committed.map_or(0, |log_id| log_id.index).max(applied);
     page.gauge("raft_term", "Current Raft term of this node", raft.current_term);
@@ -159,9 +159,10 @@ fn raft(deps: &ApiDeps, page: &mut Page) {
     );
 }
 
-fn fold(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
-    let (counts, breaker, updates_stalled) =
-        deps.projector.read(|fold| (fold.counts(), fold.breaker(), fold.stalled_rollouts()));
+fn projector(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
+    let (counts, breaker, updates_stalled) = deps
+        .projector
+        .read(|projector| (projector.counts(), projector.breaker(), projector.stalled_rollouts()));
     let automation = deps.automation.now();
     let legitimacy = counts.legitimacy.iter().map(|(key, count)| (key.to_string(), *count));
     page.gauges("devices", "Devices", "legitimacy", legitimacy);

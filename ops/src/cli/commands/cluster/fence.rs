@@ -79,9 +79,10 @@ fn list_writes(global: &Global, WritesArguments { files, against }: &WritesArgum
         true => branch_point(files.data()?)?,
         false => last_shared_entry(files.data()?, against, &read_keyring(&files.keyring(global)?)?)?,
     };
-    let (mut fold, _) = files.open(global, Span { since: Moment::Index(shared + 1), until: Moment::END })?;
-    let writes = writes_after(&mut fold, shared)?;
-    let report = WritesReport { shared_through_index: shared, last_index: fold.state().applied(), writes };
+    let (mut replay, _) =
+        files.open(global, Span { since: Moment::Index(shared + 1), until: Moment::END })?;
+    let writes = writes_after(&mut replay, shared)?;
+    let report = WritesReport { shared_through_index: shared, last_index: replay.state().applied(), writes };
     global.print(&report, |WritesReport { last_index, writes, .. }| {
         let columns: &[Column<UnsharedWrite>] = &[
             ("index", |write| write.index.to_string()),

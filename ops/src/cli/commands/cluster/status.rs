@@ -5,7 +5,7 @@ use crate::cli::shared::options::Global;
 use anyhow::{Context, Result};
 use control::output::{Table, counted, or_dash};
 use control::views::authorizers::{self, human_authorizers};
-use control::views::health_issues::{ClusterTrouble, Survey, exit_code};
+use control::views::health_issues::{ClusterHealthIssue, Survey, exit_code};
 use control::views::regions::{RegionStatus, human_regions};
 use events::time::Timestamp;
 use nodes_api::health_issues::{PREDECESSOR_RUNNING, RESTORE_WAITS};
@@ -38,7 +38,7 @@ struct ClusterStatus {
     nodes: Vec<NodeStatus>,
     authorizers: Vec<AuthorizerView>,
     /// Health issues, most severe first.
-    troubles: Vec<ClusterTrouble>,
+    troubles: Vec<ClusterHealthIssue>,
 }
 
 pub(super) async fn status(global: &Global) -> Result<()> {

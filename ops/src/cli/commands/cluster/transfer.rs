@@ -6,7 +6,7 @@ use clap::Args;
 use control::times;
 use events::ids::{NodeId, RegionName};
 use nodes::clock_guard::CLOCK_APART_MILLIS_MAX;
-use nodes_api::{LeaderTransfer, MemberStanding, Status, TransferLeader};
+use nodes_api::{LeaderTransfer, MembershipStatus, Status, TransferLeader};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, usage};
 use std::time::{Duration, Instant};
@@ -39,7 +39,7 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
             let status = api.get::<Status>("/v1/status").await?;
             let there = status.members.iter().filter(|member| member.region == region.as_str());
             let best = there.min_by_key(|member| {
-                let cannot_lead = member.standing.is_some_and(|standing| standing != MemberStanding::Voter);
+                let cannot_lead = member.standing.is_some_and(|standing| standing != MembershipStatus::Voter);
                 let is_skewed = member.ahead_millis.unwrap_or(0).unsigned_abs() > CLOCK_APART_MILLIS_MAX;
                 (cannot_lead, !member.reachable, is_skewed)
             });

@@ -14,7 +14,7 @@ use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
 use futures::stream::{StreamExt as _, iter};
 use nodes::api::enforcement::commands::{OrderMany, OrderedDevice, OrderedMany};
-use nodes_api::{OrderAnswer, OrderOperation, RefusalCode, Story};
+use nodes_api::{DeviceHistory, OrderAnswer, OrderOperation, RefusalCode};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, catch_refusal, refusal_of, usage};
 use serde::Serialize;
@@ -144,7 +144,7 @@ async fn to_one(global: &Global, device: DeviceId, order: &OrderOperation) -> Re
 /// The device's current state (`dev_… is restricted since …`), to explain a command that was rejected or changed
 /// nothing.
 async fn standing(api: &Api, device: DeviceId) -> Option<String> {
-    let explanation = ask_story::<Story>(api, device, false).await.ok()?.explanation?;
+    let explanation = ask_story::<DeviceHistory>(api, device, false).await.ok()?.explanation?;
     Some(format!("{device} is {}", explanation.sentence))
 }
 

@@ -12,7 +12,7 @@ use control::output::Table;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
-use nodes::history::{HistoryError, HistoryReader, PointUpkeep};
+use nodes::history::{HistoryError, HistoryReader, SnapshotUpkeep};
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_common::entropy::OsEntropy;
 use nodes_storage::LOG_FOLDER;
@@ -110,12 +110,12 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     };
     let goes_on = &mut |_| interrupt.check().is_ok();
     let removed =
-        PointUpkeep { log, points: &points, through, goes_on }.remove_unusable().map_err(explain)?;
+        SnapshotUpkeep { log, points: &points, through, goes_on }.remove_unusable().map_err(explain)?;
     let goes_on = &mut |index| {
         progress.at(index, || format!("read, log index {index}"));
         interrupt.check().is_ok()
     };
-    let mut upkeep = PointUpkeep { log, points: &points, through, goes_on };
+    let mut upkeep = SnapshotUpkeep { log, points: &points, through, goes_on };
     let made = match &arguments.before[..] {
         [] => upkeep.fill(true),
         moments => moments.iter().try_for_each(|it| upkeep.pin(|index, stamp| it.is_after(index, stamp))),

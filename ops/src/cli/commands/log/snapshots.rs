@@ -36,9 +36,9 @@ pub(super) fn heads(
         let (state, frontier) = split_frontier(&stored.state);
         let from = path.display().to_string();
         match Projector::from_snapshot(state) {
-            Ok(fold) if fold.applied() == stored.index => {}
-            Ok(fold) => {
-                let applied = fold.applied();
+            Ok(replay) if replay.applied() == stored.index => {}
+            Ok(replay) => {
+                let applied = replay.applied();
                 faults.push(format!(
                     "{from} contains the state at index {applied}, but its file name says {}",
                     stored.index

@@ -16,7 +16,7 @@ use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::offline::audit::{Audit, ExpectedHead, HeadCheck};
-use control::offline::{Fold, Logs, Moment, Span, open_after_point, open_folders, read_keyring};
+use control::offline::{Logs, Moment, Replay, Span, open_after_point, open_folders, read_keyring};
 use data_encoding::BASE64;
 use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
@@ -165,11 +165,11 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let archived_through = archived_through.filter(|through| *through >= from);
     let history = match archived_through {
         None => {
-            let fold = match state.flatten() {
-                Some(state) => Fold::new(logs).after(state),
-                None => Fold::new(logs),
+            let replay = match state.flatten() {
+                Some(state) => Replay::new(logs).after(state),
+                None => Replay::new(logs),
             };
-            read_history(fold, audit, &statuses, &mut progress)?
+            read_history(replay, audit, &statuses, &mut progress)?
         }
         Some(through) => read_rest(logs.starting_at(through + 1, None)),
     };
@@ -267,7 +267,7 @@ fn read_rest(mut logs: Logs) -> WholeHistory {
 }
 
 fn read_history(
-    mut fold: Fold,
+    mut replay: Replay,
     mut audit: Audit,
     statuses: &[(String, Result<Status>)],
     progress: &mut Progress,
@@ -280,7 +280,7 @@ fn read_history(
     digests.extend(statuses.iter().flat_map(|(_, status)| asked(status)));
     let (mut broken, mut next) = (None, audit.tree().size());
     loop {
-        let entry = match fold.read_up_to(Moment::END) {
+        let entry = match replay.read_up_to(Moment::END) {
             Ok(Some(entry)) => entry,
             Ok(None) => break,
             Err(error) => {
@@ -296,19 +296,19 @@ fn read_history(
             break;
         }
         next += 1;
-        progress.read(fold.bytes_passed(), index);
+        progress.read(replay.bytes_passed(), index);
         if let Err(error) = audit.take(&entry) {
             broken = Some(format!("{error:#}"));
             break;
         }
         if !statuses.is_empty() {
-            fold.apply(&entry)?;
+            replay.apply(&entry)?;
             if let Some(digest) = digests.get_mut(&index) {
-                *digest = fold.projector().digest().to_string();
+                *digest = replay.projector().digest().to_string();
             }
         }
     }
-    let level = fold.projector().level();
+    let level = replay.projector().level();
     let tree = audit.tree();
     Ok(WholeHistory {
         tree: broken.is_none().then(|| (tree.size(), BASE64.encode(&tree.root()))),

@@ -14,7 +14,7 @@ use nodes::config::NodeConfig;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
 use nodes_storage::backup::RESTORING_FILE;
-use nodes_storage::bootstrap::{BIRTH_FILE, BirthFile};
+use nodes_storage::bootstrap::{BIRTH_FILE, BootstrapFile};
 use nodes_storage::disk::{Disk as _, OsDisk};
 use nodes_storage::{LOG_FOLDER, segment_number_of};
 use provisioning::files::lock_folder;
@@ -30,7 +30,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Delete your own copy of the bootstrap file afterward. A node that has lost its data must never start again
 /// with the same ID, because it could vote twice.
 #[derive(Args)]
-pub(crate) struct BirthArguments {
+pub(crate) struct BootstrapArguments {
     /// Node configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
@@ -40,7 +40,7 @@ pub(crate) struct BirthArguments {
     wait: bool,
 }
 
-pub(crate) async fn run(global: &Global, arguments: &BirthArguments) -> Result<()> {
+pub(crate) async fn run(global: &Global, arguments: &BootstrapArguments) -> Result<()> {
     let config = read_node_config(&arguments.config)?;
     match arguments.wait {
         true => Interrupt::watch("nothing was written")?.or_result_of(wait(&config)).await?,
@@ -76,7 +76,8 @@ fn give(config: &NodeConfig) -> Result<()> {
         return Err(usage(expected));
     }
     let text = fileio::text_file::read_from(std::io::stdin()).context("reading standard input")?;
-    let birth: BirthFile = events::json::read(&text).map_err(|why| usage(format!("{expected}: {why}")))?;
+    let birth: BootstrapFile =
+        events::json::read(&text).map_err(|why| usage(format!("{expected}: {why}")))?;
     if (birth.cluster, birth.node) != (config.cluster, node) {
         let (cluster, other) = (birth.cluster, birth.node);
         return Err(usage(format!(
@@ -94,7 +95,7 @@ fn give(config: &NodeConfig) -> Result<()> {
         return Err(coded(REFUSED, why));
     }
     let there = std::fs::read_to_string(data.join(BIRTH_FILE)).unwrap_or_default();
-    if events::json::read::<BirthFile>(&there).is_ok_and(|there| there == birth) {
+    if events::json::read::<BootstrapFile>(&there).is_ok_and(|there| there == birth) {
         return Ok(());
     }
     Ok(birth.write_to(&OsDisk, data)?)

@@ -11,7 +11,7 @@ use control::config::read_node_config;
 use control::output::{joined, name_of};
 use nodes::config::NodeConfig;
 use nodes::node::NodeError;
-use nodes_api::{NotReadyReason, Readiness, TroubleView};
+use nodes_api::{HealthIssueView, NotReadyReason, Readiness};
 use nodes_client::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
 use nodes_storage::error::StorageError;
 use reqwest::tls::TlsInfo;
@@ -66,7 +66,7 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         api: bool,
     },
-    Birth(bootstrap::BirthArguments),
+    Birth(bootstrap::BootstrapArguments),
     /// Print the OpenAPI 3.1 document of the operator API
     Openapi,
     /// Create a bearer token, and its digest for the node configuration
@@ -137,7 +137,7 @@ async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) 
 fn reasons(ready: &Readiness) -> Vec<String> {
     let reason =
         |why: &NotReadyReason| format!("  {}: {}; {}", name_of(&why.code), why.message, why.what_to_do);
-    let trouble = |TroubleView { code, what, next_step, not_ready, .. }: &TroubleView| {
+    let trouble = |HealthIssueView { code, what, next_step, not_ready, .. }: &HealthIssueView| {
         let reason = not_ready.as_ref().map(name_of).filter(|reason| reason != code);
         format!("  {}{code}: {what}; {next_step}", reason.map_or_else(String::new, |reason| reason + ": "))
     };

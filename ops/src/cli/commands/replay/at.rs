@@ -8,7 +8,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::offline::{Fold, Moment, Span, device_history};
+use control::offline::{Moment, Replay, Span, device_history};
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::DeviceDetail;
@@ -49,17 +49,17 @@ struct StateAt {
 }
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Result<()> {
-    let (mut fold, mut progress) = files.open(global, Span::at(arguments.moment))?;
-    fold.run_showing(arguments.moment, |fold| progress.show(fold))?;
+    let (mut replay, mut progress) = files.open(global, Span::at(arguments.moment))?;
+    replay.run_showing(arguments.moment, |replay| progress.show(replay))?;
     progress.end();
-    warn_of_damage(&fold.compensated_damage());
+    warn_of_damage(&replay.compensated_damage());
     let device = match &arguments.subject {
-        Some(AtSubject::Device { device }) => Some(detail(&fold, *device)?),
+        Some(AtSubject::Device { device }) => Some(detail(&replay, *device)?),
         None => None,
     };
-    let digest = fold.projector().digest().to_string();
-    let skipped = fold.skipped().clone();
-    let projector = fold.state();
+    let digest = replay.projector().digest().to_string();
+    let skipped = replay.skipped().clone();
+    let projector = replay.state();
     let report = StateAt {
         applied: projector.applied(),
         stamp: projector.stamp(),
@@ -71,8 +71,8 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Re
     global.format().print(&report, |report| human(report, arguments.moment))
 }
 
-fn detail(fold: &Fold, device: DeviceId) -> Result<DeviceDetail> {
-    let projector = fold.state();
+fn detail(replay: &Replay, device: DeviceId) -> Result<DeviceDetail> {
+    let projector = replay.state();
     let view = projector.slot_of(&device).and_then(|slot| projector.device(slot));
     let view = view.ok_or_else(|| device_history::unknown(device, projector.applied()))?;
     Ok(DeviceDetail {

@@ -11,7 +11,7 @@ use anyhow::Result;
 use clap::Args;
 use control::offline::differences::{Differences, FactChange, StateSummary, between, of_logs};
 use control::offline::what_if::of_settings;
-use control::offline::{Fold, Logs, Moment, Span};
+use control::offline::{Logs, Moment, Replay, Span};
 use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
 use nodes_client::files::load_toml;
 use projector::settings::Settings;
@@ -53,30 +53,30 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
     let span = Span { since: arguments.since.unwrap_or(Moment::BEGINNING), until };
     let (differences, folders) = match comparison {
         Comparison::Moments(from, to) => {
-            let (mut fold, mut progress) = files.open(global, Span::at(from))?;
-            let differences = between(&mut fold, from, to, |fold| progress.show(fold))?;
+            let (mut replay, mut progress) = files.open(global, Span::at(from))?;
+            let differences = between(&mut replay, from, to, |replay| progress.show(replay))?;
             progress.end();
-            warn_of_damage(&fold.compensated_damage());
+            warn_of_damage(&replay.compensated_damage());
             (differences, false)
         }
         Comparison::Folders(from, to) => {
             let (mut left, mut progress) = files.open_these(global, &[from], span)?;
             let (mut right, _) = files.open_these(global, &[to], span)?;
 
-            let differences = of_logs(&mut left, &mut right, until, |fold| progress.show(fold))?;
+            let differences = of_logs(&mut left, &mut right, until, |replay| progress.show(replay))?;
             progress.end();
             (differences, true)
         }
         Comparison::Settings(from, to) => {
             let (mut left, mut progress) = files.open(global, span)?;
             // This projector has no log of its own; it receives the entries that `left` reads.
-            let mut right = Fold::new(Logs::new(Vec::new())).skipping_unknown(files.skip_unknown);
+            let mut right = Replay::new(Logs::new(Vec::new())).skipping_unknown(files.skip_unknown);
             if arguments.since.is_some() {
-                left.run_before(span, |fold| progress.show(fold))?;
+                left.run_before(span, |replay| progress.show(replay))?;
                 right = right.after(left.state().clone());
             }
             let (mut left, mut right) = (left.under(*from), right.under(*to));
-            let differences = of_settings(&mut left, &mut right, until, |fold| progress.show(fold))?;
+            let differences = of_settings(&mut left, &mut right, until, |replay| progress.show(replay))?;
             progress.end();
             warn_of_damage(&left.compensated_damage());
             (differences, false)

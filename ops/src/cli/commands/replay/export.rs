@@ -8,7 +8,7 @@ use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
 use control::offline::export::{Export, FileFormat, Filter, Table};
-use control::offline::{Fold, Moment, Span};
+use control::offline::{Moment, Replay, Span};
 use control::times::DAY_MILLIS;
 use events::ids::{DeviceId, LogIndex};
 use events::vocabulary::Event;
@@ -67,13 +67,13 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     }
     let (since, until) =
         (arguments.since.unwrap_or(Moment::BEGINNING), arguments.until.unwrap_or(Moment::END));
-    let (mut fold, mut progress) = files.open(global, arguments.table.needs(Span { since, until }))?;
+    let (mut replay, mut progress) = files.open(global, arguments.table.needs(Span { since, until }))?;
     let interrupt = Interrupt::watch(match arguments.out {
         Some(_) => "nothing was written",
         None => "the output is incomplete",
     })?;
-    let mut go_on = |fold: &Fold| {
-        progress.show(fold);
+    let mut go_on = |replay: &Replay| {
+        progress.show(replay);
         interrupt.check()
     };
     let devices = arguments.device.clone();
@@ -87,25 +87,25 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     };
     let Some(file) = arguments.out else {
         let out = BufWriter::new(std::io::stdout());
-        return match export.to_writer(&mut fold, Box::new(out)) {
+        return match export.to_writer(&mut replay, Box::new(out)) {
             // A closed pipe is not an error, so that `| head` works.
             Err(error) if is_broken_pipe(&error) => Ok(()),
             other => other.map(|_| {
-                warn_of_damage(&fold.compensated_damage());
-                warn_of_unknown(&fold, &devices);
+                warn_of_damage(&replay.compensated_damage());
+                warn_of_unknown(&replay, &devices);
                 // stdout gets only the rows.
-                if let Some(words) = skipped_in_words(fold.skipped()) {
+                if let Some(words) = skipped_in_words(replay.skipped()) {
                     say(&format!("muster: warning: skipped {words}"));
                 }
             }),
         };
     };
-    let rows = export.to_file(&mut fold, &file)?;
+    let rows = export.to_file(&mut replay, &file)?;
     progress.end();
-    warn_of_damage(&fold.compensated_damage());
-    warn_of_unknown(&fold, &devices);
+    warn_of_damage(&replay.compensated_damage());
+    warn_of_unknown(&replay, &devices);
     let bytes = std::fs::metadata(&file)?.len();
-    let (applied, skipped) = (fold.state().applied(), fold.skipped().clone());
+    let (applied, skipped) = (replay.state().applied(), replay.skipped().clone());
     let report = ExportReport { file, rows, applied, bytes, skipped };
     global.format().print(&report, |report| {
         format!(
@@ -132,11 +132,11 @@ fn period_in_words(since: Option<Moment>, until: Option<Moment>) -> Option<Strin
 }
 
 /// Warns about devices that are not in the log, which would otherwise look like devices without activity.
-fn warn_of_unknown(fold: &Fold, devices: &[DeviceId]) {
-    for device in devices.iter().filter(|device| fold.state().slot_of(device).is_none()) {
+fn warn_of_unknown(replay: &Replay, devices: &[DeviceId]) {
+    for device in devices.iter().filter(|device| replay.state().slot_of(device).is_none()) {
         say(&format!(
             "muster: warning: the log has no device {device} up to index {}",
-            fold.state().applied()
+            replay.state().applied()
         ));
     }
 }

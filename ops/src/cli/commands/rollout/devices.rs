@@ -13,7 +13,7 @@ use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
 use nodes_api::{ChangeGroup, DeviceGroups, Done, UpdateDevices};
 use nodes_client::exit::usage;
-use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStanding, RolloutView};
+use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStatus, RolloutView};
 use std::path::PathBuf;
 
 /// Show the status of a rollout on each device
@@ -165,7 +165,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
 /// What an operator can do if a rollout does not continue by itself.
 pub(super) fn advice(view: &RolloutView) -> Option<String> {
     let (id, failed) = (view.rollout, failures(view));
-    if view.standing == RolloutStanding::Ended(RolloutEnding::Aborted) {
+    if view.standing == RolloutStatus::Ended(RolloutEnding::Aborted) {
         let again = format!(
             "next step  muster update retry {id} --reason … offers the update again to the devices that failed; if the artifact is at fault, \
                  sign a corrected one with a higher --firmware"

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 /// First set `gate = true` under `[nats]` in every node's configuration and restart the nodes one at a time. Then
 /// restart the NATS server, because a reload does not enable auth callout.
 #[derive(Args)]
-pub(crate) struct GateArguments {
+pub(crate) struct AuthCalloutArguments {
     #[command(flatten)]
     place: FolderArgument,
     /// Cluster keyring, from which the auth callout keys are derived [default: the keyring in the context file]
@@ -24,7 +24,7 @@ pub(crate) struct GateArguments {
     keyring: Option<PathBuf>,
 }
 
-pub(super) fn open(global: &Global, arguments: GateArguments) -> Result<()> {
+pub(super) fn open(global: &Global, arguments: AuthCalloutArguments) -> Result<()> {
     let keyring = read_keyring(&keyring_path(global, arguments.keyring)?)?;
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     registry.open_gate(&keyring)?;

@@ -18,7 +18,7 @@ use events::vocabulary::shared::OperationKind;
 use events::vocabulary::*;
 use nodes::api::{FeedCursor, feed_page};
 use nodes_api::roles::Right;
-use nodes_api::{DeviceDetail, Story, authorizer_keys};
+use nodes_api::{DeviceDetail, DeviceHistory, authorizer_keys};
 use projector::view::{CustomerAction, PLAYS, Service, ServiceReason};
 use simulation::{Chance, DrivenFleet, Identity, Rules};
 use std::collections::BTreeSet;
@@ -307,7 +307,7 @@ impl Model {
 
         let (reason, now) = (service.reason.map_or(PLAYS, ServiceReason::as_str), self.fleet.now());
         let lines = self.fleet.projector().read(|fold| fold.story(&detail.summary.device));
-        let story = Story {
+        let story = DeviceHistory {
             summary: detail.summary.clone(),
             lines,
             explanation: None,

@@ -8,7 +8,7 @@ use events::ids::LogIndex;
 use events::keyring::Keyring;
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_storage::disk::OsDisk;
-use nodes_storage::log_reader::{EntryPlace, LogReader};
+use nodes_storage::log_reader::{EntryLocation, LogReader};
 use nodes_storage::retention::MANIFEST_FILE;
 use nodes_storage::tree_index::{EntrySink, HistorySource, LogTree, TreeError, TreeIndex};
 use std::ops::RangeInclusive;
@@ -57,7 +57,7 @@ impl HistorySource for &FolderHistory<'_> {
     fn read_span(
         &mut self,
         span: RangeInclusive<LogIndex>,
-        hint: Option<EntryPlace>,
+        hint: Option<EntryLocation>,
         take: EntrySink<'_>,
     ) -> Result<()> {
         let readers = self.readers.iter().map(|reader| reader.again().checking_end()).collect();

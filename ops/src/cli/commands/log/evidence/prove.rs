@@ -7,7 +7,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Moment, Span, items_about, open_fold, read_keyring};
+use control::offline::{Moment, Span, items_about, open_replay, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
@@ -115,16 +115,16 @@ fn the_item(
     device: DeviceId,
 ) -> Result<u32> {
     let span = Span { since: Moment::Index(index), until: Moment::Index(index) };
-    let mut fold = open_fold(&arguments.data, keyring, span)?;
-    let mut progress = Progress::new(global, arguments.progress, fold.logs.bytes_total()?);
-    while let Some(entry) = fold.read_up_to(span.until)? {
+    let mut replay = open_replay(&arguments.data, keyring, span)?;
+    let mut progress = Progress::new(global, arguments.progress, replay.logs.bytes_total()?);
+    while let Some(entry) = replay.read_up_to(span.until)? {
         if entry.entry.at.index < index {
-            fold.apply(&entry)?;
-            progress.show(&fold);
+            replay.apply(&entry)?;
+            progress.show(&replay);
             continue;
         }
         progress.end();
-        let items = items_about(&entry, device, fold.state())?;
+        let items = items_about(&entry, device, replay.state())?;
         return match items[..] {
             [item] => Ok(item),
             [] => Err(coded(CHECK_FAILED, format!("entry {index} has nothing about {device}"))),
