@@ -2,10 +2,10 @@
 //! cluster.
 //!
 //! ```text
-//!   context.rs ──▶ api.rs ──HTTPS, token──▶ a running node (the only way to one) ──▶ listing.rs, views/ ──▶ top.rs
-//!   offline.rs            read-only access to a node's log
-//!   cluster/, nats/       the files of a new cluster and of its NATS servers
-//!   exit.rs, output.rs, files.rs, times.rs    exit codes, text and JSON output, files, time parsing
+//!   listing.rs, views/, top.rs, uploads.rs    a running cluster, through `nodes_client`
+//!   offline.rs                                read-only access to a node's log
+//!   cluster/, nats/                           the files of a new cluster and of its NATS servers
+//!   exit_code.rs, output.rs, times.rs         exit codes, text and JSON output, time parsing
 //! ```
 
 #![warn(clippy::print_stderr, reason = "`stderr::say` does not panic on a full disk")]

@@ -1,7 +1,7 @@
 //! Reads nodes' logs directly from their files. It never writes to them, so the nodes may keep running.
 //!
 //! ```text
-//!   directories ──▶ logs.rs ──▶ fold.rs ──┬─▶ the state at a moment.rs ──▶ differences.rs, story.rs (device history)
+//!   directories ──▶ logs.rs ──▶ replay.rs ┬─▶ the state at a moment.rs ──▶ differences.rs, device_history.rs
 //!   (read_ahead.rs) merges      replays   └─▶ export/: events and projections as tables
 //!   start.rs: finds where to start reading for a time range
 //!   audit.rs: compares the history with signed tree heads

@@ -1,7 +1,7 @@
-//! A node of the control plane: Raft consensus, storage, and all network interfaces.
+//! A node of the control plane: Raft consensus and all network interfaces.
 //!
 //! ```text
-//!   NATS ──▶ ingress/ ──batch──▶ proposer ──┬─ this node leads ──▶ raft/ ──▶ storage/   (fsync on a majority)
+//!   NATS ──▶ ingress/ ──batch──▶ proposer ──┬─ this node leads ──▶ raft/ ──▶ nodes_storage (fsync on a majority)
 //!     ▲      admit, batch          ▲        └─ another leads ──▶ peers/ ──▶ its proposer
 //!     │                            │                                │ committed
 //!     │                        api/, leader/                        ▼
@@ -12,16 +12,12 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`clock`], [`entropy`] | the only sources of time and randomness |
-//! | [`reloadable`] | values that are reloaded when their files change |
-//! | [`crypto_engine`] | the P-384 implementation for nodes |
 //! | [`supervisor`] | starts long-lived tasks, and stops the node if one fails |
 //! | [`tls`] | certificates and keys for all TLS connections |
 //! | [`feed`] | state changes, broadcast to live watchers |
 //! | [`config`] | the node's TOML file, parsed once into validated types |
-//! | [`troubles`] | the catalog of health issues |
+//! | [`health_board`] | the health issues that components have detected |
 //! | [`authorizers`] | the status of the authorizers, kept in memory |
-//! | [`storage`] | the ordered, checksummed log on disk; the only caller of fsync |
 //! | [`telemetry`] | logs, traces and metrics |
 //! | [`clock_guard`] | whether this node's clock may timestamp log entries |
 //! | [`applied_tree`] | the Merkle tree of the applied entries |
@@ -34,7 +30,7 @@
 //! | [`leader`] | leader-only tasks: ticks, issuing the projector's commands, monitoring clocks and digests |
 //! | [`webhooks`] | delivers changes to other systems |
 //! | [`bus`], [`egress`], [`ingress`] | NATS: messages in, verdicts and directives out |
-//! | [`gate`] | the NATS auth callout |
+//! | [`auth_callout`] | the NATS auth callout |
 //! | [`api`] | the HTTPS API for operators |
 //! | [`node`] | starts a node's components in order, and stops them in reverse |
 

@@ -35,7 +35,7 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
     })?;
     if set.is_empty() {
         let what = match files.len() {
-            0 => "it contains no .toml file; run `muster scenario copy` to get a starting set",
+            0 => "it contains no .toml file; run `muster rule copy` to get a starting set",
             _ => "a scenario begins with [scenario.NAME]",
         };
         return Err(usage(format!("{} has no scenario: {what}", path.display())));

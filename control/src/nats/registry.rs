@@ -74,8 +74,8 @@ impl CalloutKeysFile {
 
     fn passwords(&self) -> Result<SourcePasswords> {
         let key = HEXLOWER.decode(self.passwords.as_bytes()).ok().and_then(|key| key.try_into().ok());
-        let key =
-            key.context("`gate.passwords` in the list is not a key; `muster source gate` replaces it")?;
+        let key = key
+            .context("`gate.passwords` in the list is not a key; `muster source auth-callout` replaces it")?;
         Ok(SourcePasswords::new(Zeroizing::new(key)))
     }
 }

@@ -6,7 +6,7 @@
 //!   segment.rs     the segment header: owner, key, and the log's state at the start of the file
 //!   frame.rs       length, checksum and encryption of one record, bound to its position
 //!   record.rs      record types: vote, entry, truncation, committed, purge floor, closed
-//!   standing.rs    the log's state after each record, and which records may follow
+//!   hard_state.rs  the log's state after each record, and which records may follow
 //!   keys.rs        key-encryption keys, and the keys derived from them
 //!   header.rs      integrity protection for file headers
 //!   snapshot.rs    a snapshot of the projector: header and encrypted parts

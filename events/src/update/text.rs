@@ -1,4 +1,4 @@
-//! Reads a signed offer from a file, in binary form or in the ASCII-armored form that `muster update sign` writes.
+//! Reads a signed offer from a file, in binary form or in the ASCII-armored form that `muster rollout sign` writes.
 
 use crate::armored::{self, ArmoredError};
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// What to do if no node can test scenarios on its log.
-pub const UNTESTED: &str = "test them on recent history (`--since 7d`) or on a node's files (`muster scenario adopt --data DIR`), or \
+pub const UNTESTED: &str = "test them on recent history (`--since 7d`) or on a node's files (`muster rule adopt --data DIR`), or \
     adopt them without a test (`--blind`); experimental scenarios need no test";
 
 /// The active detection rules (scenarios), and how often their flags were correct.

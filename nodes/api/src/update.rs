@@ -15,7 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateUpdate {
-    /// The offer as written by `muster update sign`.
+    /// The offer as written by `muster rollout sign`.
     pub offer: Base64,
     /// The public update key that signed the offer and that the terminals pin, 97 bytes. The node verifies the signature.
     pub update_key: Base64,

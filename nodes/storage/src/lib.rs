@@ -7,7 +7,7 @@
 //!   open  ──▶ recover.rs ──▶ stream.rs     accepts the files, truncates a torn tail, or fails with file and offset
 //!        └──▶ outline.rs                   compares segment headers, and finds the first segment to read
 //!        └──▶ newest_segment.rs            records the newest segment, to detect the loss of the last file
-//!        └──▶ birth.rs                     requires a bootstrap file to start an empty log
+//!        └──▶ bootstrap.rs                 requires a bootstrap file to start an empty log
 //!        └──▶ unreadable.rs                treats unreadable sectors as damage, and reads the rest
 //!        └──▶ repair/                      repairs damage to durable data from peers, before Raft starts
 //!        └──▶ scrub.rs ─▶ damage_note.rs   checks in the background what an open skips, and records damage
@@ -20,7 +20,7 @@
 //!   proofs ──────────▶ tree_index/         stores the upper hashes of the Merkle tree
 //!   old segments ────▶ retention/          copies them to the archive, and removes them if so configured
 //!   cluster backup ──▶ backup/             backs up a running node, and restores it
-//!   history queries ─▶ starting_points.rs  replay snapshots: projector states at past entries, derived from the log
+//!   history queries ─▶ replay_snapshots.rs projector states at past entries, derived from the log
 //! ```
 //!
 //! Written data is never overwritten: a segment only grows, a truncation starts a new one, a purge only raises the

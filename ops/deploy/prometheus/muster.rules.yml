@@ -362,7 +362,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "GATE_FAILS at {{ $labels.instance }}: NATS auth callout is failing, so the node cannot authenticate terminals"
-          next_step: "configure nats-server with the output of `muster source gate` for this keyring, and restart it"
+          next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it"
           runbook: docs/troubles.md#gate_fails
       - alert: MusterSecretsWithoutKey
         expr: muster_trouble{code="KEYS_LACKING"} == 1
@@ -386,7 +386,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "TERMINALS_BANNED: most terminals are silent, because their source is banned"
-          next_step: "if the ban is a mistake, undo it: `muster large-change list` and `muster source bans` show who issued it"
+          next_step: "if the ban is a mistake, undo it: `muster bulk-change list` and `muster source bans` show who issued it"
           runbook: docs/troubles.md#terminals_banned
       - alert: MusterTerminalsRefused
         expr: muster_trouble{code="TERMINALS_REFUSED"} == 1
@@ -418,7 +418,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "DEVICES_BANNED: more devices than usual are silent, because their source is banned"
-          next_step: "if the ban is a mistake, undo it: `muster large-change list` and `muster source bans` show who issued it"
+          next_step: "if the ban is a mistake, undo it: `muster bulk-change list` and `muster source bans` show who issued it"
           runbook: docs/troubles.md#devices_banned
       - alert: MusterDevicesSilent
         expr: max(muster_trouble{code=~"DEVICES_SILENT|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1
@@ -466,7 +466,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "ROLLOUT_STALLED: a rollout is stalled"
-          next_step: "run `muster update status` to see what it is waiting for"
+          next_step: "run `muster rollout status` to see what it is waiting for"
           runbook: docs/troubles.md#rollout_stalled
       - alert: MusterWebhookWaits
         expr: muster_trouble{code="WEBHOOK_WAITS"} == 1

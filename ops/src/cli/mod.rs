@@ -1,15 +1,17 @@
-//! The command line: a noun, then a verb, with one file per noun. Every command accepts `--json`.
+//! The command line: a noun, then a verb. This module parses it and dispatches to `commands`. Every command accepts
+//! `--json`. A name from an earlier release stays as a hidden alias.
 
 mod commands;
+mod help;
 mod parsing;
 mod shared;
 
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::{
-    access, authorizer, bulk_change, case, cluster, code, console, dev, device, find, flag, fleet, keys,
-    license, link, log, lot, manifest, manual, member, node, operation, policy, redteam, replay, rollout,
-    rule, simulate, source, station, top, webhook,
+    access, audit, authorizer, bulk_change, case, cluster, code, console, dev, device, find, flag, fleet,
+    keys, license, link, log, lot, manifest, manual, member, node, operation, policy, redteam, replay,
+    rollout, rule, simulate, source, station, top, webhook,
 };
 use control::output::name_of;
 use nodes_client::exit;
@@ -26,7 +28,7 @@ use std::time::Duration;
 #[command(
     name = "muster",
     version,
-    max_term_width = 110,
+    max_term_width = help::WIDTH_MAX,
     arg_required_else_help = true,
     after_help = "EXIT CODES\n  \
         0  success\n  \
@@ -62,9 +64,10 @@ enum Command {
     /// List, add and remove cluster members
     #[command(subcommand)]
     Member(member::MemberCommand),
-    /// Read the audit log, and revoke or restore logins
+    /// Show permissions, and revoke or restore logins
     #[command(subcommand)]
     Access(access::AccessCommand),
+    Audit(audit::AuditArguments),
     /// Create and manage cryptographic keys
     #[command(subcommand)]
     Keys(keys::KeysCommand),
@@ -100,17 +103,17 @@ enum Command {
     #[command(subcommand)]
     Operation(operation::OperationCommand),
     /// List, approve and undo bulk changes that affect many terminals
-    #[command(subcommand)]
-    LargeChange(bulk_change::BulkChangeCommand),
-    /// Show, back-test and adopt detection rules (scenarios)
-    #[command(subcommand)]
-    Scenario(rule::RuleCommand),
+    #[command(subcommand, alias = "large-change")]
+    BulkChange(bulk_change::BulkChangeCommand),
+    /// Show, back-test and adopt detection rules
+    #[command(subcommand, alias = "scenario")]
+    Rule(rule::RuleCommand),
     /// Manage NATS users (sources), their permissions and bans
     #[command(subcommand)]
     Source(source::SourceCommand),
     /// Sign software updates and manage their rollouts
-    #[command(subcommand)]
-    Update(rollout::RolloutCommand),
+    #[command(subcommand, alias = "update")]
+    Rollout(rollout::RolloutCommand),
     /// Create webhook signing secrets and test receivers
     #[command(subcommand)]
     Webhook(webhook::WebhookCommand),
@@ -138,12 +141,12 @@ const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
 /// All commands with their flags.
 #[must_use]
 pub fn command() -> clap::Command {
-    Cli::command()
+    help::with_groups(Cli::command())
 }
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
 pub fn run() -> ExitCode {
-    let Cli { global, confirmation, command } = parsing::parse(std::env::args_os());
+    let Cli { global, confirmation, command } = parsing::parse(self::command, std::env::args_os());
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -177,6 +180,7 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Cluster(command) => cluster::run(&global, command).await,
         Command::Member(command) => member::run(&global, command).await,
         Command::Access(command) => access::run(&global, command).await,
+        Command::Audit(arguments) => audit::run(&global, arguments).await,
         Command::Keys(command) => keys::run(&global, command).await,
         Command::Lot(command) => lot::run(&global, command).await,
         Command::Station(command) => station::run(&global, command).await,
@@ -189,10 +193,10 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Policy(command) => policy::run(&global, command).await,
         Command::Case(command) => case::run(&global, command).await,
         Command::Operation(command) => operation::run(&global, command).await,
-        Command::LargeChange(command) => bulk_change::run(&global, command).await,
+        Command::BulkChange(command) => bulk_change::run(&global, command).await,
         Command::Source(command) => source::run(&global, command).await,
-        Command::Scenario(command) => rule::run(&global, command).await,
-        Command::Update(command) => rollout::run(&global, command).await,
+        Command::Rule(command) => rule::run(&global, command).await,
+        Command::Rollout(command) => rollout::run(&global, command).await,
         Command::Webhook(command) => webhook::run(&global, command).await,
         Command::Console(arguments) => console::run(&global, arguments).await,
         Command::Top(arguments) => top::run(&global, arguments).await,

@@ -31,16 +31,16 @@ const PHRASES: [(&str, [&str; 2]); 2] =
 const GUESSES_MAX: usize = 3;
 
 /// Parses the command line, or ends the program with an error, as clap does.
-pub(super) fn parse<P: Parser>(arguments: impl IntoIterator<Item = OsString>) -> P {
+pub(super) fn parse<P: Parser>(command: fn() -> Command, arguments: impl IntoIterator<Item = OsString>) -> P {
     let mut arguments: Vec<_> = arguments.into_iter().map(plain).collect();
     let ids = ShortIds { context: short_ids::context(&arguments), only_reads: false };
     for _ in 0..GUESSES_MAX {
-        let matches = with_readers(P::command(), &ids).try_get_matches_from(&arguments);
+        let matches = with_readers(command(), &ids).try_get_matches_from(&arguments);
         let error = match matches.and_then(|matches| P::from_arg_matches(&matches)) {
             Ok(parsed) => return parsed,
             Err(error) => error,
         };
-        match guess(&P::command(), &error, &arguments) {
+        match guess(&command(), &error, &arguments) {
             Guess::This(instead) => arguments = instead,
             Guess::OneOf(commands) => {
                 let _ = error.print();
@@ -184,6 +184,7 @@ mod tests {
             ("muster code list", "muster code list"),
             ("muster code get", "muster code show"),
             ("muster update ls", "muster update status"),
+            ("muster rollouts", "muster rollout status"),
             ("muster stations ls", "muster station list"),
             (
                 "muster device get dev_65sdbs2xn6gnmc855210dsh7gg",

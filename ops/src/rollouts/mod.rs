@@ -1,4 +1,4 @@
-//! Code shared by `muster update` and the console for starting a rollout and describing its status.
+//! Code shared by `muster rollout` and the console for starting a rollout and describing its status.
 
 pub(crate) mod phases;
 pub(crate) mod windows;
@@ -80,7 +80,7 @@ pub(crate) async fn start(api: &Api, rollout: RolloutId, body: &CreateUpdate) ->
         done.update.as_ref().filter(|update| update.end.is_some()).map(|update| standing(update.standing));
     if let Some(ended) = ended.filter(|_| done.duplicate) {
         let what_to_do = match ended {
-            "aborted" => format!("to continue it, run: muster update retry {rollout} --reason …"),
+            "aborted" => format!("to continue it, run: muster rollout retry {rollout} --reason …"),
             _ => "sign the artifact again".to_owned(),
         };
         return Err(coded(REFUSED, format!("{rollout} was already started and is {ended}; {what_to_do}")));

@@ -1,4 +1,4 @@
-//! Tests `muster scenario test`, which runs the test cases of detection rules.
+//! Tests `muster rule test`, which runs the test cases of detection rules.
 
 use crate::{muster, path};
 

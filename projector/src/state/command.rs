@@ -1,4 +1,4 @@
-//! Commands (`Command`) for devices, and how they ended.
+//! Commands for devices, and how they ended.
 
 use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, LogIndex};

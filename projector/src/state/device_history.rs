@@ -1,4 +1,4 @@
-//! The device history (`DeviceHistory`), in bounded space: its first lines and its latest lines.
+//! The device history, in bounded space: its first lines and its latest lines.
 
 use super::packed_list::{DeltaEncoded, PackedList};
 use events::ids::{DeviceId, Epoch, FlagId, LicenseId, LogIndex, StationId};

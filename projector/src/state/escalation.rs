@@ -1,4 +1,4 @@
-//! The escalation state (`Escalation`) of each subject under each policy, and an index of the escalations that are due.
+//! The escalation state of each subject under each policy, and an index of the escalations that are due.
 
 use super::State;
 use super::breaker::Parts;

@@ -1,7 +1,7 @@
 //! The state of several terminals that use one identity, each with its own legitimacy.
 //!
 //! One terminal is stored in the device's row and record, as for any device; the others (*holders*) are stored here.
-//! The sender of a message is swapped into the row while its message is validated (`apply::holder`), so all other code
+//! The sender of a message is swapped into the row while its message is validated (`apply::clones`), so all other code
 //! handles only one terminal.
 //!
 //! Invariants: holders exist only while the device has an open `clone` flag, and no epoch is in two sessions.

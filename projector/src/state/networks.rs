@@ -1,4 +1,4 @@
-//! The networks (*places*) from which a device most recently connected.
+//! The networks from which a device most recently connected.
 
 use events::ids::AddressDigest;
 use events::time::{HOUR_MILLIS, Timestamp};

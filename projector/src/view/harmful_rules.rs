@@ -14,7 +14,7 @@ impl Projector {
         let scenarios = scenarios.filter(|scenario| takes_cards_for_guesses(scenario)).map(|scenario| {
             format!(
                 "scenario {} counts voided and used codes as guesses. Add `except = {{ known = true }}` to it, or \
-                 replace all rules, including your own, with `muster scenario adopt --shipped`",
+                 replace all rules, including your own, with `muster rule adopt --shipped`",
                 scenario.name
             )
         });

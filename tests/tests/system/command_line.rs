@@ -4,7 +4,7 @@ use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::Duration;
 
-const NOUNS: [&str; 32] = [
+const NOUNS: [&str; 33] = [
     "node",
     "authorizer",
     "cluster",
@@ -22,10 +22,11 @@ const NOUNS: [&str; 32] = [
     "policy",
     "case",
     "operation",
-    "large-change",
-    "scenario",
+    "bulk-change",
+    "rule",
     "source",
-    "update",
+    "rollout",
+    "audit",
     "webhook",
     "top",
     "console",
@@ -71,18 +72,18 @@ fn the_help_names_every_noun_that_this_test_looks_at_and_every_exit_code() {
     for code in ["0  success", "1  ", "2  ", "3  ", "4  ", "5  ", "6  ", "7  ", "130  "] {
         assert!(help.lines().any(|line| line.trim_start().starts_with(code)), "`{code}` is missing:\n{help}");
     }
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let listed = help.lines();
     let is_noun = |line: &&str| line.starts_with("  ") && !line.starts_with("   ");
     let listed: Vec<&str> = listed
-        .take_while(|line| !line.is_empty())
+        .take_while(|line| *line != "Global options:")
         .filter(is_noun)
         .filter_map(|line| line.split_whitespace().next())
-        .filter(|noun| *noun != "help")
         .collect();
     for noun in &listed {
         assert!(NOUNS.contains(noun), "no test looks at the help of `{noun}`");
     }
     assert_eq!(listed.len(), NOUNS.len(), "{listed:?}");
+    assert_eq!(listed.len(), ops::cli::command().get_subcommands().count(), "a command is in no group");
 }
 
 #[test]

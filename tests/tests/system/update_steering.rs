@@ -92,7 +92,7 @@ async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_witho
     assert_eq!(desk.status(&rollout)["cannot_download"], Value::Null);
 
     // One of two terminals failed, so the rollout cannot continue by itself, and its status says what to do.
-    let advice = format!("muster update retry {rollout}");
+    let advice = format!("muster rollout retry {rollout}");
     until("the advice to retry", || {
         let status = muster(&dir, &[&["update", "status", &rollout][..], &context].concat());
         status.stdout.contains(&advice).then_some(())

@@ -53,7 +53,7 @@ pub fn signed(rollout: u8, firmware: u32) -> Vec<u8> {
     offer.sign(&key()).unwrap().encode()
 }
 
-/// Encodes an offer as `muster update sign` does.
+/// Encodes an offer as `muster rollout sign` does.
 fn text(offer: &[u8]) -> String {
     let base64 = BASE64.encode(offer);
     let lines: Vec<&str> =

@@ -348,7 +348,7 @@ troubles! {
     GATE_FAILS {
         alert: critical("MusterGateFails", "1m"),
         cause: "NATS auth callout is failing, so the node cannot authenticate terminals",
-        next_step: "configure nats-server with the output of `muster source gate` for this keyring, and restart it",
+        next_step: "configure nats-server with the output of `muster source auth-callout` for this keyring, and restart it",
     }
     /// The node could serve, but has no subscriptions.
     NOT_JOINED {
@@ -374,7 +374,7 @@ troubles! {
     TERMINALS_BANNED {
         severity: Failure, seen: ByAllNodes, alert: critical("MusterTerminalsBanned", "2m"),
         cause: "most terminals are silent, because their source is banned",
-        next_step: "if the ban is a mistake, undo it: `muster large-change list` and `muster source bans` show who issued it",
+        next_step: "if the ban is a mistake, undo it: `muster bulk-change list` and `muster source bans` show who issued it",
     }
     /// All terminals are silent, and the node refuses messages or logins.
     TERMINALS_REFUSED {
@@ -399,7 +399,7 @@ troubles! {
     DEVICES_BANNED {
         seen: ByAllNodes, alert: warning("MusterDevicesBanned", "15m"),
         cause: "more devices than usual are silent, because their source is banned",
-        next_step: "if the ban is a mistake, undo it: `muster large-change list` and `muster source bans` show who issued it",
+        next_step: "if the ban is a mistake, undo it: `muster bulk-change list` and `muster source bans` show who issued it",
     }
     /// More than 1% of terminals are silent beyond twice the count of a day ago, or a whole region is silent.
     DEVICES_SILENT {
@@ -437,7 +437,7 @@ troubles! {
     ROLLOUT_STALLED {
         seen: ByAllNodes, is_confidential: true, alert: warning("MusterRolloutStalled", "15m"),
         cause: "a rollout is stalled",
-        next_step: "run `muster update status` to see what it is waiting for",
+        next_step: "run `muster rollout status` to see what it is waiting for",
     }
     /// An event has waited five minutes for one receiver, or the changes of more than 1,000 entries wait.
     WEBHOOK_WAITS {

@@ -2,8 +2,8 @@
 //! alert rules all use it.
 //!
 //! ```text
-//!   component ─ set ──▶ TroubleBoard ──┐                       ┌─▶ /v1/status ─▶ status, top, console
-//!                                      ├─▶ api::troubles ──────┼─▶ /health/…  ─▶ node health
+//!   component ─ set ──▶ HealthBoard ───┐                       ┌─▶ /v1/status ─▶ status, top, console
+//!                                      ├─▶ api::monitoring ────┼─▶ /health/…  ─▶ node health
 //!   status, measures ──────────────────┘                       ├─▶ /metrics   ─▶ alert rules
 //!                                                              └─▶ the log
 //! ```

@@ -103,10 +103,7 @@ pub(in crate::api) async fn adopt(
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
     let Json(done) = commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await?;
     let warning = (!kept.is_empty()).then(|| {
-        format!(
-            "these scenarios remain active; use `muster scenario remove` to remove them: {}",
-            kept.join(", ")
-        )
+        format!("these scenarios remain active; use `muster rule remove` to remove them: {}", kept.join(", "))
     });
     Ok(Json(Done { warning, ..done }))
 }

@@ -120,7 +120,7 @@ fn why_nothing(words: &str) -> Option<String> {
         return Some(format!("this is the id of a flag: `muster flag show {flag}`"));
     }
     if let Ok(rollout) = words.parse::<RolloutId>() {
-        return Some(format!("this is the id of a rollout: `muster update status {rollout}`"));
+        return Some(format!("this is the id of a rollout: `muster rollout status {rollout}`"));
     }
     if let Ok(lot) = words.parse::<LotId>() {
         return Some(format!("this is the id of a lot: `muster device list --lot {lot}`"));

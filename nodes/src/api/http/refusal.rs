@@ -135,14 +135,14 @@ impl Refused {
             }
             Decline::SamePerson => "ask a colleague who has the same permission",
             Decline::ContradictsWaiting => {
-                "reject the pending change (`muster large-change list --waiting`, `muster large-change \
+                "reject the pending change (`muster bulk-change list --waiting`, `muster bulk-change \
                  reject`), then retry this one"
             }
             Decline::TooManyWaiting => {
-                "confirm or reject the pending changes (`muster large-change list --waiting`), or send fewer"
+                "approve or reject the pending changes (`muster bulk-change list --waiting`), or send fewer"
             }
             Decline::DoesNotWait | Decline::NothingToUndo => {
-                "check its current state: `muster large-change show …`"
+                "check its current state: `muster bulk-change show …`"
             }
             Decline::KeyReused => "use a new idempotency key for each new request",
             Decline::Malformed => "correct the request: check field lengths, and check for times in the past",
@@ -188,9 +188,9 @@ impl Refused {
             }
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",
-            Decline::UnknownUpdate => "check the id: `muster update status`",
+            Decline::UnknownUpdate => "check the id: `muster rollout status`",
             Decline::UpdateEnded => {
-                "`muster update retry …` continues an aborted rollout; otherwise, sign the artifact again"
+                "`muster rollout retry …` continues an aborted rollout; otherwise, sign the artifact again"
             }
             Decline::UpdateConflict => "sign the artifact again to give it a new id",
             _ => "check the current state; nothing was changed",

@@ -94,7 +94,7 @@ pub(in crate::api) async fn push(
             return refused;
         }
         let what_to_do =
-            "there is no further phase to start; `muster update retry …` offers the update again to devices that failed";
+            "there is no further phase to start; `muster rollout retry …` offers the update again to devices that failed";
         Refused::conflict("last_phase", "the rollout is in its last phase", what_to_do)
     })
 }

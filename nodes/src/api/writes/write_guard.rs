@@ -134,8 +134,8 @@ pub(in crate::api) async fn require_passed(
     Err(Refused(Refusal {
         message: format!("the change is waiting for a second approver until {until}: {}", change.impact.says),
         what_to_do: format!(
-            "nothing was changed yet; a second approver must confirm it in the console, or with `muster \
-             large-change confirm {id} --reason …`"
+            "nothing was changed yet; a second approver must approve it in the console, or with `muster \
+             bulk-change approve {id} --reason …`"
         ),
         large_change: Some(Box::new(change)),
         ..refusal

@@ -1,24 +1,23 @@
-//! `muster access`: the audit log, and revocation of logins.
+//! `muster access`: permissions, and revocation of logins.
 
+use super::audit;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::{Listing, pages};
-use control::output::{Column, counted, table};
-use control::times::{self, TimeRole};
-use events::ids::DeviceId;
+use control::listing::pages;
+use control::output::{Column, table};
 use events::time::Timestamp;
-use nodes_api::{AccessList, AuditPage, CallerAccess, Done, LoginList, SwitchLogin};
-use nodes_client::exit::usage;
-use projector::view::{AuditEntry, LoginView};
+use nodes_api::{AccessList, CallerAccess, Done, LoginList, SwitchLogin};
+use projector::view::LoginView;
 
 #[derive(Subcommand)]
 pub(crate) enum AccessCommand {
     /// Show the identity and permissions of the current context
     Show,
-    /// Show the audit log, newest first
-    Changes(ChangesArguments),
+    // The released name of `muster audit`.
+    #[command(hide = true)]
+    Changes(audit::AuditArguments),
     /// List the identities that have made changes or are revoked
     List {
         /// List identities with their roles: configured tokens and certificates, and everyone who has made a change
@@ -29,25 +28,6 @@ pub(crate) enum AccessCommand {
     Revoke(LoginArguments),
     /// Allow a revoked identity to log in again
     Restore(LoginArguments),
-}
-
-#[derive(Args)]
-pub(crate) struct ChangesArguments {
-    /// Only changes made by this user, token or certificate
-    #[arg(long, value_name = "NAME")]
-    name: Option<String>,
-    /// Only changes to this device
-    #[arg(long, value_name = "DEVICE")]
-    device: Option<DeviceId>,
-    /// Only changes on this day (UTC), such as 2026-11-22 or yesterday
-    #[arg(long, value_name = "DAY", conflicts_with = "since")]
-    day: Option<String>,
-    /// Only changes since this time, such as 2h or 2026-11-22
-    #[arg(long, value_name = "TIME")]
-    since: Option<String>,
-    /// Maximum number of results
-    #[arg(long, value_name = "N", default_value_t = 100)]
-    limit: usize,
 }
 
 #[derive(Args)]
@@ -63,7 +43,7 @@ pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
         AccessCommand::Show => global.print(&global.api()?.identity().await?, |own| {
             format!("{} ({}) has these permissions: {}", own.name, own.role, own.rights.join(", "))
         }),
-        AccessCommand::Changes(arguments) => changes(global, arguments).await,
+        AccessCommand::Changes(arguments) => audit::run(global, arguments).await,
         AccessCommand::List { roles: true } => {
             let list: AccessList = global.api()?.get("/v1/access").await?;
             global.print(&list, |list| table(&list.callers, CALLERS) + NOT_LISTED)
@@ -77,24 +57,6 @@ pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
     }
 }
 
-async fn changes(global: &Global, arguments: ChangesArguments) -> Result<()> {
-    let ChangesArguments { name, device, day, since, limit } = arguments;
-    let day = day.map(|day| times::day(&day, times::now())).transpose();
-    let (begin, before) = day.map_err(|why| usage(format!("--day: {why}")))?.unzip();
-    let since = since.map(|since| times::time(&since, times::now(), TimeRole::Since)).transpose();
-    let since = since.map_err(|why| usage(format!("--since: {why}")))?.or(begin);
-    let conditions = [
-        name.map(|name| ("name", name)),
-        device.map(|device| ("device", device.to_string())),
-        since.map(|since| ("since", since.to_string())),
-        before.map(|before| ("before", before.to_string())),
-    ];
-    let query: Vec<_> = conditions.into_iter().flatten().collect();
-    Listing::new(global.format(), CHANGES)
-        .print::<AuditPage>(&global.api()?, "/v1/audit", &query, limit, "change")
-        .await
-}
-
 async fn switch(global: &Global, login: LoginArguments, verb: &str, result: &str) -> Result<()> {
     let LoginArguments { name, signature: Signature { reason, by } } = login;
     let request = SwitchLogin { name, by: Some(by), reason };
@@ -105,18 +67,6 @@ async fn switch(global: &Global, login: LoginArguments, verb: &str, result: &str
         false => format!("{} {result} as of log index {}", request.name, done.index),
     })
 }
-
-const CHANGES: &[Column<AuditEntry>] = &[
-    ("when", |change| change.stamp.to_string()),
-    ("who", |change| format!("{} ({})", change.name, change.role)),
-    ("what", |change| format!("{} {}", change.what(), change.about)),
-    ("devices", |change| match change.devices[..] {
-        [] => "-".to_owned(),
-        [only] => only.to_string(),
-        _ => counted(change.device_count, "device"),
-    }),
-    ("reason", |change| change.reason.clone()),
-];
 
 const LOGINS: &[Column<LoginView>] = &[
     ("name", |login| login.name.clone()),

@@ -1,4 +1,4 @@
-//! `muster large-change`: bulk changes, which are writes that affect many terminals.
+//! `muster bulk-change`: bulk changes, which are writes that affect many terminals.
 
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
@@ -21,13 +21,14 @@ pub(crate) enum BulkChangeCommand {
         #[arg(long)]
         waiting: bool,
     },
-    /// Show which devices a change affects, and who requested, confirmed or undid it
+    /// Show which devices a change affects, and who requested, approved or undid it
     Show {
         /// Number of the change
         change: LogIndex,
     },
     /// Approve and apply a change that another user requested
-    Confirm {
+    #[command(alias = "confirm")]
+    Approve {
         #[command(flatten)]
         decision: DecisionArguments,
         #[command(flatten)]
@@ -63,7 +64,7 @@ pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<(
         BulkChangeCommand::Show { change } => {
             return global.print(&api.get(&format!("{PATH}/{change}")).await?, in_lines);
         }
-        BulkChangeCommand::Confirm { decision, .. } => ("confirm", decision),
+        BulkChangeCommand::Approve { decision, .. } => ("confirm", decision),
         BulkChangeCommand::Reject(decision) => ("reject", decision),
         BulkChangeCommand::Undo { decision, .. } => ("undo", decision),
     };
@@ -97,10 +98,10 @@ fn in_lines(change: &BulkChangeView) -> String {
     lines.extend(change.ended.iter().map(|ended| step(&standing, ended)));
     lines.extend(change.rules.clone());
     lines.extend(change.waits_until.map(|until| {
-        format!("another user must run `muster large-change confirm {id} --reason …` before {until}")
+        format!("another user must run `muster bulk-change approve {id} --reason …` before {until}")
     }));
     lines.extend(
-        change.can_be_undone.then(|| format!("to undo it, run `muster large-change undo {id} --reason …`")),
+        change.can_be_undone.then(|| format!("to undo it, run `muster bulk-change undo {id} --reason …`")),
     );
     lines.join("\n")
 }

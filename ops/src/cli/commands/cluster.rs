@@ -172,9 +172,9 @@ pub(crate) struct InitArguments {
     /// Certificate authority of the NATS servers (PEM); nodes then use only encrypted connections to them
     #[arg(long, value_name = "FILE")]
     nats_ca: Option<PathBuf>,
-    /// Use NATS auth callout (`muster source gate`): the NATS servers ask the nodes who may connect, so
+    /// Use NATS auth callout (`muster source auth-callout`): the NATS servers ask the nodes who may connect, so
     /// neither terminals nor nodes need a configured NATS user
-    #[arg(long)]
+    #[arg(long = "auth-callout", alias = "gate")]
     gate: bool,
     /// Heartbeat interval of the devices, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 60_000, value_parser = durations::millis::<u32>)]

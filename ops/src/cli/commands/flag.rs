@@ -77,7 +77,7 @@ struct FilterArguments {
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
     /// Only flags raised by this scenario
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
     scenario: Option<String>,
 }
 

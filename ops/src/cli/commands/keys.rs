@@ -26,7 +26,7 @@ pub(crate) enum KeysCommand {
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Create the update key, which signs only update offers (`muster update sign`)
+    /// Create the update key, which signs only update offers (`muster rollout sign`)
     ///
     /// Create and keep the key on an offline machine. Terminals pin the public key in their configuration
     /// (`[update] keys`). The cluster never receives the private key.

@@ -1,6 +1,7 @@
 //! One module for each top-level command.
 
 pub(super) mod access;
+pub(super) mod audit;
 pub(super) mod authorizer;
 pub(super) mod bulk_change;
 pub(super) mod case;

@@ -1,4 +1,4 @@
-//! `muster update`: signs offers, and starts, shows and stops their rollouts.
+//! `muster rollout`: signs offers, and starts, shows and stops their rollouts.
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::lists;
@@ -79,7 +79,7 @@ pub(crate) enum RolloutCommand {
 /// update create`. The artifact must be identical to the file at the URLs.
 #[derive(Args)]
 #[command(
-    after_help = "EXAMPLE\n  muster update sign --key safe/update.key --artifact box-8.raucb --firmware 8 \\\n    --sku box-4k --kind rauc --url https://updates.example/box-8.raucb --out box-8.offer"
+    after_help = "EXAMPLE\n  muster rollout sign --key safe/update.key --artifact box-8.raucb --firmware 8 \\\n    --sku box-4k --kind rauc --url https://updates.example/box-8.raucb --out box-8.offer"
 )]
 pub(crate) struct SignArguments {
     /// Private update key, created by `muster keys update`
@@ -174,7 +174,7 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
     let sha384 = data_encoding::HEXLOWER.encode(&digest);
     let text = format!(
         "{rollout} offers firmware {firmware} ({size} bytes, SHA-384 {sha384:.16}…) for {}, until {not_after}\n\
-         Next: muster update create {} --public-key update.pub --reason …",
+         Next: muster rollout create {} --public-key update.pub --reason …",
         in_words(arguments.days),
         shell_word(&arguments.out)
     );
@@ -222,7 +222,7 @@ async fn status(global: &Global, rollout: Option<RolloutId>) -> Result<()> {
 
 fn human_list(list: &UpdateList) -> String {
     if list.updates.is_empty() {
-        return "no updates; sign one: muster update sign --help".to_owned();
+        return "no updates; sign one: muster rollout sign --help".to_owned();
     }
     let columns: &[Column<RolloutView>] = &[
         ("rollout", |view| view.rollout.to_string()),

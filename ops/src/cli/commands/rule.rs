@@ -1,4 +1,4 @@
-//! `muster scenario`: detection rules in files, which can be tested on history before they are adopted.
+//! `muster rule`: detection rules in files, which can be tested on history before they are adopted.
 
 mod adopt;
 mod tuning;
@@ -187,7 +187,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
     }
     global.print(&wanted, |wanted| {
         if wanted.is_empty() {
-            return "no scenarios are adopted; `muster scenario adopt --shipped` adopts the defaults".into();
+            return "no scenarios are adopted; `muster rule adopt --shipped` adopts the defaults".into();
         }
         wanted.iter().map(|scenario| scenario.text()).collect::<Vec<_>>().join("\n")
     })
@@ -280,7 +280,7 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
             format!("{subject} is exempt from all scenarios until {until} (log index {})", done.index)
         }
         None if done.duplicate => {
-            format!("{subject} was not exempt; nothing changed. `muster scenario list` shows the exemptions")
+            format!("{subject} was not exempt; nothing changed. `muster rule list` shows the exemptions")
         }
         None => format!("{subject} is no longer exempt (log index {})", done.index),
     })
@@ -288,7 +288,7 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
 
 fn human_list(said: &ScenariosInForce) -> String {
     let mut text = match &said.adopted {
-        None => "no scenarios are adopted: replays and refused codes are counted by the built-in rules. `muster scenario adopt \
+        None => "no scenarios are adopted: replays and refused codes are counted by the built-in rules. `muster rule adopt \
                  --shipped` adopts the defaults.\n"
             .to_owned(),
         Some(adopted) => format!(
@@ -325,7 +325,7 @@ fn human_list(said: &ScenariosInForce) -> String {
     text.push_str(&table.to_string());
     if said.scenarios.iter().chain(&said.proven).any(|standing| standing.open > 0) {
         text.push_str(
-            "`muster flag list --scenario NAME` or `--kind KIND` lists the flags; review them with `muster flag \
+            "`muster flag list --rule NAME` or `--kind KIND` lists the flags; review them with `muster flag \
              confirm` or `clear`\n",
         );
     }
@@ -339,7 +339,7 @@ fn human_list(said: &ScenariosInForce) -> String {
     text
 }
 
-/// One row of `scenario list`.
+/// One row of `rule list`.
 fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> [String; 13] {
     let devices = match (standing.devices, standing.licensed) {
         (0, _) => "-".to_owned(),

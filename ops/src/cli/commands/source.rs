@@ -20,7 +20,8 @@ use std::path::{Path, PathBuf};
 pub(crate) enum SourceCommand {
     Init(InitArguments),
     Certify(CertifyArguments),
-    Gate(auth_callout::AuthCalloutArguments),
+    #[command(alias = "gate")]
+    AuthCallout(auth_callout::AuthCalloutArguments),
     Websocket(websocket::WebsocketArguments),
     Limit(LimitArguments),
     Add(AddArguments),
@@ -109,7 +110,7 @@ pub(crate) struct LimitArguments {
 /// NATS restricts the connection to the subjects of this source, so a client with the password can publish only as
 /// this source.
 ///
-/// With NATS auth callout (`muster source gate`), only shops and gateways that serve many terminals need a source, and
+/// With NATS auth callout (`muster source auth-callout`), only shops and gateways that serve many terminals need a source, and
 /// the server needs no reload. Without it, add one source per terminal and then reload the server (`nats-server
 /// --signal reload`, or SIGHUP).
 #[derive(Args)]
@@ -167,7 +168,7 @@ pub(crate) async fn run(global: &Global, command: SourceCommand) -> Result<()> {
         SourceCommand::Add(arguments) => add(global, arguments),
         SourceCommand::Remove { source, place } => remove(global, &source, &place.dir),
         SourceCommand::List(place) => list(global, &place.dir),
-        SourceCommand::Gate(arguments) => auth_callout::open(global, arguments),
+        SourceCommand::AuthCallout(arguments) => auth_callout::open(global, arguments),
         SourceCommand::Websocket(arguments) => websocket::set(global, arguments),
         SourceCommand::Ban(arguments) => bans::ban(global, arguments).await,
         SourceCommand::Unban(arguments) => bans::unban(global, arguments).await,

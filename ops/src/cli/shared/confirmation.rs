@@ -104,7 +104,7 @@ impl Consent {
         }
         let changes = waiting
             .iter()
-            .map(|(id, says)| format!("\n  muster large-change confirm {id} --reason …   # {says}"));
+            .map(|(id, says)| format!("\n  muster bulk-change approve {id} --reason …   # {says}"));
         let others = if rows_waiting < rows { ", and the others are done" } else { "" };
         let why = format!(
             "{} of {} are waiting for a second approver{others}. Another user must confirm within an \

@@ -14,10 +14,10 @@ use std::path::PathBuf;
 #[derive(Args, Clone)]
 pub(crate) struct Global {
     /// Print one JSON document instead of human-readable text
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) json: bool,
     /// Context file of the cluster, as written by `cluster init` or `dev` [default: .dev/context.json]
-    #[arg(long, global = true, value_name = "FILE", env = "MUSTER_CONTEXT")]
+    #[arg(long, global = true, help_heading = "Global options", value_name = "FILE", env = "MUSTER_CONTEXT")]
     pub(crate) context: Option<PathBuf>,
 }
 

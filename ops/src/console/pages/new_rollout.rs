@@ -11,7 +11,7 @@ pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Markup {
             summary { "Start a rollout" }
             form method="post" action="/rollouts" enctype="multipart/form-data" {
                 div.columns {
-                    label { "Signed offer" input type="file" name="offer" required; small { "from " code { "muster update sign" } } }
+                    label { "Signed offer" input type="file" name="offer" required; small { "from " code { "muster rollout sign" } } }
                     label { "Public update key" input type="file" name="key" required; small { "the key that the devices trust" } }
                     label { "Phases" input name="phases" value=(fields.value("phases", "1%:24h, 10%:24h, 50%:24h, 100%:0h")) required maxlength="200"; small { "share of devices and duration of each phase" } }
                     @if !groups.is_empty() {

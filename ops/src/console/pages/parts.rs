@@ -124,7 +124,7 @@ pub(super) fn words(name: &str) -> String {
 }
 
 /// For each CLI command: the equivalent button or page, and its URL if it is on another page.
-const BUTTONS: [(&str, &str, &str); 20] = [
+const BUTTONS: [(&str, &str, &str); 21] = [
     ("muster case decide", "Restore service", ""),
     ("muster source unban", "Lift the ban", ""),
     ("muster device challenge", "Ask for the activation code", ""),
@@ -134,7 +134,9 @@ const BUTTONS: [(&str, &str, &str); 20] = [
     ("muster device list --silent", "Devices", "/device?silent=true"),
     ("muster license transfer", "Move the license", ""),
     ("muster license reissue", "Send a new code", ""),
+    // Released nodes use this name.
     ("muster update retry", "Retry the update", ""),
+    ("muster rollout retry", "Retry the update", ""),
     ("muster license renew", "Renew", ""),
     ("muster license top-up", "Apply the code", ""),
     ("muster device mark-found", "Mark as found", ""),

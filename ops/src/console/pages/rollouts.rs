@@ -43,7 +43,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
             @if running.is_empty() {
                 div.nothing {
                     h2 { "No active rollouts" }
-                    p.quiet { code { "muster update sign" } " signs an update on the machine that holds the update key. Then start the rollout below." }
+                    p.quiet { code { "muster rollout sign" } " signs an update on the machine that holds the update key. Then start the rollout below." }
                 }
             }
             @for update in &running {

@@ -259,7 +259,7 @@ fn built_in(charts: &Charts) -> Markup {
         div.title { h1 { "Detection rules" } }
         div.nothing {
             h2 { "No rules are adopted" }
-            p.quiet { "Built-in detection covers clones, replays, guessed codes and tampering. " code { "muster scenario adopt" } " adopts the default rules." }
+            p.quiet { "Built-in detection covers clones, replays, guessed codes and tampering. " code { "muster rule adopt" } " adopts the default rules." }
         }
         @if !hits.is_empty() {
             section.panel {

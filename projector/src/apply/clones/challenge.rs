@@ -1,4 +1,4 @@
-//! Tracks challenges: what each terminal that uses an identity must prove, and what it has proven. `contest` evaluates
+//! Tracks challenges: what each terminal that uses an identity must prove, and what it has proven. `ownership` evaluates
 //! the results.
 
 use crate::apply::decide::POLICY;

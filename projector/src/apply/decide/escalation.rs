@@ -1,6 +1,5 @@
 //! Runs the escalation steps of policies. A flag triggers a step. After that step ends, a new flag triggers the next
-//! step, and a quiet period de-escalates by one step. In identifiers, a `ladder` is a policy's list of steps, a `EscalationStep`
-//! is one step, and a `Escalation` is one subject's escalation.
+//! step, and a quiet period de-escalates by one step. A policy lists its steps in the field `ladder`.
 //!
 //! ```text
 //!   flag raised ─▶ Wanted ─▶ leader issues ─▶ Running ─┬─ restrictive: ends, the flag closes ─▶ Over ─▶ down, removed

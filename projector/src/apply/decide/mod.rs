@@ -2,7 +2,7 @@
 //!
 //! The projector computes the requested (`wanted`) operations, and the leader issues them as commands. [`admit`] then
 //! checks the guards again, because the state may have changed. The requests follow from the adopted policies
-//! (`ladder`). Before policies are first adopted there is only one reaction: a proven clone is restricted until an
+//! (`escalation`). Before policies are first adopted there is only one reaction: a proven clone is restricted until an
 //! operator reinstates it.
 
 mod asking;

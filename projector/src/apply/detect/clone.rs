@@ -1,7 +1,7 @@
 //! Raises the `clone` flag: two terminals have the same secret.
 //!
 //! The proof is a fork whose other branch is also used afterwards, or one sequence number with two different contents.
-//! The callers (`apply::session`, `judgement`) detect it.
+//! The callers in `apply::sessions` detect it.
 
 use crate::apply::decide;
 use crate::apply::effects::Effect;

@@ -2,7 +2,7 @@
 //! log.
 //!
 //! ```text
-//!   text ─▶ read.rs ─▶ check.rs ─▶ [Policy] ─▶ apply/decide/ladder.rs
+//!   text ─▶ read.rs ─▶ check.rs ─▶ [Policy] ─▶ apply/decide/escalation.rs
 //!           parsing    validation              each subject's position and next step
 //!   operator's text ─▶ select.rs: do the named scenarios and lots exist?
 //! ```

@@ -128,7 +128,7 @@ impl PolicyTargets {
     fn no_scenario(&self, name: &str) -> String {
         let known: Vec<_> = self.scenarios.keys().map(String::as_str).collect();
         let there = match known.is_empty() {
-            true => "none is adopted yet (`muster scenario adopt`)".to_owned(),
+            true => "none is adopted yet (`muster rule adopt`)".to_owned(),
             false => format!("there are {}", known.join(", ")),
         };
         format!("no scenario `{}` is in force{}; {there}", excerpt(name), meant(name, known))

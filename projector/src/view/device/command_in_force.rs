@@ -1,4 +1,4 @@
-//! Finds the command (`Command`) that currently restricts a terminal, and the case number under which support can look it
+//! Finds the command that currently restricts a terminal, and the case number under which support can look it
 //! up.
 
 use super::DeviceView;

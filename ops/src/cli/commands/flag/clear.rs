@@ -25,7 +25,7 @@ const FLAGS_PER_PART: usize = 64;
 /// also closes the flag.
 #[derive(Args)]
 pub(crate) struct ClearArguments {
-    /// Flag IDs (fla_…). Alternatively, use --kind, --device, --source or --scenario
+    /// Flag IDs (fla_…). Alternatively, use --kind, --device, --source or --rule
     #[arg(value_name = "FLAG", conflicts_with_all = ["kind", "device", "source", "scenario"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
@@ -46,8 +46,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
     let named = match (named.is_empty(), filter.query().is_empty()) {
         (false, _) => named,
         (true, true) => {
-            let why =
-                "no flags selected; specify flag IDs (fla_…), or --kind, --device, --source or --scenario";
+            let why = "no flags selected; specify flag IDs (fla_…), or --kind, --device, --source or --rule";
             return Err(usage(why));
         }
         (true, false) => {

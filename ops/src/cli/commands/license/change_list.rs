@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 /// Change all licenses of a list, order or code batch
 ///
 /// Each license is changed or rejected independently, and the command is safe to repeat. A renewal never shortens a
-/// license, and renewing an order or batch skips canceled licenses. `muster large-change undo` reverts a change to
+/// license, and renewing an order or batch skips canceled licenses. `muster bulk-change undo` reverts a change to
 /// more than five licenses.
 #[derive(Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["list", "reference", "batch"])))]

@@ -25,7 +25,7 @@ pub(super) struct FilterArguments {
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
     /// Only steps caused by flags of this scenario
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
     scenario: Option<String>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct HeldArguments {
 
 #[derive(Args)]
 pub(crate) struct AnswerHeldArguments {
-    /// Flags (fla_…) whose steps to select. Alternatively, use --policy, --kind, --scenario or --all
+    /// Flags (fla_…) whose steps to select. Alternatively, use --policy, --kind, --rule or --all
     #[arg(value_name = "FLAG", conflicts_with_all = ["policy", "kind", "scenario", "all"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
@@ -86,7 +86,7 @@ pub(super) async fn answer(
 ) -> Result<()> {
     let mut flags = arguments.flags.clone();
     if flags.is_empty() && !arguments.all && arguments.filter.query().is_empty() {
-        let why = "no steps selected; specify flag IDs (fla_…), or --policy, --kind, --scenario or --all";
+        let why = "no steps selected; specify flag IDs (fla_…), or --policy, --kind, --rule or --all";
         return Err(usage(why));
     }
     let api = global.api()?;

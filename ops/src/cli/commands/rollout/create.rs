@@ -1,4 +1,4 @@
-//! `muster update create`: starts the rollout of a signed offer.
+//! `muster rollout create`: starts the rollout of a signed offer.
 
 use super::plan::PlanArguments;
 use super::{phase_lines, time_lines};
@@ -20,10 +20,10 @@ use std::path::PathBuf;
 /// its terminals run the new version. Too many failures abort the rollout.
 #[derive(Args)]
 #[command(
-    after_help = "EXAMPLE\n  muster update create box-8.offer --public-key update.pub --reason 'CVE fix' \\\n    --phase 10:24h --phase 100:24h --phase 500:24h --phase 1000:0h"
+    after_help = "EXAMPLE\n  muster rollout create box-8.offer --public-key update.pub --reason 'CVE fix' \\\n    --phase 10:24h --phase 100:24h --phase 500:24h --phase 1000:0h"
 )]
 pub(crate) struct CreateArguments {
-    /// Offer file written by `muster update sign`
+    /// Offer file written by `muster rollout sign`
     offer: PathBuf,
     /// The public update key that the terminals pin
     #[arg(long, value_name = "FILE")]
@@ -94,7 +94,7 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
     global.print(&done, |done| match done.duplicate {
         true => format!("{rollout} was already started"),
         false => format!(
-            "{rollout} started at log index {}\n{}\nNext: muster update status {rollout}{}",
+            "{rollout} started at log index {}\n{}\nNext: muster rollout status {rollout}{}",
             done.index,
             understood(&body).join("\n"),
             done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"))

@@ -1,4 +1,4 @@
-//! `muster update devices` and `group`: lists the devices of a rollout, and manages groups of canary devices.
+//! `muster rollout devices` and `group`: lists the devices of a rollout, and manages groups of canary devices.
 
 use crate::cli::shared::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::shared::options::{Global, Signature};
@@ -47,7 +47,7 @@ pub(crate) enum DeviceState {
 
 /// List device groups, or add or remove their devices
 ///
-/// A rollout can start with a group: `muster update create … --first-group lab`.
+/// A rollout can start with a group: `muster rollout create … --first-group lab`.
 #[derive(Args)]
 #[command(mut_arg("reason", |reason| reason.required(false).default_value("chosen for updates")))]
 pub(crate) struct GroupArguments {
@@ -149,7 +149,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
     }
     global.print(&DeviceGroups { groups, next: None, warning: None }, |groups| {
         match (&group, groups.groups.is_empty()) {
-            (_, true) => "no groups; create one with `muster update group lab --add dev_…`".to_owned(),
+            (_, true) => "no groups; create one with `muster rollout group lab --add dev_…`".to_owned(),
             (Some(_), false) => {
                 let devices = groups.groups.iter().flat_map(|group| &group.devices);
                 devices.map(ToString::to_string).collect::<Vec<_>>().join("\n")
@@ -167,7 +167,7 @@ pub(super) fn advice(view: &RolloutView) -> Option<String> {
     let (id, failed) = (view.rollout, failures(view));
     if view.standing == RolloutStatus::Ended(RolloutEnding::Aborted) {
         let again = format!(
-            "next step  muster update retry {id} --reason … offers the update again to the devices that failed; if the artifact is at fault, \
+            "next step  muster rollout retry {id} --reason … offers the update again to the devices that failed; if the artifact is at fault, \
                  sign a corrected one with a higher --firmware"
         );
         return Some(again);
@@ -181,7 +181,7 @@ pub(super) fn advice(view: &RolloutView) -> Option<String> {
     };
     Some(format!(
         "stalled    since {since}: of {} notified devices {} installed it, {failed} failed and {pending} are pending. Check them: \
-         muster update devices {id} --state {state}. Then run `muster update retry {id} --reason …`, `push` to start the next phase \
+         muster rollout devices {id} --state {state}. Then run `muster rollout retry {id} --reason …`, `push` to start the next phase \
          anyway, or `abort`",
         view.offered, view.installed,
     ))

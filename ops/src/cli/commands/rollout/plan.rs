@@ -22,7 +22,7 @@ pub(super) struct PlanArguments {
     /// File of canary devices, one per line
     #[arg(long, value_name = "FILE", conflicts_with = "first_group")]
     first_file: Option<PathBuf>,
-    /// Use the devices of this group as canaries; see `muster update group --help`
+    /// Use the devices of this group as canaries; see `muster rollout group --help`
     #[arg(long, value_name = "GROUP")]
     first_group: Option<String>,
     /// Minimum duration of the canary phase before the other phases start

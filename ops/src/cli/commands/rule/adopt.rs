@@ -1,4 +1,4 @@
-//! `muster scenario adopt`, `add` and `remove`: previews a change to the scenarios, tests it if needed, and adopts it.
+//! `muster rule adopt`, `add` and `remove`: previews a change to the scenarios, tests it if needed, and adopts it.
 
 use crate::cli::shared::adoption::{
     FieldChange, Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
@@ -335,7 +335,7 @@ fn human_change(
         let goes_on = *open > 0 && !answered_by.is_empty();
         if goes_on && now.is_none_or(|now| now.status == Status::Experimental) {
             more(format!(
-                "policies keep acting on open flags until they are closed: `muster flag list --scenario {name}`"
+                "policies keep acting on open flags until they are closed: `muster flag list --rule {name}`"
             ));
         }
     }
@@ -451,7 +451,7 @@ mod tests {
             "         unknown        the cluster knows no reseller conrer-shop\n",
             "removed  b\n         in 30 days     flags: 40, confirmed: 1, false positives: 9\n",
             "open now       flags: 30; devices: 25, with a license: 20\n",
-            "`muster flag list --scenario a`",
+            "`muster flag list --rule a`",
             "policy own names no scenario of this set",
         ] {
             assert!(text.contains(says), "{says}\n{text}");

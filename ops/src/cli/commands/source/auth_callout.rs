@@ -1,4 +1,4 @@
-//! `muster source gate`: enables NATS auth callout, so that the nodes authenticate connections.
+//! `muster source auth-callout`: enables NATS auth callout, so that the nodes authenticate connections.
 
 use super::FolderArgument;
 use crate::cli::shared::options::{Global, keyring_path};
@@ -31,7 +31,7 @@ pub(super) fn open(global: &Global, arguments: AuthCalloutArguments) -> Result<(
     let said = serde_json::json!({ "config": registry.config_file(), "gate": true });
     global.print(&said, |_| {
         "Terminals need neither `source` nor `user` once every node has `gate = true` in [nats], which `muster \
-         cluster init --gate` sets. On a running cluster, restart the nodes one at a time, and then restart the \
+         cluster init --auth-callout` sets. On a running cluster, restart the nodes one at a time, and then restart the \
          NATS server: a reload does not enable auth callout"
             .to_owned()
     })

@@ -1,0 +1,62 @@
+//! `muster audit`: the audit log.
+
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::Args;
+use control::listing::Listing;
+use control::output::{Column, counted};
+use control::times::{self, TimeRole};
+use events::ids::DeviceId;
+use nodes_api::AuditPage;
+use nodes_client::exit::usage;
+use projector::view::AuditEntry;
+
+/// Show the audit log, newest first
+#[derive(Args)]
+pub(crate) struct AuditArguments {
+    /// Only changes made by this user, token or certificate
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Only changes to this device
+    #[arg(long, value_name = "DEVICE")]
+    device: Option<DeviceId>,
+    /// Only changes on this day (UTC), such as 2026-11-22 or yesterday
+    #[arg(long, value_name = "DAY", conflicts_with = "since")]
+    day: Option<String>,
+    /// Only changes since this time, such as 2h or 2026-11-22
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Maximum number of results
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    limit: usize,
+}
+
+pub(crate) async fn run(global: &Global, arguments: AuditArguments) -> Result<()> {
+    let AuditArguments { name, device, day, since, limit } = arguments;
+    let day = day.map(|day| times::day(&day, times::now())).transpose();
+    let (begin, before) = day.map_err(|why| usage(format!("--day: {why}")))?.unzip();
+    let since = since.map(|since| times::time(&since, times::now(), TimeRole::Since)).transpose();
+    let since = since.map_err(|why| usage(format!("--since: {why}")))?.or(begin);
+    let conditions = [
+        name.map(|name| ("name", name)),
+        device.map(|device| ("device", device.to_string())),
+        since.map(|since| ("since", since.to_string())),
+        before.map(|before| ("before", before.to_string())),
+    ];
+    let query: Vec<_> = conditions.into_iter().flatten().collect();
+    Listing::new(global.format(), CHANGES)
+        .print::<AuditPage>(&global.api()?, "/v1/audit", &query, limit, "change")
+        .await
+}
+
+const CHANGES: &[Column<AuditEntry>] = &[
+    ("when", |change| change.stamp.to_string()),
+    ("who", |change| format!("{} ({})", change.name, change.role)),
+    ("what", |change| format!("{} {}", change.what(), change.about)),
+    ("devices", |change| match change.devices[..] {
+        [] => "-".to_owned(),
+        [only] => only.to_string(),
+        _ => counted(change.device_count, "device"),
+    }),
+    ("reason", |change| change.reason.clone()),
+];
