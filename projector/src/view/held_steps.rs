@@ -1,10 +1,9 @@
 //! Describes a pending bulk change for its approver: what each event will do, including harmless ones, and what has
 //! changed since the request.
 
+use crate::apply::changes::LicenseMoveView;
 use crate::apply::projector::Projector;
 use crate::state::license::license_id;
-use crate::state::subscription::ChangeDetail;
-use crate::vocabulary::LicenseMove;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::Event;
@@ -53,21 +52,14 @@ impl Projector {
 
     fn license_changed(&self, at: u32, after: LogIndex) -> Option<String> {
         let license = self.state.id_of_license(at)?;
-        let last = self.state.index.moves_of.get(&license)?.iter().next_back()?;
-        let last = self.state.moves.get(*last).filter(|last| last.index > after)?;
-        let what = match last.what {
-            _ if matches!(last.detail, ChangeDetail::Plan { .. }) => "moved to a different plan",
-            _ if matches!(last.detail, ChangeDetail::Pause { .. } | ChangeDetail::PauseShift) => {
-                "paused or resumed"
-            }
-            LicenseMove::Transferred { .. } => "transferred",
-            LicenseMove::Renewed { .. } if last.cancelled_from.is_some() => "cancelled",
-            LicenseMove::Renewed { .. } => "renewed",
-            LicenseMove::Suspended => "suspended",
-            LicenseMove::Resumed => "resumed",
-            LicenseMove::Reissued { .. } => "reissued",
-        };
-        Some(format!("{license} was {what} by {}: {}", last.by, last.reason))
+        let changes = self.state.index.moves_of.get(&license)?.iter().rev();
+        let changes = changes.filter_map(|at| self.state.moves.get(*at)).take_while(|it| it.index > after);
+        let mut changes: Vec<_> = changes
+            .take(STEPS_MAX)
+            .map(|it| format!("{} ({}: {})", LicenseMoveView::from(it).summary(), it.by, it.reason))
+            .collect();
+        changes.reverse();
+        (!changes.is_empty()).then(|| format!("{license}: {}", changes.join("; ")))
     }
 
     fn device_ordered(&self, device: DeviceId, after: LogIndex) -> Option<String> {

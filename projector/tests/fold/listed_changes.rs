@@ -116,9 +116,14 @@ fn the_second_approver_sees_every_step_the_order_and_what_has_changed() {
     world.accept(suspension(1));
     assert_eq!(world.fold.large_change_in_detail(id).unwrap().impact_now.unwrap().count, 11);
     world.accept(renewal(2, Timestamp::ZERO));
+    world.accept(suspension(2));
     world.accept(LoginRevoked { name: "kim".into(), by: "ali".into(), reason: "left".into() });
     let since = world.fold.large_change_in_detail(id).unwrap().changed_since;
-    assert!(since.contains(&format!("{} was renewed by kim: paid", license(2))), "{since:?}");
+    let line = since.iter().find(|line| line.contains(&license(2).to_string())).unwrap();
+    assert!(
+        line.contains("renewed") && line.contains("suspended"),
+        "a later change hides no earlier one: {line}"
+    );
     assert_eq!((since.len(), since[0].as_str()), (3, "the access of its author kim was revoked"));
     assert_eq!(confirm(&mut world, id, "ali"), Outcome::Accepted);
     assert_eq!(world.fold.license(&license(12)).unwrap().expires, Timestamp::ZERO);

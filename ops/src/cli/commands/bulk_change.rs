@@ -9,6 +9,7 @@ use control::output::{Column, joined, name_of};
 use events::ids::LogIndex;
 use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangePage};
 use nodes_client::confirmation::warnings;
+use nodes_client::stderr::say;
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView};
 
 const PATH: &str = "/v1/large-changes";
@@ -64,7 +65,15 @@ pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<(
         BulkChangeCommand::Show { change } => {
             return global.print(&api.get(&format!("{PATH}/{change}")).await?, in_lines);
         }
-        BulkChangeCommand::Approve { decision, .. } => ("confirm", decision),
+        BulkChangeCommand::Approve { decision, .. } => {
+            if !global.json {
+                let change: BulkChangeView = api.get(&format!("{PATH}/{}", decision.change)).await?;
+                if change.standing == BulkChangeStatus::Waiting {
+                    in_lines(&BulkChangeView { waits_until: None, ..change }).lines().for_each(say);
+                }
+            }
+            ("confirm", decision)
+        }
         BulkChangeCommand::Reject(decision) => ("reject", decision),
         BulkChangeCommand::Undo { decision, .. } => ("undo", decision),
     };
@@ -86,7 +95,7 @@ fn in_lines(change: &BulkChangeView) -> String {
     let undone =
         if change.standing == BulkChangeStatus::Undone { "; the change has since been undone" } else { "" };
     let mut lines = vec![format!("bulk change {id}, {standing}: {what}"), format!("{}{undone}", impact.says)];
-    lines.extend(change.impact_now.iter().map(|now| format!("if it is confirmed now: {}", now.says)));
+    lines.extend(change.impact_now.iter().map(|now| format!("if it is approved now: {}", now.says)));
     lines.extend(change.changed_since.iter().map(|what| format!("since the request: {what}")));
     lines.extend(change.steps.iter().map(|step| format!("  {step}")));
     lines.extend(warnings(impact).iter().map(|warning| format!("  {warning}")));
@@ -94,7 +103,7 @@ fn in_lines(change: &BulkChangeView) -> String {
         lines.push(format!("  first devices: {}", joined(impact.devices.iter().take(3), ", ")));
     }
     lines.push(step("requested", &change.asked));
-    lines.extend(change.confirmed.iter().map(|confirmed| step("confirmed", confirmed)));
+    lines.extend(change.confirmed.iter().map(|confirmed| step("approved", confirmed)));
     lines.extend(change.ended.iter().map(|ended| step(&standing, ended)));
     lines.extend(change.rules.clone());
     lines.extend(change.waits_until.map(|until| {
