@@ -69,7 +69,7 @@ async fn only_the_console_may_name_a_person_and_a_person_cannot_claim_another_na
     assert_eq!(status(as_person(&console, "Kim support,operator")).await, StatusCode::OK);
     let orders: Value = served.get("/v1/operations").await;
     assert!(orders.to_string().contains("\"kim (support, operator)\""), "{orders}");
-    assert_eq!(authors(&served, "").await, ["kim: operation ordered"]);
+    assert_eq!(authors(&served, "").await, ["kim: command ordered"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-# Alerts of one muster cluster, generated from nodes/src/troubles/list.rs. The nodes detect health issues;
+# Alerts of one muster cluster, generated from nodes/api/src/health_issues/list.rs. The nodes detect health issues;
 # these rules set each alert's delay and severity.
 groups:
   - name: muster

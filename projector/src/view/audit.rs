@@ -102,11 +102,20 @@ impl AuditEntry {
     /// A description of the change, such as `license suspended`.
     #[must_use]
     pub fn what(&self) -> String {
+        /// Parts of event names, which cannot change, and the terms that the documentation uses for them.
+        const RENAMED: [(&str, &str); 5] = [
+            ("LargeChangeConfirmed", "BulkChangeApproved"),
+            ("LargeChange", "BulkChange"),
+            ("Scenarios", "Rules"),
+            ("Operation", "Command"),
+            ("Update", "Rollout"),
+        ];
         if self.event == "WriteGuarded" {
             return "second approver requested".to_owned();
         }
         let spaced = |letter: char| letter.is_ascii_uppercase().then_some(' ').into_iter().chain([letter]);
-        self.event.chars().flat_map(spaced).collect::<String>().trim_start().to_ascii_lowercase()
+        let name = RENAMED.iter().fold(self.event.clone(), |name, (old, new)| name.replace(old, new));
+        name.chars().flat_map(spaced).collect::<String>().trim_start().to_ascii_lowercase()
     }
 }
 

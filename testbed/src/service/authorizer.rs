@@ -2,7 +2,8 @@
 
 use super::http_client;
 use crate::children::{Child, spawn};
-use crate::{ports, wait};
+use crate::ports;
+use crate::wait;
 use anyhow::{Context as _, Result, ensure};
 use control::dirs::create_dir;
 use nodes_client::files::write_public;

@@ -95,7 +95,7 @@ pub(in crate::api) async fn adopt(
         )?;
     }
     if set.len() == kept.len() {
-        let why = "the set contains no scenario, so no detection rule would be active";
+        let why = "the set contains no rule, so nothing would be detected";
         return Err(Refused::new(RefusalCode::Malformed, why, "include the scenarios that should be active"));
     }
     let (by, reason) = author_and_reason(&caller, Some(adopt.by), adopt.reason)?;

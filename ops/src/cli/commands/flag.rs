@@ -38,7 +38,7 @@ pub(crate) enum FlagCommand {
     },
     /// Confirm a flag as a true positive
     ///
-    /// The confirmation counts in the statistics of the scenario that raised the flag. An open flag stays open. A flag
+    /// The confirmation counts in the statistics of the rule that raised the flag. An open flag stays open. A flag
     /// that was closed as a false positive stays closed but now counts as a true positive. A flag cannot be confirmed
     /// if an operator reversed its case.
     Confirm(JudgeArguments),
@@ -76,7 +76,7 @@ struct FilterArguments {
     /// Only flags on this NATS user (source): REGION.NAME, or NAME for all regions
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
-    /// Only flags raised by this scenario
+    /// Only flags raised by this rule
     #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
     scenario: Option<String>,
 }
@@ -231,7 +231,7 @@ fn human_detail(detail: &FlagDetail) -> String {
         None => line("by", "the protocol (proven)".to_owned()),
         Some(found) => {
             let reports = if found.reports_only { " (experimental: no policy acts on it)" } else { "" };
-            line("by", format!("scenario {} version {}{reports}", found.scenario, found.version));
+            line("by", format!("rule {} version {}{reports}", found.scenario, found.version));
             if !found.tell_customer.is_empty() {
                 line("for customers", found.tell_customer.clone());
             }

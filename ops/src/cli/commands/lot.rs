@@ -2,6 +2,7 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::interrupt::Interrupt;
+use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, factory_dir};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
@@ -10,7 +11,7 @@ use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
 use events::ids::LotId;
 use events::vocabulary::shared::ComponentKind;
-use nodes_api::{Base64, CreateLot, Cursor, Done, LotPage};
+use nodes_api::{Base64, CreateLot, Done, LotPage};
 use nodes_client::Api;
 use nodes_common::entropy::{EntropyRng, OsEntropy};
 use projector::view::StationView;
@@ -20,8 +21,6 @@ use std::path::PathBuf;
 
 /// The directory of lots within the factory's directory.
 pub(crate) const LOTS_FOLDER: &str = "lots";
-/// Lots per request.
-const PAGE: usize = 500;
 
 #[derive(Subcommand)]
 pub(crate) enum LotCommand {
@@ -74,23 +73,10 @@ pub(crate) async fn run(global: &Global, command: LotCommand) -> Result<()> {
             global.print(&done, |done| registered(lot.firmware().lot, done))
         }
         LotCommand::List => {
-            let list = all(&global.api()?).await?;
+            let list = lots::all(&global.api()?).await?;
             global.print(&list, human_list)
         }
     }
-}
-
-/// Fetches all pages and merges them.
-pub(crate) async fn all(api: &Api) -> Result<LotPage> {
-    let mut all: LotPage = api.get_where("/v1/lots", &[("limit", PAGE.to_string())]).await?;
-    while let Some(Cursor(after)) = all.next.take() {
-        let page: LotPage =
-            api.get_where("/v1/lots", &[("limit", PAGE.to_string()), ("after", after)]).await?;
-        all.lots.extend(page.lots);
-        all.stations.extend(page.stations);
-        all.next = page.next;
-    }
-    Ok(all)
 }
 
 async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {

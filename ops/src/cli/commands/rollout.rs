@@ -76,7 +76,7 @@ pub(crate) enum RolloutCommand {
 /// Sign an update offer for one artifact
 ///
 /// Run this command on the machine that has the update key; it needs no network. Then start the rollout with `muster
-/// update create`. The artifact must be identical to the file at the URLs.
+/// rollout create`. The artifact must be identical to the file at the URLs.
 #[derive(Args)]
 #[command(
     after_help = "EXAMPLE\n  muster rollout sign --key safe/update.key --artifact box-8.raucb --firmware 8 \\\n    --sku box-4k --kind rauc --url https://updates.example/box-8.raucb --out box-8.offer"

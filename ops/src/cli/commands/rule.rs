@@ -25,50 +25,50 @@ use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(crate) enum RuleCommand {
-    /// List the active scenarios and built-in protocol checks, with statistics
+    /// List the active rules and built-in protocol checks, with statistics
     ///
     /// For each one, the list shows how many flags it raised, how many licensed devices it affects, and how often
     /// operators confirmed its flags.
     List,
-    /// Print scenarios as TOML: the active ones, those in a file or directory, or the defaults
+    /// Print rules as TOML: the active ones, those in a file or directory, or the defaults
     Show {
-        /// Print only this scenario
+        /// Print only this rule
         #[arg(value_parser = value_parsers::lower_case)]
         name: Option<String>,
         #[command(flatten)]
         from: ScenarioSource,
     },
-    /// Validate a file or directory of scenarios
+    /// Validate a file or directory of rules
     Check {
         /// A .toml file, or a directory of .toml files
         path: PathBuf,
     },
-    /// Run the test cases of scenarios
+    /// Run the test cases of rules
     ///
-    /// Test cases are in NAME.cases.toml, next to the scenario. They specify what it must and must not detect.
+    /// Test cases are in NAME.cases.toml, next to the rule. They specify what it must and must not detect.
     Test {
-        /// A .toml file, or a directory of .toml files [default: the scenarios shipped with this version]
+        /// A .toml file, or a directory of .toml files [default: the rules shipped with this version]
         path: Option<PathBuf>,
     },
-    /// Copy the default scenarios and their test cases to a directory, for editing
+    /// Copy the default rules and their test cases to a directory, for editing
     Copy {
         /// Target directory; existing files are not overwritten
         dir: PathBuf,
     },
-    /// Replace the active scenarios on all nodes
+    /// Replace the active rules on all nodes
     ///
-    /// The command first shows what would change, and a node back-tests new scenarios against its entire log to show
+    /// The command first shows what would change, and a node back-tests new rules against its entire log to show
     /// which flags they would have raised. A node declines this test for a large fleet. In that case, pass --data to
-    /// test against log files, or --blind to skip the test. Experimental scenarios can be adopted without a test.
+    /// test against log files, or --blind to skip the test. Experimental rules can be adopted without a test.
     Adopt(AdoptArguments),
-    /// Add scenarios to the active set, replacing any with the same name
+    /// Add rules to the active set, replacing any with the same name
     ///
-    /// A new scenario is back-tested first, as with `adopt`. No test is needed for a scenario that becomes
+    /// A new rule is back-tested first, as with `adopt`. No test is needed for a rule that becomes
     /// experimental or less sensitive.
     Add(AddArguments),
-    /// Remove scenarios from the active set; needs no back-test
+    /// Remove rules from the active set; needs no back-test
     Remove(RemoveArguments),
-    /// Temporarily exempt a subject from all scenarios
+    /// Temporarily exempt a subject from all rules
     Allow(AllowArguments),
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct ScenarioSource {
     /// A .toml file, or a directory of .toml files
     #[arg(long, value_name = "PATH", conflicts_with = "shipped")]
     from: Option<PathBuf>,
-    /// Use the scenarios shipped with this version
+    /// Use the rules shipped with this version
     #[arg(long)]
     shipped: bool,
 }
@@ -87,7 +87,7 @@ pub(crate) struct AdoptArguments {
     /// A .toml file, or a directory of .toml files
     #[arg(required_unless_present = "shipped", conflicts_with = "shipped")]
     path: Option<PathBuf>,
-    /// Use the scenarios shipped with this version
+    /// Use the rules shipped with this version
     #[arg(long)]
     shipped: bool,
     #[command(flatten)]
@@ -98,14 +98,14 @@ pub(crate) struct AdoptArguments {
 pub(crate) struct AddArguments {
     #[command(flatten)]
     source: AdoptArguments,
-    /// Keep the active scenarios that you have edited, and replace only unmodified defaults of any release
+    /// Keep the active rules that you have edited, and replace only unmodified defaults of any release
     #[arg(long)]
     keep_tuned: bool,
 }
 
 #[derive(Args)]
 pub(crate) struct RemoveArguments {
-    /// Scenario names
+    /// Rule names
     #[arg(required = true, value_name = "NAME", value_parser = value_parsers::lower_case)]
     names: Vec<String>,
     #[command(flatten)]
@@ -133,8 +133,8 @@ pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
         RuleCommand::Check { path } => {
             let set = scenarios::read(&path)?;
             global.print(&set, |set| match set.len() {
-                1 => "1 scenario, valid".to_owned(),
-                some => format!("{some} scenarios, all valid"),
+                1 => "1 rule, valid".to_owned(),
+                some => format!("{some} rules, all valid"),
             })
         }
         RuleCommand::Test { path } => test(global, path.as_deref()),
@@ -151,7 +151,7 @@ pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
                 adopt::report_kept(&combined, &more);
                 // Parse the combined set again, because the limits apply to the whole set.
                 ScenarioSet::read_adopted(&combined.text())
-                    .map_err(|error| usage(format!("combined with the active scenarios: {}", error.what)))
+                    .map_err(|error| usage(format!("combined with the active rules: {}", error.what)))
             };
             adopt::adopt(global, &how, add).await
         }
@@ -172,7 +172,7 @@ async fn in_force(global: &Global) -> Result<ScenariosInForce> {
 
 fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
     let known: Vec<_> = known.iter().map(|scenario| scenario.name.as_str()).collect();
-    usage(format!("there is no scenario `{name}`; available scenarios: {}", known.join(", ")))
+    usage(format!("there is no rule `{name}`; available rules: {}", known.join(", ")))
 }
 
 async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Result<()> {
@@ -187,7 +187,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
     }
     global.print(&wanted, |wanted| {
         if wanted.is_empty() {
-            return "no scenarios are adopted; `muster rule adopt --shipped` adopts the defaults".into();
+            return "no rules are adopted; `muster rule adopt --shipped` adopts the defaults".into();
         }
         wanted.iter().map(|scenario| scenario.text()).collect::<Vec<_>>().join("\n")
     })
@@ -197,7 +197,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
 struct TestReport {
     ok: bool,
     cases: Vec<Case>,
-    /// Scenarios that no test case triggers.
+    /// Rules that no test case triggers.
     not_shown: Vec<String>,
 }
 
@@ -248,7 +248,7 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
     if tested.ok { Ok(()) } else { Err(answered(CHECK_FAILED, "some cases failed")) }
 }
 
-/// The scenario that raised a flag.
+/// The rule that raised a flag.
 fn by(flag: &FlagView) -> Option<&str> {
     flag.found.as_ref().map(|found| found.scenario.as_str())
 }
@@ -277,7 +277,7 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
     control::listing::pages::warn(done.warning.as_deref());
     global.print(&done, |done| match until {
         Some(until) => {
-            format!("{subject} is exempt from all scenarios until {until} (log index {})", done.index)
+            format!("{subject} is exempt from all rules until {until} (log index {})", done.index)
         }
         None if done.duplicate => {
             format!("{subject} was not exempt; nothing changed. `muster rule list` shows the exemptions")
@@ -288,11 +288,11 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
 
 fn human_list(said: &ScenariosInForce) -> String {
     let mut text = match &said.adopted {
-        None => "no scenarios are adopted: replays and refused codes are counted by the built-in rules. `muster rule adopt \
+        None => "no rules are adopted: replays and refused codes are counted by the built-in rules. `muster rule adopt \
                  --shipped` adopts the defaults.\n"
             .to_owned(),
         Some(adopted) => format!(
-            "{} scenarios active as of log index {} ({}), {}: {}\n",
+            "{} rules active as of log index {} ({}), {}: {}\n",
             said.scenarios.len(),
             adopted.index,
             adopted.at,

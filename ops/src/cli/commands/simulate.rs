@@ -37,7 +37,7 @@ pub(crate) struct SimulateArguments {
     /// Terminals per run; half of them share one address
     #[arg(long, value_name = "N", default_value_t = simulation::TERMINALS as u32, value_parser = clap::value_parser!(u32).range(20..=100_000))]
     terminals: u32,
-    /// Scenarios to use: a file or a directory [default: the shipped scenarios]
+    /// Rules to use: a file or a directory [default: the shipped rules]
     #[arg(long = "rules", alias = "scenarios", value_name = "PATH")]
     scenarios: Option<PathBuf>,
     /// Policies to use [default: the shipped policies]

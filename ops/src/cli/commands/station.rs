@@ -7,6 +7,7 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::durations;
 use crate::cli::shared::interrupt::Interrupt;
 use crate::cli::shared::lists::Consent;
+use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, factory_dir, factory_public};
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -161,7 +162,7 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
         StationCommand::Export { dir, out, manifest } => export(global, &dir, &out, manifest),
         StationCommand::GiveUp { dir } => give_up(global, &dir),
         StationCommand::List => {
-            let stations = super::lot::all(&global.api()?).await?.stations;
+            let stations = lots::all(&global.api()?).await?.stations;
             global.print(&stations, |stations| super::lot::human_stations(stations))
         }
         StationCommand::Register { certificate, factory_key } => {

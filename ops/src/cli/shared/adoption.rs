@@ -20,7 +20,7 @@ use std::io::IsTerminal as _;
 /// How many subjects the text output lists per step; `--json` has more.
 const NAMED: usize = 3;
 
-/// The active scenarios and policies. A preview depends on both.
+/// The active rules and policies. A preview depends on both.
 pub(crate) struct RulesInForce {
     pub policies: Policies,
     pub scenarios: ScenariosInForce,
@@ -73,7 +73,7 @@ impl RulesInForce {
     }
 }
 
-/// The scenarios in force; empty before the first adoption.
+/// The rules in force; empty before the first adoption.
 pub(crate) fn set_of(known: &ScenariosInForce) -> Result<ScenarioSet> {
     let text = known.adopted.as_ref().map_or("", |adopted| adopted.text.as_str());
     Ok(ScenarioSet::read_adopted(text)?)

@@ -1,4 +1,4 @@
-//! Back-tests scenarios and policies against the log in a node's data directory.
+//! Back-tests rules and policies against the log in a node's data directory.
 
 use super::log_files::{Files, warn_of_damage};
 use super::options::Global;

@@ -85,7 +85,7 @@ fn human_hits(report: &BackTestReport) -> String {
     format!("\n{table}")
 }
 
-/// Scenarios that raised no flag, and how close they came to their threshold.
+/// Rules that raised no flag, and how close they came to their threshold.
 fn human_quiet(scenarios: &[ScenarioHits]) -> String {
     let (mut table, mut without) =
         (Table::with_head(&["rule without flags", "signals", "fullest bucket"]), Vec::new());
@@ -105,11 +105,11 @@ fn human_quiet(scenarios: &[ScenarioHits]) -> String {
     text
 }
 
-/// The highest level that any bucket of this scenario reached, such as `4 of 5, source eu.shop-7`.
+/// The highest level that any bucket of this rule reached, such as `4 of 5, source eu.shop-7`.
 pub(crate) fn fullest(hits: &ScenarioHits) -> String {
     let Tally { most, most_of, .. } = &hits.counted;
     let whose = most_of.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));
-    // A bucket can exceed its capacity without a flag only if another scenario has already raised one.
+    // A bucket can exceed its capacity without a flag only if another rule has already raised one.
     let is_known = *most > u64::from(hits.capacity);
     let known = if is_known { format!("; it already had a {} flag", hits.raises) } else { String::new() };
     format!("{most} of {}{whose}{known}", hits.capacity)

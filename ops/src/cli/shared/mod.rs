@@ -12,6 +12,7 @@ pub(super) mod durations;
 pub(super) mod interrupt;
 pub(super) mod lists;
 pub(super) mod log_files;
+pub(super) mod lots;
 pub(super) mod moments;
 pub(super) mod naming;
 pub(super) mod options;

@@ -1,4 +1,4 @@
-//! Reads and validates the scenario and policy files given on the command line.
+//! Reads and validates the rule and policy files given on the command line.
 
 use crate::scenarios::{self, at};
 use anyhow::Result;
@@ -33,14 +33,14 @@ pub(crate) fn read_policies(file: &Path) -> Result<(String, Vec<Policy>)> {
     }
 }
 
-/// Like [`refuse_idle_among`], for the scenarios that a back-test evaluated.
+/// Like [`refuse_idle_among`], for the rules that a back-test evaluated.
 pub(crate) fn refuse_idle_in(tested: &BackTestReport, file: &Path, text: &str) -> Result<()> {
     let finds = |hits: &ScenarioHits| FindingType { kind: hits.raises, about: hits.group_by };
     let scenarios = tested.scenarios.iter().map(|hits| (hits.scenario.clone(), finds(hits))).collect();
     refuse_idle_among(scenarios, file, text)
 }
 
-/// Rejects policies that can never match a flag of these scenarios. The error names the file and line.
+/// Rejects policies that can never match a flag of these rules. The error names the file and line.
 pub(crate) fn refuse_idle_among(
     scenarios: BTreeMap<String, FindingType>,
     file: &Path,

@@ -8,7 +8,7 @@
 //!
 //! Writes are stricter because a few characters could be a mistyped label that happens to match another customer's ID.
 
-use crate::cli::commands::lot;
+use super::lots;
 use anyhow::Result;
 use control::listing::pages;
 use control::views::search::search;
@@ -155,7 +155,7 @@ async fn all_ids(api: &Api, prefix: &str) -> Result<Vec<String>> {
             list.updates.iter().map(|update| update.rollout.to_string()).collect()
         }
         LotId::PREFIX | StationId::PREFIX => {
-            let LotPage { lots, stations, .. } = lot::all(api).await?;
+            let LotPage { lots, stations, .. } = lots::all(api).await?;
             let stations = stations.iter().map(|station| station.station.to_string());
             lots.iter().map(|lot| lot.lot.to_string()).chain(stations).collect()
         }

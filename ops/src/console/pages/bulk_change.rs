@@ -78,7 +78,7 @@ fn screen(change: &BulkChangeView, labels: &Labels, reader: &Reader) -> Markup {
             div.title { h1 { "Bulk change " (change.id) ": " (change.what) } (standing(change)) }
             section.panel {
                 h2 { (says(change)) }
-                @if let Some(now) = &change.impact_now { p { strong { "If confirmed now: " (now.says) "." } } }
+                @if let Some(now) = &change.impact_now { p { strong { "If approved now: " (now.says) "." } } }
                 @for what in &change.changed_since { p { strong { "Since the request: " } (what) } }
                 @if !change.steps.is_empty() { ul { @for step in &change.steps { li { (step) } } } }
                 (warning_list(impact))

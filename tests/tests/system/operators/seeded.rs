@@ -137,11 +137,7 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
             _ => (format!("policy adopt {} --blind", who.policy_file(&name)), ChangeKind::Policies),
         };
         let ran = who.run(&format!("{line} --reason {name} --json"));
-        assert!(
-            [0, 3, 4].contains(&ran.code) || ran.stdout.contains("no scenario"),
-            "{line}: {}",
-            ran.stdout
-        );
+        assert!([0, 3, 4].contains(&ran.code) || ran.stdout.contains("no rule"), "{line}: {}", ran.stdout);
         let done = (ran.code == 0).then(|| serde_json::from_str(&ran.stdout).unwrap());
         if let (Some(_), ChangeKind::Renewal { license, .. }) = (&done, &what) {
             let read = who.run(&format!("license show {license}"));

@@ -24,7 +24,7 @@ pub(super) struct FilterArguments {
     /// Only steps caused by flags of this kind, such as clone
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
-    /// Only steps caused by flags of this scenario
+    /// Only steps caused by flags of this rule
     #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
     scenario: Option<String>,
 }

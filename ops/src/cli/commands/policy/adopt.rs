@@ -1,10 +1,10 @@
 //! `muster policy check` and `adopt`: previews what new policies would change and which devices they would affect.
 
 use super::{human_policies, human_policy, human_when};
-use crate::cli::commands::lot;
 use crate::cli::shared::adoption::{
     Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
+use crate::cli::shared::lots;
 use crate::cli::shared::moments::past_time;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::rule_files::read_policies;
@@ -67,7 +67,7 @@ struct PolicyPlan {
     changes: Vec<RuleChange>,
     /// Flag kinds that have a policy now, but would no longer have one.
     unanswered: Vec<FlagKind>,
-    /// Policies that have no effect yet, because every scenario that they name is experimental.
+    /// Policies that have no effect yet, because every rule that they name is experimental.
     on_trial: Vec<String>,
     preview: AdoptionPreview,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -120,7 +120,7 @@ async fn plan(api: &Api, in_force: &RulesInForce, file: &Path, text: String) -> 
 }
 
 impl PolicyPlan {
-    /// Tests the policies with the active scenarios. If history cannot be tested, the adoption can still proceed.
+    /// Tests the policies with the active rules. If history cannot be tested, the adoption can still proceed.
     async fn test(
         &mut self,
         api: &Api,
@@ -143,7 +143,7 @@ impl PolicyPlan {
     }
 }
 
-/// Applies the current scenarios to the whole range, because a policy is often written for a newly adopted scenario.
+/// Applies the current rules to the whole range, because a policy is often written for a newly adopted rule.
 async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result<BackTestReport> {
     let lately = Timestamp::from_millis(control::times::now().as_millis().saturating_sub(HISTORY_MILLIS));
     let text = (!rules.scenarios.is_empty()).then(|| rules.scenarios.text());
@@ -187,10 +187,10 @@ fn planned(
     PolicyPlan { policies, changes, unanswered, on_trial, preview, ..PolicyPlan::default() }
 }
 
-/// Refuses policies for scenarios or lots that do not exist, with file and line. Nodes refuse them, too.
+/// Refuses policies for rules or lots that do not exist, with file and line. Nodes refuse them, too.
 async fn refuse_idle(api: &Api, scenarios: &ScenarioSet, file: &Path, text: &str) -> Result<()> {
     let scenarios = PolicyTargets::scenarios_of(scenarios);
-    let lots = Some(lot::all(api).await?.lots.into_iter().map(|lot| lot.lot).collect());
+    let lots = Some(lots::all(api).await?.lots.into_iter().map(|lot| lot.lot).collect());
     PolicyTargets { scenarios, lots }.check(text).map_err(|error| at(file, &error))
 }
 
@@ -229,7 +229,7 @@ fn human_plan(planned: &PolicyPlan) -> String {
     }
     for name in on_trial {
         text.push_str(&format!(
-            "policy {name} does nothing yet: its scenario is experimental. Mark the scenario as stable, or set \
+            "policy {name} does nothing yet: its rule is experimental. Mark the rule as stable, or set \
              simulate = true in the policy to count what it would do\n"
         ));
     }

@@ -1,4 +1,4 @@
-//! `muster replay what-if`: back-tests other scenarios and policies against a log.
+//! `muster replay what-if`: back-tests other rules and policies against a log.
 
 use crate::cli::shared::back_test::{SignalOptions, back_test, back_test_from_state, refuse_nothing};
 use crate::cli::shared::back_test_text::human_report;
@@ -23,11 +23,11 @@ use std::path::PathBuf;
 /// directory. Later runs read only the cache and newer entries.
 #[derive(Args)]
 pub(super) struct WhatIfArguments {
-    /// Scenarios to test: a file, a directory, or `shipped` for this version's defaults [default: with --policy, the
-    /// scenarios adopted in the log; otherwise shipped]
+    /// Rules to test: a file, a directory, or `shipped` for this version's defaults [default: with --policy, the
+    /// rules adopted in the log; otherwise shipped]
     #[arg(long = "rules", alias = "scenarios", value_name = "PATH")]
     scenarios: Option<PathBuf>,
-    /// Add the scenarios to those adopted in the log instead of replacing them
+    /// Add the rules to those adopted in the log instead of replacing them
     #[arg(long, requires = "scenarios")]
     add: bool,
     /// Policies to test: a file, or `shipped` [default: the policies adopted in the log]

@@ -1,4 +1,4 @@
-//! `muster rule adopt`, `add` and `remove`: previews a change to the scenarios, tests it if needed, and adopts it.
+//! `muster rule adopt`, `add` and `remove`: previews a change to the rules, tests it if needed, and adopts it.
 
 use crate::cli::shared::adoption::{
     FieldChange, Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
@@ -32,9 +32,9 @@ use simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// How many flags are shown for a new scenario.
+/// How many flags are shown for a new rule.
 const FOUND_SHOWN: usize = 3;
-/// If more scenarios than this are only reworded, the preview lists just their names.
+/// If more rules than this are only reworded, the preview lists just their names.
 const REWORDED_SHOWN: usize = 3;
 
 #[derive(Args)]
@@ -95,10 +95,10 @@ pub(super) async fn adopt(
         return global.print(&said, |said| match said.adopted {
             None => "nothing was adopted".to_owned(),
             Some(Done { index, duplicate: true, .. }) => {
-                format!("these scenarios are already active (log index {index})")
+                format!("these rules are already active (log index {index})")
             }
             Some(Done { index, .. }) => {
-                format!("{} scenarios are active as of log index {index}", set.len())
+                format!("{} rules are active as of log index {index}", set.len())
             }
         });
     }
@@ -142,8 +142,8 @@ async fn show_and_adopt(
     Ok(adopted.map(|done| ScenarioPlan { adopted: Some(done), ..said }))
 }
 
-/// `None` if a back-test would show nothing new; otherwise, whether one is required. A scenario that is removed,
-/// demoted or less sensitive needs none. For a scenario that is or was experimental it is optional: either no policy
+/// `None` if a back-test would show nothing new; otherwise, whether one is required. A rule that is removed,
+/// demoted or less sensitive needs none. For a rule that is or was experimental it is optional: either no policy
 /// acts on it yet, or its real flags are better evidence.
 fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &AdoptionArguments) -> Option<bool> {
     if how.blind {
@@ -196,7 +196,7 @@ async fn test(
     }
 }
 
-/// The scenarios by name, with their fields as they are written.
+/// The rules by name, with their fields as they are written.
 fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
     let fields = |scenario: &Scenario| {
         let text = scenario.text();
@@ -211,7 +211,7 @@ fn is_wording(change: &FieldChange) -> bool {
     matches!(change.field.as_str(), "says" | "tell_customer" | "honest")
 }
 
-/// The changes to show in full, changed behavior first, and the names of the remaining, reworded scenarios.
+/// The changes to show in full, changed behavior first, and the names of the remaining, reworded rules.
 fn by_importance(changes: &[RuleChange]) -> (Vec<RuleChange>, Vec<String>) {
     let is_reworded = |change: &RuleChange| !change.fields.is_empty() && change.fields.iter().all(is_wording);
     let (mut reworded, mut detailed): (Vec<_>, Vec<_>) = changes.iter().cloned().partition(is_reworded);
@@ -223,13 +223,13 @@ fn by_importance(changes: &[RuleChange]) -> (Vec<RuleChange>, Vec<String>) {
     (detailed, reworded.into_iter().map(|change| change.name).collect())
 }
 
-/// Names the scenarios of `set` that were not replaced by their version in `offered`, with the differences in behavior.
+/// Names the rules of `set` that were not replaced by their version in `offered`, with the differences in behavior.
 pub(super) fn report_kept(set: &ScenarioSet, offered: &ScenarioSet) {
     for mut kept in changes(&fields(set), &fields(&set.with(offered))) {
         kept.fields.retain(|field| !is_wording(field));
         let skipped =
             if kept.fields.is_empty() { "other wording".to_owned() } else { joined(&kept.fields, "; ") };
-        say(&format!("muster: keeping the tuned scenario {}; not applied: {skipped}", kept.name));
+        say(&format!("muster: keeping the tuned rule {}; not applied: {skipped}", kept.name));
     }
 }
 
@@ -248,18 +248,15 @@ fn human_plan(
     }
     if !reworded.is_empty() {
         let names = reworded.join(", ");
-        text.push_str(&format!(
-            "{} scenarios are only reworded (--json shows how): {names}\n",
-            reworded.len()
-        ));
+        text.push_str(&format!("{} rules are only reworded (--json shows how): {names}\n", reworded.len()));
     }
     let same = set.len() - changes.iter().filter(|change| set.get(&change.name).is_some()).count();
     if same > 0 {
-        text.push_str(&format!("{same} scenarios are unchanged\n"));
+        text.push_str(&format!("{same} rules are unchanged\n"));
     }
     for policy in &report.idle_policies {
         text.push_str(&format!(
-            "policy {policy} names no scenario of this set, so it will not respond to new flags\n"
+            "policy {policy} names no rule of this set, so it will not respond to new flags\n"
         ));
     }
     if let Some(tested @ BackTestReport { from, until, .. }) = back_test {
@@ -280,7 +277,7 @@ fn human_plan(
     text
 }
 
-/// Describes one scenario: what changed, what it detects, and the resulting actions.
+/// Describes one rule: what changed, what it detects, and the resulting actions.
 fn human_change(
     RuleChange { name, change, fields }: &RuleChange,
     now: Option<&Scenario>,
@@ -452,7 +449,7 @@ mod tests {
             "removed  b\n         in 30 days     flags: 40, confirmed: 1, false positives: 9\n",
             "open now       flags: 30; devices: 25, with a license: 20\n",
             "`muster flag list --rule a`",
-            "policy own names no scenario of this set",
+            "policy own names no rule of this set",
         ] {
             assert!(text.contains(says), "{says}\n{text}");
         }

@@ -1,4 +1,4 @@
-//! Tells scenarios that an operator has tuned from the unmodified defaults of any release.
+//! Tells rules that an operator has tuned from the unmodified defaults of any release.
 
 use data_encoding::HEXLOWER;
 use projector::scenario::{Scenario, ScenarioSet, shipped};
@@ -16,7 +16,7 @@ fn is_released(scenario: &Scenario) -> bool {
     RELEASED_DEFAULTS.lines().any(|line| line == fingerprint)
 }
 
-/// The names of the active scenarios that are not a default of this version or an earlier one.
+/// The names of the active rules that are not a default of this version or an earlier one.
 pub(super) fn tuned(active: &ScenarioSet) -> Vec<String> {
     let defaults = shipped();
     let is_tuned =
