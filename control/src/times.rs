@@ -12,6 +12,10 @@
 //!
 //! A time without an offset is UTC, like all printed times. Ambiguous dates (`11/12/2026`) are rejected.
 
+mod zone;
+
+pub use zone::Zone;
+
 use events::span::{self, SpanError};
 use events::text::{is_dash, trim};
 pub use events::time::DAY_MILLIS;
@@ -201,7 +205,8 @@ pub fn start(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, Tim
     future(time(text, now, TimeRole::Start)?, now, far_off)
 }
 
-fn future(time: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
+/// Rejects a time that has passed.
+pub fn future(time: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
     match time {
         end if end <= now => Err(TimeError::Passed(end)),
         end => plausible(end, now, far_off),

@@ -48,6 +48,10 @@ impl<'a> Reader<'a> {
         self.u16().and_then(|length| self.slice(usize::from(length)))
     }
 
+    pub(crate) const fn remaining(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) const fn is_at_end(&self) -> bool {
         self.0.is_empty()
     }

@@ -76,3 +76,5 @@ pub const HEARTBEAT_INTERVAL: u16 = 12;
 pub const SERVICE_ADDRESSES: u16 = 13;
 /// Undoing the refund of a top-up reports its code as restored.
 pub const RESTORED_TOP_UPS: u16 = 13;
+/// Payments, holds, the plan catalog, and licenses without a device or a code.
+pub const BILLING: u16 = 13;

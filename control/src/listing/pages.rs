@@ -1,6 +1,7 @@
 //! Reads paginated lists from the operator API.
 
 use anyhow::Result;
+use nodes_api::billing::LicenseDetailsPage;
 use nodes_api::{
     AuditPage, BanPage, BatchPage, BulkChangePage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups,
     DevicePage, FlagPage, HeldPage, LicensePage, OperationPage, ResellerPage, SalePage, SoldCode,
@@ -8,8 +9,8 @@ use nodes_api::{
 use nodes_client::stderr::say;
 use nodes_client::{Api, Query};
 use projector::view::{
-    AuditEntry, BanView, BulkChangeView, CodeBatchView, DeviceSummary, FlagView, LicenseView, OperationView,
-    ResellerView,
+    AuditEntry, BanView, BulkChangeView, CodeBatchView, DeviceSummary, FlagView, LicenseDetails, LicenseView,
+    OperationView, ResellerView,
 };
 use projector::{CaseView, HeldStep};
 use serde::de::DeserializeOwned;
@@ -57,6 +58,7 @@ pages! {
     FlagPage { flags: FlagView, warning }
     HeldPage { steps: HeldStep, warning }
     BulkChangePage { large_changes: BulkChangeView }
+    LicenseDetailsPage { licenses: LicenseDetails }
     LicensePage { licenses: LicenseView, warning }
     OperationPage { operations: OperationView, warning }
     SalePage { codes: SoldCode, warning }

@@ -11,6 +11,7 @@ pub mod cases;
 pub mod health_issues;
 pub mod holders;
 pub mod leader;
+pub mod ledger;
 pub mod month_report;
 pub mod overview;
 pub mod regions;

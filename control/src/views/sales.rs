@@ -97,6 +97,7 @@ pub const fn kind_text(kind: CodeKind) -> &'static str {
         CodeKind::TopUp => "top-up",
         CodeKind::SamePlanTopUp => "top-up, same plan",
         CodeKind::Remainder => "remaining time",
+        CodeKind::Direct => "licenses without codes",
         CodeKind::Other => "other",
     }
 }

@@ -21,7 +21,7 @@ pub fn only_device(answer: &SearchAnswer) -> Option<DeviceId> {
         answer.found.iter().map(|found| found.device.as_ref().map(|device| device.device)).collect();
     devices.dedup();
     match devices[..] {
-        [only] if !answer.more => only,
+        [only] if !answer.more && answer.licenses.iter().all(|license| license.device == only) => only,
         _ => None,
     }
 }

@@ -57,12 +57,19 @@ pub fn of(charts: &Charts) -> Vec<Series> {
         series("Heartbeats per hour", ("heartbeats", "this hour"), hours, HOUR_MILLIS, heartbeats);
     let silent = series("Silent devices", ("silent devices", "now"), &hours_until_now, HOUR_MILLIS, silent);
     let silent = colored_as(&heartbeats, silent);
-    vec![
-        heartbeats,
-        silent,
-        series("Flags per day", ("flags", "today"), days, DAY_MILLIS, flags),
-        series("New sessions per day", ("sessions", "today"), days, DAY_MILLIS, sessions),
-    ]
+    // While the hourly counts cover the whole history, they show more.
+    let day_of = |bars: &[ChartBar]| bars.first().map(|bar| bar.began.as_millis() / DAY_MILLIS);
+    let [flags, sessions] = match days.len() < 3 && day_of(hours) == day_of(days) {
+        true => [
+            series("Flags per hour", ("flags", "this hour"), hours, HOUR_MILLIS, flags),
+            series("New sessions per hour", ("sessions", "this hour"), hours, HOUR_MILLIS, sessions),
+        ],
+        false => [
+            series("Flags per day", ("flags", "today"), days, DAY_MILLIS, flags),
+            series("New sessions per day", ("sessions", "today"), days, DAY_MILLIS, sessions),
+        ],
+    };
+    vec![heartbeats, silent, flags, sessions]
 }
 
 /// Gives each part the color of the part with the same name in another chart.

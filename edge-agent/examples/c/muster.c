@@ -234,6 +234,7 @@ static muster_result ask_state(muster_client *client, const char *question, must
     COPY_TEXT(answer, "reason", state->reason);
     COPY_TEXT(answer, "action", state->action);
     state->resumes_at = number(member(answer, "resumes_at"));
+    state->license_ends = number(member(answer, "license_ends"));
     COPY_TEXT(answer, "plan", state->plan);
     const char *at = member(answer, "entitlements");
     for (char before = '['; at && *at == before && state->entitlement_count < MUSTER_ENTITLEMENTS_MAX; before = ',') {

@@ -64,6 +64,7 @@ typedef struct {
     char plan[65];
     char entitlements[MUSTER_ENTITLEMENTS_MAX][65];
     size_t entitlement_count;
+    uint64_t license_ends; /* When the subscription ends; 0 if it never does, or if that is unknown. */
 } muster_state;
 
 /* The license token and its proof. Your server verifies them as described in docs/protocol.md, section 6.3. */

@@ -103,6 +103,9 @@ fn describe(status: &Status) -> String {
     let license = describe_license(state, status.token.as_ref());
     text +=
         &format!("license     {license}\ntime floor  {} (latest stored cluster time)\n", state.time_floor);
+    if let Some(end) = state.license_ends.filter(|end| *end != Timestamp::ZERO) {
+        text += &format!("paid until  {end}\n");
+    }
     if let Some(ShownService { reason, action, resumes_at }) = state.service {
         let until = resumes_at.map(|until| format!(" until {until}")).unwrap_or_default();
         text += &format!("service     unavailable: {reason}{until}; next step: {action}\n");

@@ -42,6 +42,9 @@ pub struct TerminalState {
     pub plan: Option<String>,
     #[serde(default)]
     pub entitlements: Vec<String>,
+    /// When the subscription ends, while the terminal may play; zero means never.
+    #[serde(default)]
+    pub license_ends: Option<Timestamp>,
 }
 
 impl TerminalState {
@@ -70,6 +73,7 @@ impl TerminalState {
             resumes_at: service.and_then(|service| service.resumes_at),
             plan,
             entitlements: entitlements.unwrap_or_default(),
+            license_ends: until.and(machine.license_ends()),
         }
     }
 }

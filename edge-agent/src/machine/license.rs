@@ -4,6 +4,7 @@ use super::Machine;
 use super::core::Core;
 use super::effects::{AgentEvent, Standing};
 use super::now::Now;
+use events::envelope::GrantBody;
 use events::identity::key::{PublicKey, Signature};
 use events::ids::AppName;
 use events::license::proof::NONCE_BYTES;
@@ -32,11 +33,12 @@ pub(super) enum TokenRefusal {
 }
 
 /// Stores `token` and its lease. If the token is refused, the earlier one stays.
-pub(super) fn receive(token: &str, lease: u32, stamp: Timestamp, core: &mut Core) {
-    match check(token, stamp, core) {
+pub(super) fn receive(token: &str, grant: &GrantBody, core: &mut Core) {
+    match check(token, grant.stamp, core) {
         Ok(_claims) => {
             core.saved.license_token = Some(token.to_owned());
-            core.saved.lease = lease;
+            core.saved.lease = grant.lease;
+            core.saved.license_end = grant.license_end;
             // The cluster issues no token for a suspended license, so the case has ended.
             core.show_case(None);
             core.show_service(None);

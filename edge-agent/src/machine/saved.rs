@@ -26,9 +26,9 @@ use zeroize::Zeroizing;
 
 /// The layout version, which is the first byte of the payload. A layout that only appends fields gets the next number.
 /// If a boot loader falls back to an older agent, that agent reads the fields that it knows.
-const LAYOUT: u8 = 10;
+const LAYOUT: u8 = 11;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 5] = [(5, 7), (6, 5), (7, 4), (8, 3), (9, 2)];
+const EARLIER_LAYOUTS: [(u8, usize); 6] = [(5, 8), (6, 6), (7, 5), (8, 4), (9, 3), (10, 1)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -109,6 +109,8 @@ pub(super) struct SavedState {
     pub restore_obeyed: Generation,
     /// The last service notice, encoded.
     pub service: Option<[u8; ServiceNotice::BYTES]>,
+    /// When the license of the token ends, if the cluster said so; zero means never.
+    pub license_end: Option<Timestamp>,
 }
 
 impl SavedState {
@@ -139,6 +141,7 @@ impl SavedState {
             told_differing: 0,
             restore_obeyed: 0,
             service: None,
+            license_end: None,
         }
     }
 
@@ -222,6 +225,8 @@ pub struct StateSummary {
     pub time_floor: Timestamp,
     /// It has a license token, which may have expired.
     pub licensed: bool,
+    /// When the license ends, if known; zero means never.
+    pub license_ends: Option<Timestamp>,
     /// The cluster's last stated reason why the terminal may not play.
     pub service: Option<ShownService>,
     /// Spooled heartbeats on flash that the cluster does not have yet.
@@ -257,6 +262,7 @@ impl StateSummary {
             suite: session.map(|session| session.suite),
             activation_pending: saved.activation.is_some(),
             restricted: saved.restricted,
+            license_ends: saved.license_token.as_ref().and(saved.license_end),
             legitimacy: saved.legitimacy,
             obeyed: saved.obeyed,
             time_floor: saved.time_floor,

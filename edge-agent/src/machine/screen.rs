@@ -88,6 +88,12 @@ impl Machine {
         Some(ServiceNotice { reason, action, until }.into())
     }
 
+    /// When the license of the latest token ends, if known; zero means never.
+    #[must_use]
+    pub fn license_ends(&self) -> Option<Timestamp> {
+        self.core.saved.license_end
+    }
+
     /// Whether the screen should ask for the activation code now.
     #[must_use]
     pub fn wants_code(&self) -> bool {

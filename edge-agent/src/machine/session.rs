@@ -55,7 +55,7 @@ pub(super) fn take_grant(
     });
     core.saved.epoch_highest = core.saved.epoch_highest.max(grant.epoch);
     match &grant.license_token {
-        Some(token) => license::receive(token, grant.lease, grant.stamp, core),
+        Some(token) => license::receive(token, grant, core),
         // 0 means no change: the stored lease stays.
         None if grant.lease == 0 => {}
         None => core.saved.lease = grant.lease,

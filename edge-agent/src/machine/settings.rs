@@ -4,7 +4,7 @@ use events::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS, SPREADS_LOGINS};
 use events::vocabulary::challenge::extensions::{
-    READS_REFUSAL_PROOFS, READS_RESTORE_NOTICES, READS_SERVICE_NOTICES,
+    READS_LICENSE_END, READS_REFUSAL_PROOFS, READS_RESTORE_NOTICES, READS_SERVICE_NOTICES,
 };
 
 /// All durations are milliseconds.
@@ -61,7 +61,9 @@ impl Default for Settings {
             firmware: 1,
             offered: SuiteSet::ALL
                 .with_abilities(ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS)
-                .with_extensions(READS_RESTORE_NOTICES | READS_SERVICE_NOTICES | READS_REFUSAL_PROOFS),
+                .with_extensions(
+                    READS_RESTORE_NOTICES | READS_SERVICE_NOTICES | READS_REFUSAL_PROOFS | READS_LICENSE_END,
+                ),
             has_hardware_key: false,
             license_keys: Vec::new(),
             reply_timeout: 5_000,

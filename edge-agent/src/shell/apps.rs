@@ -10,15 +10,21 @@ use events::time::Timestamp;
 #[derive(Default)]
 pub(super) struct AppAnswers {
     code_refused: Option<String>,
+    /// The end of the license when the code was refused. It moves if support applies the code, or assigns a license.
+    end_at_refusal: Option<Timestamp>,
     /// Caches the last valid token and its claims. A screen polls every second, and verifying a signature is slow on a
     /// small processor.
     valid: Option<(String, Claims)>,
 }
 
 impl AppAnswers {
-    pub fn event(&mut self, event: &AgentEvent) {
+    pub fn event(&mut self, event: &AgentEvent, license_ends: Option<Timestamp>) {
         match event {
-            AgentEvent::ActivationRefused { reason } => self.code_refused = Some(reason.to_string()),
+            AgentEvent::ActivationRefused { reason } => {
+                self.code_refused = Some(reason.to_string());
+                self.end_at_refusal = license_ends;
+            }
+            AgentEvent::LicenseRenewed if license_ends != self.end_at_refusal => self.code_refused = None,
             AgentEvent::Granted { origin: SessionOrigin::Activation, .. } => self.code_refused = None,
             _ => {}
         }

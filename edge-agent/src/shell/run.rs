@@ -115,7 +115,7 @@ async fn live(
         for event in told.drain(..) {
             report(&event);
             answer_waiting(&event, &mut waiting);
-            apps.event(&event);
+            apps.event(&event, agent.machine().license_ends());
             announcer.event(&event, &updates);
             updates.event(&event, agent.offer_time());
         }

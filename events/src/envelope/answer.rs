@@ -3,7 +3,8 @@
 //! ```text
 //! message  down header 22 │ ciphertext │ tag 16            associated data: down header ‖ SHA-384(request)
 //! granted  1 u8 │ epoch u32 │ server nonce 32 │ suite u8 │ generation u32 │ stamp u64 │ interval, ms u32 │
-//!          legitimacy u8 │ lease u32 │ token length u16 │ license token │ spread, ms u32, or nothing
+//!          legitimacy u8 │ lease u32 │ token length u16 │ license token │ spread, ms u32, or nothing │
+//!          license end u64, or nothing
 //! refused  2 u8 │ reason u8
 //! ```
 //!
@@ -42,6 +43,8 @@ pub struct GrantBody {
     /// The login jitter window; see [`crate::spread`]. Only agents that announce support can parse it. `None` means
     /// unchanged.
     pub spread_millis: Option<u32>,
+    /// When the license of `license_token` ends; zero means never. Only agents that announce support can parse it.
+    pub license_end: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,6 +145,7 @@ fn encode_answer(answer: &Answer, message: &mut Vec<u8>) {
     message.extend_from_slice(&(token.len() as u16).to_le_bytes());
     message.extend_from_slice(token);
     message.extend(grant.spread_millis.into_iter().flat_map(u32::to_le_bytes));
+    message.extend(grant.license_end.into_iter().flat_map(|end| end.as_millis().to_le_bytes()));
 }
 
 fn parse_answer(bytes: &[u8]) -> Result<Answer, EnvelopeError> {
@@ -166,7 +170,8 @@ fn parse_grant(reader: &mut Reader<'_>) -> Result<GrantBody, EnvelopeError> {
         legitimacy: Legitimacy::from_number(reader.u8()?).ok_or(EnvelopeError::Malformed)?,
         lease: reader.u32()?,
         license_token: parse_token(reader)?,
-        spread_millis: if reader.is_at_end() { None } else { Some(reader.u32()?) },
+        spread_millis: if reader.remaining().is_multiple_of(8) { None } else { Some(reader.u32()?) },
+        license_end: if reader.is_at_end() { None } else { Some(Timestamp::from_millis(reader.u64()?)) },
     })
 }
 
@@ -213,6 +218,7 @@ mod tests {
             lease: 1,
             license_token,
             spread_millis: Some(90_000),
+            license_end: None,
         })
     }
 
@@ -251,6 +257,7 @@ mod tests {
         fn every_grant_round_trips_through_encryption(
             epoch: u32, server_nonce: [u8; 32], generation: u32, stamp: u64, interval_millis: u32, lease: u32,
             index: u64, token in proptest::option::of("[a-zA-Z0-9._-]{1,600}"), spread_millis: Option<u32>,
+            license_end: Option<u64>,
         ) {
             let grant = GrantBody {
                 epoch,
@@ -263,6 +270,7 @@ mod tests {
                 lease,
                 license_token: token,
                 spread_millis,
+                license_end: license_end.map(Timestamp::from_millis),
             };
             let answer = Answer::Granted(grant);
             let message = seal_activation_answer(&exporter(1), b"request", index, [3; 12], &answer);

@@ -55,6 +55,8 @@ pub mod extensions {
     pub const HAS_HARDWARE_KEY: u32 = 1 << 17;
     /// It reads the refusal of a resume that ends with a proof.
     pub const READS_REFUSAL_PROOFS: u32 = 1 << 18;
+    /// It reads grants that end with the license's end date.
+    pub const READS_LICENSE_END: u32 = 1 << 19;
 
     /// Whether the logged abilities include this extension. The log stores only the first four extensions.
     #[must_use]

@@ -11,6 +11,7 @@ pub mod access;
 pub mod activation;
 pub mod authorizer;
 pub mod ban;
+pub mod billing;
 pub mod bulk_change;
 pub mod challenge;
 pub mod cluster;
@@ -38,6 +39,10 @@ pub use access::{AccountNamed, LoginRestored, LoginRevoked, WriteAttributed};
 pub use activation::{ActivationLost, DeviceActivated};
 pub use authorizer::{AuthorizerKeysRotated, ServiceAddressesSeen, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
+pub use billing::{
+    CustomerSet, LedgerChanged, LicenseAssigned, LicenseCodeIssued, LicenseCreated, OwnerConfirmed,
+    PlanDefined, PlanSelected,
+};
 pub use bulk_change::{
     LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded, WriteListed,
 };
@@ -262,6 +267,14 @@ vocabulary! {
     149 => BindingChangeUndone since 12,
     150 => HeartbeatIntervalSet since 12,
     151 => ServiceAddressesSeen since 13,
+    152 => LicenseCreated since 13,
+    153 => LedgerChanged since 13,
+    154 => LicenseAssigned since 13,
+    155 => LicenseCodeIssued since 13,
+    156 => CustomerSet since 13,
+    157 => PlanDefined since 13,
+    158 => PlanSelected since 13,
+    159 => OwnerConfirmed since 13,
     old:
 }
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
 
 mod activation;
+mod billing_samples;
 mod descriptions;
 mod envelope_vectors;
 mod factory_vectors;

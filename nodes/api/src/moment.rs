@@ -26,6 +26,17 @@ pub(crate) fn upper_bound<'de, D: Deserializer<'de>>(from: D) -> Result<Option<T
     }
 }
 
+/// Like [`upper_bound`], but also rejects 0, which means "never" in API version 1, and times in other units.
+pub(crate) fn plausible<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
+    const YEARS_2000_TO_9999: std::ops::Range<u64> = 946_684_800_000..253_402_300_800_000;
+    match upper_bound(from)? {
+        Some(time) if !YEARS_2000_TO_9999.contains(&time.as_millis()) => Err(D::Error::custom(format_args!(
+            "expected {EXPECTED}; {time} is not between the years 2000 and 9999"
+        ))),
+        time => Ok(time),
+    }
+}
+
 const EXPECTED: &str = "milliseconds since 1970, or a time such as 2028-12-31T00:00:00Z";
 
 struct TimeVisitor;

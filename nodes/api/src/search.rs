@@ -4,7 +4,7 @@ use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, LicenseId, SourceId};
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::Legitimacy;
-use projector::view::{CodeKind, LicenseState, Service};
+use projector::view::{CodeKind, LicenseDetails, LicenseState, Service};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -30,6 +30,9 @@ pub struct SearchAnswer {
     /// If nothing was found and the search term looks like a code or a case number: the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
+    /// The licenses of a customer with this reference, and matching licenses that have no device.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub licenses: Vec<LicenseDetails>,
 }
 
 /// One result.

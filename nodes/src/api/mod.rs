@@ -14,6 +14,7 @@
 mod admin;
 mod auth;
 mod authorizer;
+mod billing;
 mod detection;
 mod devices;
 pub mod enforcement;

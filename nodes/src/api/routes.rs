@@ -4,6 +4,7 @@ use super::admin::{cluster, heartbeat_interval, members, takeover};
 use super::auth::access::Requirement;
 use super::auth::{access, audit, logins};
 use super::authorizer::{feed, keys, presence, usage};
+use super::billing::{creation, details, devices, ledger, plans};
 use super::detection::{flags, report, scenarios};
 use super::devices::{device_history, factory, hardware_keys, import, naming, reads, search, theft};
 use super::enforcement::{bans, breaker, cases, commands, held_steps, policies};
@@ -81,6 +82,12 @@ fn groups() -> impl Iterator<Item = (Requirement, Bounds, OpenApiRouter<ApiState
 fn sales_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
     vec![
         (Right::Read, Bounds::Small, group![reads::licenses, licenses::show, codes::find, batches::show]),
+        (
+            Right::Read,
+            Bounds::Small,
+            group![details::show_license_details, details::list_license_details, plans::list_plans],
+        ),
+        (Right::Name, Bounds::Small, group![creation::set_customer]),
         (Right::Support, Bounds::Small, group![sales::list]),
         (Right::Look, Bounds::Small, group![batches::list, batches::resellers, openapi::document]),
         (Right::Name, Bounds::Small, group![naming::refer_to_codes, naming::refer_to_license]),
@@ -141,6 +148,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 cases::decide,
                 bans::unban,
                 theft::mark_stolen,
+                devices::confirm_owner,
                 hardware_keys::bind,
                 hardware_keys::unbind
             ],
@@ -201,6 +209,28 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::Name, Bounds::Small, group![naming::label]),
         (Right::Void, Bounds::BySize, group![codes::void_codes]),
         (Right::License, Bounds::BySize, group![licenses::change_licenses]),
+        (Right::License, Bounds::BySize, group![creation::import_licenses, ledger::record_payments]),
+        (
+            Right::License,
+            Bounds::Small,
+            group![
+                creation::create_license,
+                ledger::record_payment,
+                ledger::redeem_code,
+                ledger::refund_payment,
+                ledger::place_hold,
+                ledger::lift_hold,
+                ledger::set_cancellation,
+                ledger::withdraw_cancellation,
+                ledger::undo_ledger_change,
+                devices::assign_device,
+                devices::detach_device,
+                devices::issue_license_code,
+                plans::define_plan,
+                plans::select_plan,
+                plans::set_add_ons
+            ],
+        ),
         (Right::Provision, Bounds::Large, group![import::manifest]),
         (Right::Sell, Bounds::BySize, group![codes::issue]),
         // These requests can list thousands of devices.

@@ -7,6 +7,7 @@ use events::identity::key::PublicKey;
 use events::ids::{BootId, CodeDigest, Epoch};
 use events::license::token::{Claims, KeyThumbprint, issue_with};
 use events::time::Timestamp;
+use events::vocabulary::challenge::extensions::READS_LICENSE_END;
 use events::vocabulary::rejection::RejectionReason;
 use projector::outcome::{Grant, LicenseGrant};
 
@@ -26,6 +27,7 @@ pub(super) fn grant_body(
     grant: &Grant,
     key: Option<&PublicKey>,
     spread_millis: Option<u32>,
+    extensions: u32,
 ) -> GrantBody {
     let lease = grant.license.as_ref().zip(key);
     let token = lease.and_then(|(license, key)| license_token(context, stamp, grant, license, key));
@@ -38,6 +40,11 @@ pub(super) fn grant_body(
         interval_millis: interval_millis(grant.legitimacy, grant.interval_millis),
         legitimacy: grant.legitimacy,
         lease: token.as_ref().and(grant.license.as_ref()).map_or(0, |license| license.lease),
+        license_end: token
+            .as_ref()
+            .and(grant.license.as_ref())
+            .filter(|_| extensions & READS_LICENSE_END != 0)
+            .map(|license| license.expires),
         license_token: token,
         spread_millis,
     }

@@ -430,9 +430,10 @@ fn answer(
     let spread = waiters
         .first()
         .and_then(|first| context.spread_for(first.verified.head.offered, &first.received.source_id()));
+    let extensions = waiters.first().map_or(0, |first| first.verified.head.offered.extensions());
     if grant.license.is_none() {
         context.counters.resumes.add(waiters.len());
-        let answer = Answer::Granted(grant_body(context, stamp, &grant, None, spread));
+        let answer = Answer::Granted(grant_body(context, stamp, &grant, None, spread, extensions));
         let seal = |waiter: ResumeWaiter| {
             let (request, sealed) = waiter.seal(context, grant.granted, &answer);
             Outgoing::to(request.inbox, sealed)
@@ -447,7 +448,7 @@ fn answer(
     place.submit(move || {
         let key = context.projector.read(|fold| fold.device(grant.slot).map(|d| d.public_key().to_vec()));
         let key = key.and_then(|key| PublicKey::from_bytes(&key).ok());
-        let answer = Answer::Granted(grant_body(&context, stamp, &grant, key.as_ref(), spread));
+        let answer = Answer::Granted(grant_body(&context, stamp, &grant, key.as_ref(), spread, extensions));
         for waiter in waiters {
             let (request, sealed) = waiter.seal(&context, grant.granted, &answer);
             context

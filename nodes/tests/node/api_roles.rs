@@ -6,7 +6,11 @@ use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 /// The operations that `Right::Sales` permits.
-const FOR_SHOPS: [(&str, &str); 11] = [
+const FOR_SHOPS: [(&str, &str); 15] = [
+    ("get", "/v2/licenses"),
+    ("get", "/v2/licenses/{id}"),
+    ("get", "/v2/plans"),
+    ("post", "/v2/licenses/{id}/customer"),
     ("get", "/v1/licenses"),
     ("get", "/v1/licenses/{id}"),
     ("get", "/v1/sales"),
@@ -48,6 +52,12 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ("post", "/v1/lots" | "/v1/stations" | "/v1/stations/{id}/revoke" | "/v1/manifests") => {
             Right::Provision
         }
+        ("get", "/v2/licenses" | "/v2/licenses/{id}" | "/v2/plans") => Right::Read,
+        ("post", "/v2/licenses/{id}/customer") => Right::Name,
+        // And `sell`, once the body is read.
+        ("post", "/v2/licenses" | "/v2/license-imports" | "/v2/plans") => Right::License,
+        ("post", path) if path.starts_with("/v2/licenses/{id}/") || path == "/v2/payments" => Right::License,
+        ("post", "/v1/devices/{id}/confirm-owner") => Right::Assist,
         ("get", "/v1/me") => Right::Identify,
         // And the role `console`, once the body is read.
         ("post", "/v1/accounts") => Right::Identify,
@@ -242,5 +252,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 65, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 84, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -8,7 +8,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["cluster", "node", "member", "authorizer", "source", "keys", "access", "webhook", "manual"],
     ),
     ("Fleet operators", &["console", "top", "rollout", "operation", "bulk-change"]),
-    ("Sales and support", &["find", "code", "license", "device", "case"]),
+    ("Sales and support", &["find", "code", "license", "plan", "device", "case"]),
     ("Security analysts", &["flag", "rule", "policy"]),
     ("Auditors", &["audit", "log", "replay"]),
     ("Factories", &["lot", "station", "manifest"]),

@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::{
     access, audit, authorizer, bulk_change, case, cluster, code, console, dev, device, find, flag, fleet,
-    keys, license, link, log, lot, manifest, manual, member, node, operation, policy, redteam, replay,
+    keys, license, link, log, lot, manifest, manual, member, node, operation, plan, policy, redteam, replay,
     rollout, rule, simulate, source, station, top, webhook,
 };
 use control::output::name_of;
@@ -83,9 +83,12 @@ enum Command {
     /// Issue, look up and void activation codes
     #[command(subcommand)]
     Code(code::CodeCommand),
-    /// Show, transfer, renew, suspend and reissue licenses
+    /// Create and import licenses, and manage their payments, holds and devices
     #[command(subcommand)]
     License(license::LicenseCommand),
+    /// List and define the plans that licenses and codes grant
+    #[command(subcommand)]
+    Plan(plan::PlanCommand),
     /// List, explain, restrict, reinstate and revoke devices
     #[command(subcommand)]
     Device(device::DeviceCommand),
@@ -186,6 +189,7 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Station(command) => station::run(&global, command).await,
         Command::Manifest(command) => manifest::run(&global, command).await,
         Command::Code(command) => code::run(&global, command).await,
+        Command::Plan(command) => plan::run(&global, command).await,
         Command::License(command) => license::run(&global, command).await,
         Command::Device(command) => device::run(&global, command).await,
         Command::Find(arguments) => find::run(&global, arguments).await,

@@ -3,7 +3,7 @@
 use super::form::Form;
 use super::pages::cases::SHOWN;
 use super::pages::parts::address;
-use super::{Console, Notice, Shared, license_actions, sale_actions};
+use super::{Console, Notice, Shared, device_actions, sale_actions};
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -31,24 +31,13 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
     let done = match what.as_str() {
         "order" => order(&console, &form).await.map(Notice::from),
         "label" => label(&console, &form).await.map(Notice::from),
-        "license-transfer" => license_actions::change(&console, &form, "transfer").await,
-        "license-suspend" => license_actions::change(&console, &form, "suspend").await,
-        "license-resume" => license_actions::change(&console, &form, "resume").await,
-        "license-renew" => license_actions::change(&console, &form, "renew").await,
-        "license-cancel" => license_actions::change(&console, &form, "cancel").await,
-        "license-reissue" => license_actions::change(&console, &form, "reissue").await,
-        "license-fetch" => license_actions::fetch(&console, &form).await,
-        "license-reference" => license_actions::reference(&console, &form).await,
-        "license-plan" => license_actions::change(&console, &form, "plan").await,
-        "license-top-up" => license_actions::change(&console, &form, "top-up").await,
-        "license-pause" => license_actions::change(&console, &form, "pause").await,
-        "license-undo" => license_actions::change(&console, &form, "undo").await,
-        "license-end" => license_actions::end_now(&console, &form).await,
-        "stolen" => license_actions::mark_stolen(&console, &form).await,
-        "found" => license_actions::mark_found(&console, &form).await,
-        "bind" => license_actions::change_binding(&console, &form, true).await,
-        "unbind" => license_actions::change_binding(&console, &form, false).await,
-        "code-apply" => license_actions::apply_code(&console, &form).await,
+        "license-fetch" => device_actions::fetch_license(&console, &form).await,
+        "confirm-owner" => device_actions::confirm_owner(&console, &form).await,
+        "stolen" => device_actions::mark_stolen(&console, &form).await,
+        "found" => device_actions::mark_found(&console, &form).await,
+        "bind" => device_actions::change_binding(&console, &form, true).await,
+        "unbind" => device_actions::change_binding(&console, &form, false).await,
+        "code-apply" => device_actions::apply_code(&console, &form).await,
         "code-replace" => sale_actions::replace_code(&console, &form).await,
         "code-void" => sale_actions::void_code(&console, &form).await,
         "code-restore" => sale_actions::restore_code(&console, &form).await,
@@ -70,7 +59,11 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "source" => source(&console, &form).await.map(Notice::from),
         _ => Err(anyhow::anyhow!("unknown action")),
     };
-    let page = back(&what, &form, done.is_ok());
+    let page = done
+        .as_ref()
+        .ok()
+        .and_then(|notice| notice.page.clone())
+        .unwrap_or_else(|| back(&what, &form, done.is_ok()));
     console.answer(done, Some(form));
     Redirect::to(&page)
 }

@@ -19,7 +19,7 @@ const busy = () => {
 const old = (isOld) => {
   if (isError()) return;
   const said = document.querySelector("#old");
-  if (isOld && said.hidden) said.querySelector("time").textContent = newest.toISOString().slice(11, 19);
+  if (isOld && said.hidden) said.querySelector("time").textContent = newest.toLocaleTimeString("en-GB", { timeZone: document.querySelector("#zone").textContent });
   if (said.hidden === isOld) said.hidden = !isOld;
 };
 

@@ -1,177 +1,175 @@
-//! Handles the forms about one license, and about stolen devices.
+//! Handles the forms about one license. A change that can move the end date is previewed before it is made.
 
-use super::actions::{device, signature};
+use super::actions::signature;
+use super::device_actions::meant;
 use super::form::Form;
-use super::{Console, Notice};
-use anyhow::{Context as _, Result};
-use control::times;
-use control::views::sales::{entitlements_text, license_status};
-use control::views::search::{only_device, search};
-use events::ids::{DeviceId, LicenseId};
-use events::time::Timestamp;
-use nodes_api::{DeviceDetail, Done, LicenseDone, ReferToLicense, SearchAnswer, StolenDone};
-use projector::view::LicenseView;
+use super::pages::license_preview::preview;
+use super::time_zone::{future_date, zone};
+use super::{Console, Notice, Shared};
+use anyhow::{Context as _, Result, bail};
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use control::times::{self, TimeRole, Unit};
+use control::views::ledger::term_summary;
+use control::views::sales::entitlements_text;
+use events::ids::{DeviceId, LicenseId, LogIndex};
+use nodes_api::billing::LicenseChanged;
+use nodes_client::confirmation::{Confirmation, Stop};
+use projector::view::LicenseDetails;
 use serde_json::{Value, json};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
+const PREVIEWED: [&str; 9] =
+    ["pay", "credit", "top-up", "refund", "hold", "lift", "cancel", "withdraw", "undo"];
 
-/// `what` is the last segment of the API path.
-pub(super) async fn change(console: &Console, form: &Form, what: &str) -> Result<Notice> {
-    let (mut body, now) = (signature(console, form), times::now());
-    let given = |name| Some(form.get(name)).filter(|text| !text.is_empty());
-    let date = match what {
-        "renew" => Some(("expires", times::end(form.get("until"), now, true)?)),
-        "cancel" => Some(("ends", times::end(form.get("until"), now, true)?)),
-        "pause" => Some(("until", times::start(form.get("until"), now, true)?)),
-        "plan" => {
-            given("starts").map(|day| times::start(day, now, true)).transpose()?.map(|day| ("starts", day))
-        }
-        _ => None,
+pub(super) async fn submit(State(console): Shared, Path(action): Path<String>, body: Bytes) -> Response {
+    let form = Form::read(&body);
+    let Ok(license) = form.get("license").parse() else { return super::pages::nothing_here().await };
+    let back = form
+        .get("device")
+        .parse::<DeviceId>()
+        .map_or_else(|_| format!("/license/{license}"), |device| format!("/device/{device}"));
+    let change = Change { console: &console, license, action: &action, form: &form };
+    let done = match PREVIEWED.contains(&action.as_str()) && form.get("version").is_empty() {
+        true => match change.preview(&back).await {
+            Ok(page) => return page,
+            Err(error) => Err(error),
+        },
+        false => change.apply().await,
     };
-    date.into_iter().for_each(|(field, time)| body[field] = json!(time));
-    match what {
-        "transfer" => {
-            (body["from"], body["to"]) = (json!(device(form)?), json!(meant(console, form.get("to")).await?))
+    let page = done.as_ref().ok().and_then(|notice| notice.page.clone()).unwrap_or(back);
+    console.answer(done, Some(form));
+    Redirect::to(&page).into_response()
+}
+
+struct Change<'a> {
+    console: &'a Console,
+    license: LicenseId,
+    action: &'a str,
+    form: &'a Form,
+}
+
+impl Change<'_> {
+    async fn preview(&self, back: &str) -> Result<Response> {
+        let before = self.read().await?;
+        let (path, body) = self.request(before.version).await?;
+        match Confirmation::DryRun.during(self.console.api.post::<_, Value>(&path, &body)).await {
+            (_, Some(Stop::DryRun(impact))) => {
+                Ok(preview(self.console, &before, &impact, self.action, self.form, back).into_response())
+            }
+            (answer, _) => answer.and_then(|_| bail!("the cluster returned no preview")),
         }
-        "plan" => {
-            let names = |list: &str| {
-                json!(Vec::from_iter(list.split(',').map(str::trim).filter(|name| !name.is_empty())))
-            };
-            (body["name"], body["entitlements"]) =
-                (json!(form.get("plan")), given("entitlements").map(names).into());
-        }
-        "top-up" => (body["code"], body["code_id"]) = (json!(given("code")), json!(given("code_id"))),
-        "undo" => {
-            body["change"] =
-                json!(form.get("change").parse::<u64>().context("the form does not identify a change")?)
-        }
-        _ => {}
     }
-    let mut notice = post(console, form.get("license").parse()?, what, &body).await?;
-    notice.warnings.extend(date.and_then(|(_, time)| times::far_off_warning(time, now)));
-    Ok(notice)
-}
 
-pub(super) async fn end_now(console: &Console, form: &Form) -> Result<Notice> {
-    let what = if form.get("rest") == "code" { "convert-to-code" } else { "cancel" };
-    post(console, form.get("license").parse()?, what, &signature(console, form)).await
-}
-
-/// Handles the form on a code's page, in which the user specifies the device.
-pub(super) async fn apply_code(console: &Console, form: &Form) -> Result<Notice> {
-    let license = license_of(console, meant(console, form.get("to")).await?).await?;
-    let mut body = signature(console, form);
-    body["code_id"] = json!(form.get("code_id"));
-    post(console, license, "top-up", &body).await
-}
-
-pub(super) async fn mark_stolen(console: &Console, form: &Form) -> Result<Notice> {
-    let mut body = signature(console, form);
-    if !form.get("to").is_empty() {
-        body["to"] = json!(meant(console, form.get("to")).await?);
+    async fn apply(&self) -> Result<Notice> {
+        let api = &self.console.api;
+        let version = self.form.get("version").parse().ok();
+        let (path, body) = self.request(version.unwrap_or_default()).await?;
+        if path.starts_with("/v1/") {
+            let _: Value = api.post(&path, &body).await?;
+            return Ok(self.result(&self.read().await?).into());
+        }
+        let changed: LicenseChanged = match version {
+            None => api.post(&path, &body).await?,
+            Some(version) => {
+                let is_changed = || async { Ok(self.read().await?.version > version) };
+                let changed = api.post_unless_changed(&path, &body, version, is_changed).await?;
+                changed.context(
+                    "nothing was changed, because the license has changed since the preview; check it again",
+                )?
+            }
+        };
+        let mut text = self.result(&changed.license);
+        if changed.duplicate {
+            text = format!("Nothing needed to change. {text}");
+        }
+        if changed.code.is_some() {
+            text = format!("{text} {NEW_CODE}");
+        }
+        let page = (self.action == "detach").then(|| format!("/license/{}", self.license));
+        Ok(Notice { code: changed.code, warnings: Vec::from_iter(changed.warning), page, ..text.into() })
     }
-    let done: StolenDone = console.api.post(&format!("/v1/devices/{}/stolen", device(form)?), &body).await?;
-    let moved = done.transfer.map(|moved| format!(" Its license was moved to {}.", moved.license.device));
-    Ok(format!("The device is marked as stolen.{}", moved.unwrap_or_default()).into())
-}
 
-pub(super) async fn mark_found(console: &Console, form: &Form) -> Result<Notice> {
-    let _: Done =
-        console.api.post(&format!("/v1/devices/{}/found", device(form)?), &signature(console, form)).await?;
-    Ok("The device is no longer marked as stolen.".to_owned().into())
-}
-
-pub(super) async fn change_binding(console: &Console, form: &Form, is_bound: bool) -> Result<Notice> {
-    let mut body = signature(console, form);
-    let (verb, text) = match is_bound {
-        true => {
-            // Send the key that the page showed, in case the device has proven another one since.
-            body["key"] = json!(form.get("key"));
-            ("bind", "The device is bound to its hardware key.")
-        }
-        false => {
-            ("unbind", "The device was unbound. A terminal that is waiting regains service within a minute.")
-        }
-    };
-    let _: Done = console.api.post(&format!("/v1/devices/{}/{verb}", device(form)?), &body).await?;
-    Ok(text.to_owned().into())
-}
-
-async fn license_of(console: &Console, device: DeviceId) -> Result<LicenseId> {
-    let detail: DeviceDetail = console.api.get(&format!("/v1/devices/{device}")).await?;
-    detail.summary.license.context("that device has no license")
-}
-
-/// Transfers another device's license to the device in the form.
-pub(super) async fn fetch(console: &Console, form: &Form) -> Result<Notice> {
-    let from = meant(console, form.get("from")).await?;
-    let mut body = signature(console, form);
-    (body["from"], body["to"]) = (json!(from), json!(device(form)?));
-    post(console, license_of(console, from).await?, "transfer", &body).await
-}
-
-async fn post(console: &Console, license: LicenseId, what: &str, body: &Value) -> Result<Notice> {
-    let done: LicenseDone = console.api.post(&format!("/v1/licenses/{license}/{what}"), body).await?;
-    let still = done.token.map_or_else(String::new, |token| {
-        format!(
-            " The device that held the license can play until {} unless it reaches the cluster sooner.",
-            token.until
-        )
-    });
-    let LicenseView { plan, expires, device, .. } = &done.license;
-    let end = if *expires == Timestamp::ZERO {
-        "It does not expire.".to_owned()
-    } else {
-        format!("It expires at {expires}.")
-    };
-    let text = match (what, &done.license.next_plan, done.license.paused_until) {
-        ("reissue", ..) => format!("The old code is no longer valid. {NEW_CODE}"),
-        ("convert-to-code", ..) => {
-            format!("The license has ended, and its remaining time was converted to a new code. {NEW_CODE}")
-        }
-        ("transfer", ..) => format!("The license was moved to {device}.{still}"),
-        ("suspend", ..) => format!("The license is suspended.{still}"),
-        ("renew" | "top-up", ..) if *expires != Timestamp::ZERO => {
-            format!("The license is valid until {expires}.")
-        }
-        ("cancel", ..) => format!("The license is cancelled. {end}{still}"),
-        ("plan", Some(next), _) => format!("The plan changes to {} at {}.", next.name, next.starts),
-        ("plan", None, _) => format!(
-            "The plan is now {}, with these entitlements: {}.",
-            plan.name,
-            entitlements_text(&plan.entitlements)
-        ),
-        ("pause", _, Some(until)) => format!("The license is paused until {until}. {end}"),
-        ("undo", ..) => format!(
-            "The change was undone. The license is {}, on plan {}. {end}",
-            license_status(&done.license),
-            plan.name
-        ),
-        ("resume", ..) => format!("The license is active again. {end}"),
-        _ => format!("The license is {}. {end}", license_status(&done.license)),
-    };
-    Ok(Notice { code: done.code, warnings: Vec::from_iter(done.warning), ..text.into() })
-}
-
-/// Resolves an ID, a label or any other unique identifier to a device. Partial matches are rejected, because they could
-/// select the wrong device.
-async fn meant(console: &Console, words: &str) -> Result<DeviceId> {
-    if let Ok(device) = words.parse() {
-        return Ok(device);
+    async fn read(&self) -> Result<LicenseDetails> {
+        self.console.api.get(&format!("/v2/licenses/{}", self.license)).await
     }
-    let mut found = search(&console.api, words).await?.found;
-    found.retain(|found| found.whole);
-    let count = found.len();
-    only_device(&SearchAnswer { found, ..SearchAnswer::default() }).with_context(|| match count {
-        0 => "no device matches this name; enter the full label or the device ID".to_owned(),
-        _ => format!("this name matches {count} results; enter the device ID"),
-    })
-}
 
-pub(super) async fn reference(console: &Console, form: &Form) -> Result<Notice> {
-    let license: LicenseId = form.get("license").parse()?;
-    let reference = Some(form.get("reference")).filter(|text| !text.is_empty()).map(ToOwned::to_owned);
-    let body = ReferToLicense { reference, by: Some(console.by.clone()) };
-    let _: Done = console.api.post(&format!("/v1/licenses/{license}/reference"), &body).await?;
-    Ok("The reference was saved.".to_owned().into())
+    /// The API path and body.
+    async fn request(&self, version: LogIndex) -> Result<(String, Value)> {
+        let Change { console, license, action, form } = *self;
+        let given = |name| Some(form.get(name)).filter(|text| !text.is_empty());
+        let date = |name, role| given(name).map(|text| zone().time(text, times::now(), role)).transpose();
+        let future = |name, role| given(name).map(|text| future_date(text, role)).transpose();
+        let (route, mut body) = match action {
+            "pay" => (
+                "payments",
+                json!({ "reference": form.get("reference"), "starts": date("starts", TimeRole::Start)?, "until": date("until", TimeRole::End)? }),
+            ),
+            "credit" => {
+                let seconds = times::span(form.get("days"), Unit::Days)?;
+                ("payments", json!({ "reference": format!("goodwill-{version}"), "credit_seconds": seconds }))
+            }
+            "top-up" => ("top-up", json!({ "code": given("code"), "code_id": given("code_id") })),
+            "refund" => ("refunds", json!({ "reference": form.get("reference") })),
+            "hold" => (
+                "holds",
+                json!({ "name": form.get("name"), "starts": date("starts", TimeRole::Start)?, "until": future("until", TimeRole::Start)? }),
+            ),
+            "lift" => ("holds/lift", json!({ "name": form.get("name"), "reference": given("reference") })),
+            "cancel" => ("cancellation", json!({ "ends": future("until", TimeRole::End)? })),
+            "withdraw" => ("cancellation/withdraw", json!({})),
+            "undo" => ("undo", json!({ "change": form.get("change").parse::<LogIndex>()? })),
+            "plan" => {
+                ("plan", json!({ "plan": form.get("plan"), "starts": date("starts", TimeRole::Start)? }))
+            }
+            "add-ons" => {
+                let names = form.get("add_ons").split(',').map(str::trim).filter(|name| !name.is_empty());
+                ("add-ons", json!({ "add_ons": Vec::from_iter(names) }))
+            }
+            "assign" => (
+                "device",
+                json!({ "device": meant(console, form.get("to")).await?, "swap": given("swap").is_some() }),
+            ),
+            "detach" => ("detach", json!({ "issue_code": form.get("next") == "code" })),
+            "code" => ("code", json!({})),
+            "customer" => {
+                return Ok((
+                    format!("/v2/licenses/{license}/customer"),
+                    json!({ "customer": given("customer"), "by": console.by }),
+                ));
+            }
+            "reference" => {
+                return Ok((
+                    format!("/v1/licenses/{license}/reference"),
+                    json!({ "reference": given("reference"), "by": console.by }),
+                ));
+            }
+            // A policy's suspension is not in the ledger.
+            "resume" => return Ok((format!("/v1/licenses/{license}/resume"), signature(console, form))),
+            _ => bail!("unknown action"),
+        };
+        body["by"] = json!(console.by);
+        body["reason"] = json!(form.get("reason"));
+        Ok((format!("/v2/licenses/{license}/{route}"), body))
+    }
+
+    fn result(&self, license: &LicenseDetails) -> String {
+        let term = term_summary(&license.term);
+        match (self.action, &license.next_plan, license.device) {
+            ("plan", Some(next), _) => format!("The plan changes to {} at {}.", next.name, next.starts),
+            ("plan" | "add-ons", ..) => format!(
+                "The plan is {}, with these entitlements: {}.",
+                license.plan,
+                entitlements_text(&license.entitlements)
+            ),
+            ("assign", _, Some(device)) => format!("The license was moved to {device}."),
+            ("detach", ..) => "The license has no device now, and keeps its ID and its payments.".to_owned(),
+            ("code", ..) => "Any earlier code is no longer valid.".to_owned(),
+            ("customer" | "reference", ..) => format!("The {} was saved.", self.action),
+            ("cancel", ..) => format!("The cancellation was recorded. The license is {term}."),
+            ("undo", ..) => format!("The change was undone. The license is {term}."),
+            _ => format!("The license is {term}."),
+        }
+    }
 }

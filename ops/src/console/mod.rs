@@ -10,6 +10,7 @@
 
 mod actions;
 mod bulk_change_actions;
+mod device_actions;
 mod form;
 mod guard;
 mod license_actions;
@@ -18,9 +19,11 @@ mod pages;
 mod sale_actions;
 mod start_rollout;
 mod team;
+mod time_zone;
 
 pub use guard::Guard;
 pub use team::{Team, TeamConfig};
+pub use time_zone::set_time_zone;
 
 use anyhow::{Context as _, Result};
 use axum::Router;
@@ -63,11 +66,13 @@ struct Notice {
     code: Option<nodes_api::PlainCode>,
     /// The rejected form, so that its page can restore the user's input.
     refused: Option<form::Form>,
+    /// The page to show next, if not that of the form.
+    page: Option<String>,
 }
 
 impl From<String> for Notice {
     fn from(text: String) -> Self {
-        Notice { text, is_error: false, warnings: Vec::new(), code: None, refused: None }
+        Notice { text, is_error: false, warnings: Vec::new(), code: None, refused: None, page: None }
     }
 }
 
@@ -123,6 +128,9 @@ impl Console {
             .route("/large-change/{id}", get(pages::bulk_change::show).post(bulk_change_actions::decide))
             .route("/device", get(pages::devices::show))
             .route("/device/{id}", get(pages::device::show))
+            .route("/license/{id}", get(pages::license::show))
+            .route("/act/license/{action}", post(license_actions::submit))
+            .route("/customer/{id}", get(pages::customer::show))
             .route("/changes", get(pages::changes::show))
             .route("/logins", get(pages::logins::show).post(pages::logins::switch))
             .route("/sales", get(pages::sales::show))

@@ -4,10 +4,11 @@ use super::actions::signature;
 use super::form::Form;
 use super::license_actions::NEW_CODE;
 use super::pages::sale::{SHOWN, reference_of};
+use super::time_zone::future_date;
 use super::{Console, Notice};
 use anyhow::{Context as _, Result, bail, ensure};
 use control::output::counted;
-use control::times;
+use control::times::{self, TimeRole};
 use control::views::sales::{Sale, is_included, left_out};
 use events::ids::LicenseId;
 use nodes_api::{
@@ -27,7 +28,11 @@ pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notic
     let mut body = signature(console, form);
     body["license"] = json!(form.get("code_id"));
     let done: CodeReplacement = console.api.post("/v1/codes/replace", &body).await?;
-    Ok(Notice { code: done.code, ..format!("The old code is no longer valid. {NEW_CODE}").into() })
+    Ok(Notice {
+        code: done.code,
+        page: Some(format!("/code/{}", done.license)),
+        ..format!("The old code is no longer valid. {NEW_CODE}").into()
+    })
 }
 
 pub(super) async fn void_code(console: &Console, form: &Form) -> Result<Notice> {
@@ -67,8 +72,8 @@ pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<N
         LicenseAction::Renew | LicenseAction::Cancel | LicenseAction::Pause if date.is_empty() => {
             bail!("this action needs a date")
         }
-        LicenseAction::Renew | LicenseAction::Cancel => Some(times::end(date, now, true)?),
-        LicenseAction::Pause => Some(times::start(date, now, true)?),
+        LicenseAction::Renew | LicenseAction::Cancel => Some(future_date(date, TimeRole::End)?),
+        LicenseAction::Pause => Some(future_date(date, TimeRole::Start)?),
         _ => {
             ensure!(
                 date.is_empty(),

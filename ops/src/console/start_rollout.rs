@@ -1,9 +1,10 @@
 //! Starts a rollout from two uploaded files: a signed offer, and the public key that verifies it.
 
 use super::form::Form;
+use super::time_zone::zone;
 use super::{Console, Shared};
 use crate::rollouts::windows::read_windows;
-use crate::rollouts::{SignedFiles, parse_time, start, usual_rules};
+use crate::rollouts::{SignedFiles, parse_time_in, start, usual_rules};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::body::Bytes;
 use axum::extract::{Multipart, State};
@@ -49,7 +50,7 @@ async fn start_as_asked(console: &Console, fields: &Fields) -> Result<(RolloutId
 fn plan(fields: &Fields) -> Result<Option<PlanUpdate>> {
     let filled = |name| fields.text(name).map(|text| Some(text).filter(|text| !text.is_empty()));
     let window = filled("window")?.map(read_windows).transpose();
-    let not_before = filled("start")?.map(parse_time).transpose();
+    let not_before = filled("start")?.map(|text| parse_time_in(text, zone())).transpose();
     let first_group = filled("group")?.map(ToOwned::to_owned);
     let plan = PlanUpdate {
         first_seconds: if first_group.is_some() { FIRST_SECONDS } else { 0 },

@@ -99,7 +99,11 @@ fn name_sku(scope: &UpdateScope, refused: Error) -> Error {
 
 /// Reads the time at which a rollout begins.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
-    let time = times::time(text, now(), TimeRole::Since).map_err(|error| error.to_string())?;
+    parse_time_in(text, &times::Zone::default())
+}
+
+pub(crate) fn parse_time_in(text: &str, zone: &times::Zone) -> Result<Timestamp, String> {
+    let time = zone.time(text, now(), TimeRole::Since).map_err(|error| error.to_string())?;
     let is_past = now().millis_since(time) > 60_000;
     if is_past {
         Err(format!("{time} is in the past; for three hours from now, write `in 3h`"))

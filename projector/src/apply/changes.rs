@@ -3,7 +3,9 @@
 use crate::state::license::{LicenseChange, license_id};
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::subject::FlagSubject;
-use crate::vocabulary::{BreakerPeriod, DirectiveView, FleetPart, LicenseMove, LicenseState, RolloutStatus};
+use crate::vocabulary::{
+    BreakerPeriod, DirectiveView, FleetPart, LicenseMove, LicenseOperation, LicenseState, RolloutStatus,
+};
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use events::time::Timestamp;
@@ -59,7 +61,7 @@ pub enum Change {
         reference: Option<String>,
     },
     LicenseMoved(LicenseMoveView),
-    /// A code was redeemed, which created a license.
+    /// A device redeemed a code, or was assigned a license that had no device.
     LicenseActivated {
         license: LicenseId,
         device: DeviceId,
@@ -221,7 +223,9 @@ pub struct LicenseMoveView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
     /// The specific operation, if `what` does not identify it: `plan_changed`, `topped_up`, `top_up_refunded`,
-    /// `paused`, `pause_ended`, `moved_by_pause`, `refunded` or `converted_to_code`. Later versions may add more.
+    /// `paused`, `pause_ended`, `moved_by_pause`, `refunded`, `converted_to_code`, `paid`, `payment_refunded`,
+    /// `hold_placed`, `hold_started`, `hold_lifted`, `cancelled`, `cancellation_withdrawn`, `detached` or
+    /// `recalculated`. Later versions may add more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub operation: Option<LicenseOperation>,
@@ -237,23 +241,6 @@ pub struct LicenseMoveView {
     /// The `index` of the change that this one undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoes: Option<LogIndex>,
-}
-
-/// License changes that `LicenseMove` cannot express, because that enum cannot be extended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum LicenseOperation {
-    PlanChanged,
-    ToppedUp,
-    TopUpRefunded,
-    Paused,
-    PauseEnded,
-    MovedByPause,
-    Refunded,
-    ConvertedToCode,
-    /// An operation that a later version added.
-    #[serde(other)]
-    Other,
 }
 
 /// A change of a license's plan.
@@ -277,12 +264,13 @@ impl From<&LicenseChange> for LicenseMoveView {
             change.clone();
         let (operation, plan, paused_until) = match &detail {
             ChangeDetail::None => (None, None, None),
-            ChangeDetail::Plan { plan, starts } => {
+            ChangeDetail::Plan { plan, starts, .. } => {
                 (Some(LicenseOperation::PlanChanged), Some(Box::new(PlanChange::of(plan, *starts))), None)
             }
             ChangeDetail::Pause { until } => (Some(LicenseOperation::Paused), None, Some(*until)),
             ChangeDetail::TopUp(_) => (Some(LicenseOperation::ToppedUp), None, None),
             ChangeDetail::TopUpRefund(_) => (Some(LicenseOperation::TopUpRefunded), None, None),
+            ChangeDetail::Ledger(operation) => (Some(*operation), None, None),
             ChangeDetail::PauseEnd => (Some(LicenseOperation::PauseEnded), None, None),
             ChangeDetail::PauseShift => (Some(LicenseOperation::MovedByPause), None, None),
             ChangeDetail::Refund => (Some(LicenseOperation::Refunded), None, None),

@@ -4,6 +4,7 @@ use super::changes::Change;
 use super::step::Step;
 use crate::features;
 use crate::state::last_changes::LastChanges;
+use crate::state::license::NO_DEVICE;
 use events::ids::{Slot, SourceId};
 
 impl Step<'_> {
@@ -17,6 +18,9 @@ impl Step<'_> {
     }
 
     pub(crate) fn device_changed(&mut self, slot: Slot) {
+        if slot == NO_DEVICE {
+            return;
+        }
         self.changed_devices.slots.push(slot);
         self.note_time(|changes, now| changes.devices.set(slot, now));
     }

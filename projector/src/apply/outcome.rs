@@ -2,7 +2,9 @@
 //! the node that accepted a message seals its answer from the outcome alone.
 
 use crate::state::bans::BANS_MAX;
+use crate::state::billing::CATALOG_PLANS_MAX;
 use crate::state::bulk_change::{HELD_EVENTS_MAX, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
+use crate::state::ledger::LEDGER_ENTRIES_MAX;
 use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, Epoch, Generation, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -191,6 +193,24 @@ pub enum Decline {
     MayBeCloned,
     #[error("a license or an unused code has a lease that is shorter than twice the new heartbeat interval")]
     LeaseTooShort,
+    #[error("the catalog has no plan of this name")]
+    UnknownPlan,
+    #[error("the catalog has {} plans, which is the limit", CATALOG_PLANS_MAX)]
+    TooManyPlans,
+    #[error("the plan and the add-ons of a license do not fit into a license token")]
+    TooManyEntitlements,
+    #[error("the license has a payment with this reference, but with other dates or another amount")]
+    PaymentConflict,
+    #[error("a license with this reference belongs to another customer")]
+    CustomerConflict,
+    #[error("the hold belongs to another owner, and you are not permitted to lift it")]
+    HoldNotOwned,
+    #[error("the license was converted to a code")]
+    LicenseConverted,
+    #[error("the license has {} recent ledger entries, which is the limit", LEDGER_ENTRIES_MAX)]
+    LedgerFull,
+    #[error("several terminals use this identity, and the request does not name the epoch of one of them")]
+    UnknownTerminal,
 }
 
 /// A granted session, with everything that the answer needs.

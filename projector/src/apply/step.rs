@@ -23,6 +23,8 @@ use events::vocabulary::{AbilitiesSeen, HardwareKeyProven};
 
 /// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
 pub(crate) const RENEWALS_PER_LEASE: u64 = 8;
+/// Each token costs a resume and a signature, so a million terminals get theirs within 33 minutes.
+pub(crate) const RENEWALS_APART_MILLIS: u64 = 2;
 
 pub(crate) struct Step<'a> {
     pub state: &'a mut WorkingState,
@@ -136,12 +138,20 @@ impl<'a> Step<'a> {
         at
     }
 
-    pub(crate) fn set_license_state(&mut self, at: u32, to: LicenseState) {
+    /// `v1_state` disregards the holds that only API version 2 knows. These keep the license suspended.
+    pub(crate) fn set_license_state(&mut self, at: u32, v1_state: LicenseState) {
+        let is_held =
+            v1_state == LicenseState::Active && self.state.has_active_hold(at, |hold| !hold.is_v1());
+        let to = if is_held { LicenseState::Suspended } else { v1_state };
         let Some(license) = self.state.licenses.get_mut(at) else { return };
+        license.has_only_v2_holds = is_held;
         let from = std::mem::replace(&mut license.state, to);
         let (code, slot) = (license.code, license.slot);
-        if to != LicenseState::Suspended {
+        if v1_state != LicenseState::Suspended {
             license.subscription.paused_until = Timestamp::ZERO;
+        }
+        if is_held {
+            self.let_license_go(slot);
         }
         if from == to {
             return;
@@ -154,7 +164,9 @@ impl<'a> Step<'a> {
             // The device deletes its token when a directive says so.
             record.held = HeldLease::default();
         }
-        if from == LicenseState::Suspended {
+        // A policy's suspension outlasts the paid time, so that a renewal does not lift it.
+        let outlasts = to == LicenseState::Expired && self.state.has_level(features::BILLING);
+        if from == LicenseState::Suspended && !outlasts {
             self.end_suspension(slot);
         }
         let Some(license) = self.state.codes.get(code).map(|code| license_id(&code.digest)) else { return };

@@ -27,8 +27,11 @@ impl Step<'_> {
                 Timer::MoveSettles => self.settle_move(slot),
                 Timer::SubscriptionChanges => {
                     self.end_pause_when_due(slot);
-                    self.start_plan_when_due(slot);
+                    if let Some(license) = self.state.records.get(slot).and_then(|record| record.license) {
+                        self.start_plan_when_due(license);
+                    }
                 }
+                Timer::LedgerChanges => self.ledger_timer_due(slot),
             }
         }
         for ban in self.state.bans.pass_time(self.now) {
@@ -187,6 +190,7 @@ impl Step<'_> {
         let Some(at) = self.state.records.get(slot).and_then(|record| record.license) else { return };
         let is_over = |expires: Timestamp| expires > Timestamp::ZERO && expires <= self.now;
         if self.state.licenses.get(at).is_some_and(|license| is_over(license.expires)) {
+            self.preserve_suspension(at);
             self.end_license(at);
         }
     }

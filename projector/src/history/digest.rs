@@ -75,6 +75,7 @@ pub(crate) fn hash(state: &mut State, do_all: DoAll<'_>) -> Result<(), postcard:
     state.rows.hash_all(do_all)?;
     state.records.hash_all(do_all)?;
     state.codes.hash_all(do_all)?;
+    state.additions.billing.accounts.hash_all(do_all)?;
     state.licenses.hash_all(do_all)
 }
 
@@ -122,12 +123,15 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
     ))?);
     // There are many of these, so they are hashed page by page, separately from the other additions.
     all.update(state.additions.last_changes.digest()?);
+    all.update(state.additions.billing.digest()?);
+    let billing = std::mem::take(&mut state.additions.billing);
     let last_changes = std::mem::take(&mut state.additions.last_changes);
     let mut audit = std::mem::take(&mut state.additions.audit);
     let State { members, detection, reactions, groups, bans, moves_seen, round, additions, .. } = &*state;
     let rest =
         postcard::to_stdvec(&(members, detection, reactions, groups, bans, moves_seen, round, additions));
     let audited = audit.digest();
+    state.additions.billing = billing;
     state.additions.audit = audit;
     state.additions.last_changes = last_changes;
     all.update(rest?);

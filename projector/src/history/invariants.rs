@@ -6,7 +6,7 @@ use crate::parallel::{DoAll, in_parts, one_by_one};
 use crate::state::device::{DIRECTIVES_KEPT, Record, TRANSCRIPTS_KEPT};
 use crate::state::factory::Lot;
 use crate::state::index::Index;
-use crate::state::license::CodeStatus;
+use crate::state::license::{CodeStatus, License, NO_DEVICE};
 use crate::state::row::{NO_SOURCE, Row, marks};
 use crate::state::session::{EpochState, FORKS_KEPT, Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT};
 use crate::state::subscription::Subscription;
@@ -220,7 +220,7 @@ fn check_licenses(state: &WorkingState) -> Result<(), Violation> {
         }
         let owner = state.records.get(license.slot);
         let ended = license.state == LicenseState::Expired;
-        if !owner.is_some_and(|owner| owner.license == Some(at) || ended) {
+        if license.slot != NO_DEVICE && !owner.is_some_and(|owner| owner.license == Some(at) || ended) {
             return Err(Violation::License { license: at, rule: "its device owns it until it ended" });
         }
         let Subscription { plan, next_plan, .. } = license.subscription;
@@ -232,6 +232,7 @@ fn check_licenses(state: &WorkingState) -> Result<(), Violation> {
                 "a paused license is suspended",
             ),
             (has_plans, "its plans are those of plan changes"),
+            (matches_ledger(state, at, license), "its end and state are those of its ledger"),
         ];
         first_broken(&rules).map_err(|rule| Violation::License { license: at, rule })?;
     }
@@ -270,6 +271,16 @@ fn check_licenses(state: &WorkingState) -> Result<(), Violation> {
         }
     }
     Ok(())
+}
+
+fn matches_ledger(state: &WorkingState, at: u32, license: &License) -> bool {
+    let Some(ledger) = state.stored_ledger(at) else {
+        return state.account(at).is_none_or(|account| account.ledger.is_empty());
+    };
+    let status = ledger.status(state.stamp);
+    license.expires == status.ends.map_or(license.created_at, |end| end.to_expiry())
+        && license.has_ended() != status.is_paid
+        && (license.state == LicenseState::Active) == (status.may_play() && !state.is_suspended_by_policy(at))
 }
 
 /// A quota may be lowered below the number of imported devices; it only stops later ones.

@@ -53,11 +53,17 @@ pub(crate) enum Harm {
     Extended,
     Resumed,
     Upgraded,
+    /// A license is created, or one without a device is changed. Since feature level 13.
+    LicenseCreated,
+    UnattachedChanged,
 }
 
 impl Harm {
     pub(crate) const fn is_gift(self) -> bool {
-        matches!(self, Harm::Extended | Harm::Resumed | Harm::Upgraded)
+        matches!(
+            self,
+            Harm::Extended | Harm::Resumed | Harm::Upgraded | Harm::LicenseCreated | Harm::UnattachedChanged
+        )
     }
 }
 
@@ -134,6 +140,9 @@ pub(crate) struct BulkChange {
     /// The entries of its undo.
     #[serde(with = "Since::<12>")]
     pub undo_entries: Vec<LogIndex>,
+    /// The lowest and highest number of the licenses whose ledgers it changed.
+    #[serde(with = "Since::<13>")]
+    pub ledgers: Option<(u32, u32)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +153,13 @@ pub(crate) struct Signature {
 }
 
 impl BulkChange {
+    pub(crate) fn add_ledgers(&mut self, licenses: &[u32]) {
+        for &license in licenses {
+            let (lowest, highest) = self.ledgers.unwrap_or((license, license));
+            self.ledgers = Some((lowest.min(license), highest.max(license)));
+        }
+    }
+
     pub(crate) fn waits(&self) -> bool {
         self.standing == BulkChangeStatus::Waiting
     }

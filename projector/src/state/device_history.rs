@@ -167,6 +167,14 @@ pub(crate) enum HistoryEvent {
     KeyRefused {
         cause: events::vocabulary::hardware_key::KeyFailure,
     },
+    /// Since feature level 13.
+    LicenseAssigned {
+        license: LicenseId,
+    },
+    LicenseDetached {
+        license: LicenseId,
+    },
+    OwnerConfirmed,
 }
 
 impl HistoryEvent {

@@ -32,6 +32,7 @@ pub(crate) struct Index {
     pub codes: HashIndex<CodeDigest>,
     pub labels: NameIndex,
     pub references: NameIndex,
+    pub customers: NameIndex,
     pub code_batches: BTreeMap<CodeBatchId, u32>,
     /// How many codes of each batch were reissued. The stored counts include the additional codes.
     pub reissued: BTreeMap<u32, u32>,
@@ -74,6 +75,7 @@ impl Index {
     pub(crate) fn of(state: &State, do_all: DoAll<'_>) -> Self {
         let (mut devices, mut records, mut units, mut codes, mut addresses) = Default::default();
         let (mut labels, mut references) = Default::default();
+        let mut customers = NameIndex::default();
         do_all(vec![
             Box::new(|| devices = HashIndex::of(state.records.len(), |slot| state.device_at(slot))),
             Box::new(|| records = HashIndex::of(state.records.len(), |slot| state.record_at(slot))),
@@ -82,6 +84,7 @@ impl Index {
             Box::new(|| addresses = state.count_addresses()),
             Box::new(|| labels = NameIndex::of(&state.labels)),
             Box::new(|| references = NameIndex::of(&state.references)),
+            Box::new(|| customers = NameIndex::of(&state.additions.billing.customers)),
         ]);
         let reactions = ReactionIndex::of(state);
         let mut index = Index {
@@ -91,6 +94,7 @@ impl Index {
             codes,
             labels,
             references,
+            customers,
             addresses,
             reactions,
             ..Index::default()

@@ -11,6 +11,9 @@ use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use serde::{Deserialize, Serialize};
 
+/// The slot of a license that has no device. Since feature level 13.
+pub(crate) const NO_DEVICE: Slot = Slot::MAX;
+
 /// One batch of issued codes. It may be split across several events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CodeBatch {
@@ -45,6 +48,7 @@ pub(crate) enum CodeStatus {
     ToppedUp(u32),
 }
 
+/// If the license has a ledger, `state` and `expires` are derived from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct License {
     /// Index of the code that created it.
@@ -64,6 +68,9 @@ pub(crate) struct License {
     pub floor: LeaseFloor,
     #[serde(with = "Since::<12>")]
     pub subscription: Subscription,
+    /// It is suspended only by holds that the operations of API version 1 leave alone.
+    #[serde(with = "Since::<13>")]
+    pub has_only_v2_holds: bool,
 }
 
 /// One change that an operator made to a license.
@@ -100,6 +107,22 @@ pub(crate) fn code_of(license: &LicenseId) -> CodeDigest {
 }
 
 impl License {
+    pub(crate) fn new(code: u32, slot: Slot, created: LogIndex, created_at: Timestamp) -> Self {
+        License {
+            code,
+            slot,
+            state: LicenseState::Active,
+            created,
+            created_at,
+            expires: Timestamp::ZERO,
+            leases: 0,
+            source: None,
+            floor: LeaseFloor::default(),
+            subscription: Subscription::default(),
+            has_only_v2_holds: false,
+        }
+    }
+
     /// Whether the license ended, so that its device may redeem another code.
     pub(crate) fn has_ended(&self) -> bool {
         self.state == LicenseState::Expired
@@ -116,11 +139,24 @@ impl License {
 
     /// Suspended by an operator or by automation, and not by a pause.
     pub(crate) fn is_withheld(&self) -> bool {
-        self.state == LicenseState::Suspended && !self.is_paused()
+        self.v1_state() == LicenseState::Suspended && !self.is_paused()
+    }
+
+    /// The state that the operations of API version 1 act on.
+    pub(crate) fn v1_state(&self) -> LicenseState {
+        if self.has_only_v2_holds { LicenseState::Active } else { self.state }
     }
 }
 
 impl LicenseChange {
+    /// Whether it is a `LicenseRenewed` event.
+    pub(crate) fn is_renewal(&self) -> bool {
+        self.new_end().is_some()
+            && self.detail == ChangeDetail::None
+            && self.cancelled_from.is_none()
+            && self.undoes.is_none()
+    }
+
     /// The end time that this change set. A plan change is also stored as a renewal, but sets no end time.
     pub(crate) fn new_end(&self) -> Option<Timestamp> {
         match (self.what, &self.detail) {

@@ -12,6 +12,7 @@ pub(crate) mod audit;
 pub(crate) mod awaited;
 pub(crate) mod bans;
 mod batches;
+pub(crate) mod billing;
 pub(crate) mod breaker;
 mod bucket;
 pub(crate) mod bulk_change;
@@ -36,6 +37,7 @@ pub(crate) mod index;
 mod inline_list;
 mod keyed_writes;
 pub(crate) mod last_changes;
+pub(crate) mod ledger;
 pub(crate) mod level;
 pub(crate) mod license;
 mod log_times;
@@ -190,6 +192,9 @@ pub(crate) struct Additions {
     pub code_history: CodeHistory,
     #[serde(with = "Since::<12>")]
     pub interval_changes: silence::IntervalChanges,
+    /// It is large, so it has its own digest.
+    #[serde(with = "Since::<13>")]
+    pub billing: billing::Billing,
 }
 
 impl State {

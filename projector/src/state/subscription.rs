@@ -1,9 +1,10 @@
 //! What feature level 12 adds to licenses and codes: plan changes, pauses, and what an undo needs.
 
 use super::State;
+use super::level::Since;
 use super::license::License;
 use super::pages::Pages;
-use crate::vocabulary::LicenseState;
+use crate::vocabulary::{LicenseOperation, LicenseState};
 use events::ids::{CodeDigest, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
@@ -43,6 +44,12 @@ pub(crate) enum ChangeDetail {
     Plan {
         plan: Box<Plan>,
         starts: Timestamp,
+        /// The entitlements in `plan` that a later plan change keeps.
+        #[serde(with = "Since::<13>")]
+        add_ons: Box<[String]>,
+        /// What `plan` has become through edits of the catalog.
+        #[serde(with = "Since::<13>")]
+        redefined: Option<Box<Plan>>,
     },
     TopUp(CodeDigest),
     TopUpRefund(CodeDigest),
@@ -54,6 +61,8 @@ pub(crate) enum ChangeDetail {
     PauseShift,
     Refund,
     ConvertedTo(CodeDigest),
+    /// It only reports a change of the ledger or the device. Since feature level 13.
+    Ledger(LicenseOperation),
 }
 
 impl ChangeDetail {
@@ -111,8 +120,17 @@ impl State {
     /// The plan of a license change, and when it starts.
     pub(crate) fn plan_in(&self, change: Option<u32>) -> Option<(&Plan, Timestamp)> {
         match &self.moves.get(change?)?.detail {
-            ChangeDetail::Plan { plan, starts } => Some((plan, *starts)),
+            ChangeDetail::Plan { plan, starts, redefined, .. } => {
+                Some((redefined.as_ref().unwrap_or(plan), *starts))
+            }
             _ => None,
+        }
+    }
+
+    pub(crate) fn add_ons_in(&self, change: Option<u32>) -> &[String] {
+        match change.and_then(|at| self.moves.get(at)).map(|change| &change.detail) {
+            Some(ChangeDetail::Plan { add_ons, .. }) => add_ons,
+            _ => &[],
         }
     }
 

@@ -14,6 +14,8 @@ pub(crate) enum Timer {
     MoveSettles,
     /// A pause ends, or a scheduled plan starts. Since feature level 12.
     SubscriptionChanges,
+    /// A ledger's status changes. This timer has a license number instead of a slot. Since feature level 13.
+    LedgerChanges,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

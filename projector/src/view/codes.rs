@@ -2,10 +2,10 @@
 
 use super::api_types::{CodeBatchView, CodeState};
 use crate::apply::projector::Projector;
-use crate::state::license::{CodeBatch, CodeStatus};
+use crate::state::license::{CodeBatch, CodeStatus, NO_DEVICE};
 use crate::text::names::same;
-use crate::vocabulary::CodeKind;
 use events::ids::{CodeBatchId, CodeDigest, LicenseId, Slot};
+use events::vocabulary::description::Subject;
 use events::vocabulary::license::Plan;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -30,7 +30,7 @@ pub enum CodeUse {
 
 impl ResellerView {
     pub fn add(&mut self, batch: &CodeBatchView) {
-        if batch.kind != CodeKind::Remainder {
+        if batch.kind.is_sold() {
             self.batches += 1;
             self.issued += u64::from(batch.issued);
             self.used += u64::from(batch.used);
@@ -79,6 +79,15 @@ impl Projector {
         }
     }
 
+    /// The license that this code belongs to, if it has no device.
+    #[must_use]
+    pub fn unattached_license_of(&self, digest: &CodeDigest) -> Option<LicenseId> {
+        let at = self.state.resolve_license(Subject::Code(digest))?;
+        self.state
+            .id_of_license(at)
+            .filter(|_| self.state.licenses.get(at).is_some_and(|it| it.slot == NO_DEVICE))
+    }
+
     #[must_use]
     pub fn is_restorable(&self, digest: &CodeDigest) -> bool {
         self.state.code_at(digest).is_some_and(|at| self.state.restoration(at).is_ok())
@@ -124,13 +133,13 @@ impl Projector {
         Some(CodeBatchView { batch, plan, reseller, issued, used, void, kind })
     }
 
-    /// The plan of the latest codes with this plan name, compared case-insensitively.
+    /// The catalog's plan of this name, or else that of the latest codes with it, compared case-insensitively.
     #[must_use]
     pub fn plan_named(&self, name: &str) -> Option<&Plan> {
         let batches = (0..self.code_batch_count()).rev().filter_map(|at| self.state.code_batches.get(at));
-        let sold = batches.filter(|batch| batch.kind != CodeKind::Remainder && same(&batch.plan.name, name));
+        let sold = batches.filter(|batch| batch.kind.is_sold() && same(&batch.plan.name, name));
         // Top-up codes are often issued without entitlements, so they count only if there are no others.
-        sold.min_by_key(|batch| batch.kind.is_top_up()).map(|batch| &batch.plan)
+        self.state.catalog_plan(name).or_else(|| Some(&sold.min_by_key(|batch| batch.kind.is_top_up())?.plan))
     }
 
     #[must_use]

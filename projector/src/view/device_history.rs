@@ -62,6 +62,7 @@ impl HistoryEvent {
             HistoryEvent::LicenseGone { license, .. }
             | HistoryEvent::LicenseCame { license, .. }
             | HistoryEvent::LicenseCancelled { license, .. }
+            | HistoryEvent::LicenseDetached { license }
             | HistoryEvent::PlanChanged { license }
             | HistoryEvent::LicenseReissued { license } => Some(ReasonIn::License(license)),
             _ => None,
@@ -112,6 +113,9 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::LicenseReissued { license } => {
                 write!(f, "license {license} reissued with a new code")
             }
+            HistoryEvent::LicenseAssigned { license } => write!(f, "license {license} assigned"),
+            HistoryEvent::LicenseDetached { license } => write!(f, "license {license} detached"),
+            HistoryEvent::OwnerConfirmed => write!(f, "support confirmed the customer's terminal"),
             HistoryEvent::PlanChanged { license } => write!(f, "plan of license {license} changed"),
             HistoryEvent::KeyBound { is_bound: true } => write!(f, "bound to a hardware key"),
             HistoryEvent::KeyBound { is_bound: false } => write!(f, "unbound from its hardware key"),

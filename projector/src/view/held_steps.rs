@@ -7,6 +7,7 @@ use crate::state::license::license_id;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::Event;
+use events::vocabulary::billing::{LedgerChange, PlanSelection};
 use events::vocabulary::description::{Description, GuardClass, Guarded};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,13 +53,15 @@ impl Projector {
 
     fn license_changed(&self, at: u32, after: LogIndex) -> Option<String> {
         let license = self.state.id_of_license(at)?;
-        let changes = self.state.index.moves_of.get(&license)?.iter().rev();
-        let changes = changes.filter_map(|at| self.state.moves.get(*at)).take_while(|it| it.index > after);
+        let changes = self.state.changes_of(at).rev().take_while(|it| it.index > after);
         let mut changes: Vec<_> = changes
             .take(STEPS_MAX)
             .map(|it| format!("{} ({}: {})", LicenseMoveView::from(it).summary(), it.by, it.reason))
             .collect();
         changes.reverse();
+        if self.state.account(at).is_some_and(|account| account.changed > after) {
+            changes.push("got a payment, a device or another customer".to_owned());
+        }
         (!changes.is_empty()).then(|| format!("{license}: {}", changes.join("; ")))
     }
 
@@ -74,6 +77,9 @@ impl Projector {
         let day = |time: Timestamp| time.to_string().split('T').next().unwrap_or_default().to_owned();
         let until = |end| {
             if end == Timestamp::ZERO { "without end".to_owned() } else { format!("until {}", day(end)) }
+        };
+        let from = |start: Option<Timestamp>| {
+            start.map_or_else(|| "now".to_owned(), |start| format!("as of {}", day(start)))
         };
         let of_order = |code| match self.reference(&license_id(code)) {
             Some(reference) => format!("of the order {reference}"),
@@ -104,6 +110,34 @@ impl Projector {
                 };
                 format!("{action} to {} [{}] {when}", event.name, event.entitlements.join(", "))
             }
+            Guarded::LicenseCreated(event) => format!("{action} with the plan {}", event.plan),
+            Guarded::LicenseAssigned(event) => {
+                event.device.map_or_else(|| action.to_owned(), |to| format!("{action} to {to}"))
+            }
+            Guarded::PlanDefined(event) => {
+                format!("{action}: {} [{}]", event.name, event.entitlements.join(", "))
+            }
+            Guarded::PlanSelected(event) => match &event.selection {
+                PlanSelection::Plan { name, starts, .. } => format!("{action} to {name} {}", from(*starts)),
+                PlanSelection::AddOns { entitlements } => {
+                    format!("set the add-ons to [{}]", entitlements.join(", "))
+                }
+            },
+            Guarded::LedgerChanged(event) => match &event.change {
+                LedgerChange::PayPeriod { until: end, .. } => format!("{action} {}", until(end.to_expiry())),
+                LedgerChange::AddCredit { seconds, .. } => {
+                    format!("{action} of {}", events::span::in_words(*seconds))
+                }
+                LedgerChange::PlaceHold { name, starts, until: end, .. } => {
+                    format!("{action} ({}) {}, {}", name.as_str(), from(*starts), until(end.to_expiry()))
+                }
+                LedgerChange::Cancel { ends } => format!("{action} {}", from(*ends)),
+                LedgerChange::RedeemCode { .. }
+                | LedgerChange::Refund { .. }
+                | LedgerChange::LiftHold { .. }
+                | LedgerChange::WithdrawCancellation
+                | LedgerChange::Undo { .. } => action.to_owned(),
+            },
             Guarded::OperationOrdered(order) => format!("order {} {}", order.kind, until(order.expires)),
             Guarded::SourceBanned(ban) => format!("ban {} {}", ban.source, until(ban.until)),
             Guarded::ChallengeOrdered(event) => {

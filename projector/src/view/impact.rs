@@ -1,5 +1,6 @@
 //! The impact of a write, as counts and as text.
 
+use super::license_details::LicenseTerm;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::features;
@@ -28,6 +29,9 @@ pub struct Impact {
     /// Anything else to know before confirming, such as paid time that the write does not restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// In a dry run of one payment, refund, hold, cancellation or undo under `/v2`: the license afterwards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<Box<LicenseTerm>>,
 }
 
 /// One effect of a write, with its count.
@@ -36,7 +40,8 @@ pub struct Impact {
 pub struct ImpactEffect {
     /// `loses_service`, `loses_service_later`, `throttled`, `challenged`, `rekeyed`, `readmitted`, `updated`,
     /// `hit_by_rules`, `code_voided`, `unit_refused`, `loses_entitlements`, `key_bound` or `key_unbound`.
-    /// `extended`, `resumed` and `upgraded` give service, and are not in the `count` of the impact.
+    /// `extended`, `resumed`, `upgraded`, `license_created` and `unattached_changed` remove no service, and are not in
+    /// the `count` of the impact.
     /// Later versions may add more.
     pub effect: String,
     pub count: u32,
@@ -58,7 +63,7 @@ const fn words(harm: Harm, effect: &'static str, will: &'static str, did: &'stat
     Words { harm, effect, will, did, irreversible: None }
 }
 
-const WORDS: [Words; 16] = [
+const WORDS: [Words; 18] = [
     words(Harm::LosesService, "loses_service", "{} lose their service now", "{} lost their service"),
     words(
         Harm::LosesServiceLater,
@@ -86,6 +91,13 @@ const WORDS: [Words; 16] = [
         "key_unbound",
         "{} lose the protection of their hardware key",
         "{} were unbound from their hardware key",
+    ),
+    words(Harm::LicenseCreated, "license_created", "licenses are created", "licenses were created"),
+    words(
+        Harm::UnattachedChanged,
+        "unattached_changed",
+        "licenses without a device are changed",
+        "licenses without a device were changed",
     ),
     words(Harm::Throttled, "throttled", "{} are throttled", "{} were throttled"),
     Words {
@@ -229,9 +241,19 @@ impl Projector {
     /// The adverse impact of the license changes and key bindings among the events of an undo.
     #[must_use]
     pub fn harmed_by(&self, undo: &[Event]) -> Impact {
-        let changes = undo
-            .iter()
-            .filter(|event| matches!(event, Event::LicenseChangeUndone(_) | Event::BindingChangeUndone(_)));
+        let changes = undo.iter().filter(|event| is_harmful_undo(event));
         self.state.impact(&self.state.hits_of(&Vec::from_iter(changes.cloned()), 0), false)
     }
+}
+
+/// Whether this event of an undo can remove service or rights.
+#[must_use]
+pub const fn is_harmful_undo(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::LicenseChangeUndone(_)
+            | Event::BindingChangeUndone(_)
+            | Event::LedgerChanged(_)
+            | Event::PlanDefined(_)
+    )
 }

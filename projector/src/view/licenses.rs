@@ -1,21 +1,21 @@
 //! Read models for licenses, and lookups by reference or label.
 
 use super::api_types::{Cancellation, LicenseView};
-use crate::apply::changes::{Change, LicenseMoveView, LicenseOperation, PlanChange};
+use crate::apply::changes::{Change, LicenseMoveView, PlanChange};
 use crate::apply::projector::Projector;
 use crate::features;
 use crate::state::license::{CodeStatus, LicenseChange};
-use crate::vocabulary::LicenseMove;
-use events::ids::{CodeDigest, LicenseId, Slot};
+use crate::state::subscription::ChangeDetail;
+use crate::vocabulary::{LicenseMove, LicenseOperation};
+use events::ids::{CodeDigest, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
-use events::vocabulary::shared::OperationKind;
+use events::vocabulary::billing::HoldName;
 
 impl Projector {
     pub(super) fn license_view(&self, at: u32) -> Option<LicenseView> {
         let license = self.state.licenses.get(at)?;
         let batch = self.state.batch_of(license)?;
         let id = self.state.id_of_license(at)?;
-        let moves = self.state.index.moves_of.get(&id).into_iter().flatten();
         Some(LicenseView {
             license: id,
             device: self.state.records.get(license.slot)?.factory.device,
@@ -27,11 +27,11 @@ impl Projector {
             created_at: license.created_at,
             expires: license.expires,
             leases: license.leases,
-            moves: moves.filter_map(|&at| self.state.moves.get(at)).map(Into::into).collect(),
+            moves: self.state.changes_of(at).map(Into::into).chain(self.unstored_change(at)).collect(),
             reference: self.state.references.get(license.code).map(ToOwned::to_owned),
             cancellation: self.cancellation(at),
             changed_at: self.license_changed_at(at),
-            paused_until: license.is_paused().then_some(license.subscription.paused_until),
+            paused_until: self.paused_until(at),
             next_plan: self
                 .state
                 .plan_in(license.subscription.next_plan)
@@ -40,9 +40,51 @@ impl Projector {
         })
     }
 
-    fn cancellation(&self, at: u32) -> Option<Cancellation> {
-        let LicenseChange { index, stamp, by, reason, cancelled_from, .. } =
-            self.state.cancellation(at)?.clone();
+    /// Stands for the latest payment, because clients take the index for a conditional write from the last move.
+    fn unstored_change(&self, at: u32) -> Option<LicenseMoveView> {
+        let license = self.state.licenses.get(at)?;
+        let stored = self.state.changes_of(at).next_back().map_or(license.created, |change| change.index);
+        let change = LicenseChange {
+            index: self.state.last_license_change(at).filter(|index| *index > stored)?,
+            stamp: self.state.additions.last_changes.licenses.get(at),
+            license: self.state.id_of_license(at)?,
+            what: LicenseMove::Renewed { expires: license.expires },
+            by: "muster".to_owned(),
+            reason: "see its payments".to_owned(),
+            cancelled_from: self.state.cancellation(at).and_then(|change| change.cancelled_from),
+            detail: ChangeDetail::Ledger(LicenseOperation::Recalculated),
+            before: None,
+            undoes: None,
+        };
+        Some((&change).into())
+    }
+
+    fn paused_until(&self, at: u32) -> Option<Timestamp> {
+        let license = self.state.licenses.get(at)?;
+        if !license.has_only_v2_holds {
+            return license.is_paused().then_some(license.subscription.paused_until);
+        }
+        let holds = self.state.ledger(at).status(self.state.stamp).active_holds;
+        let is_only_paused = holds.iter().all(|hold| hold.id.name == HoldName::Pause);
+        holds.iter().map(|hold| hold.until).max().filter(|_| is_only_paused)?.time()
+    }
+
+    /// The change that made the present cancellation. Later payments, holds and undos only repeat it.
+    fn cancelling_change(&self, at: u32) -> Option<&LicenseChange> {
+        let latest = self.state.cancellation(at)?;
+        let mut undone = std::collections::BTreeSet::new();
+        let original = self.state.changes_of(at).rev().find(|change| {
+            let is_undone = undone.contains(&change.index);
+            undone.extend(change.undoes.filter(|_| !is_undone));
+            let repeats = matches!(change.detail, ChangeDetail::Ledger(operation) if operation != LicenseOperation::Cancelled);
+            !is_undone && change.undoes.is_none() && !repeats && change.new_end().is_some() && change.cancelled_from.is_some()
+        });
+        Some(original.unwrap_or(latest))
+    }
+
+    pub(super) fn cancellation(&self, at: u32) -> Option<Cancellation> {
+        let LicenseChange { index, stamp, by, reason, .. } = self.cancelling_change(at)?.clone();
+        let cancelled_from = self.state.cancellation(at)?.cancelled_from;
         let offline_until = self.state.token_before_cancellation_ends(at)?.max(self.license_expires(at));
         let repaid = self.state.is_repaid(at);
         Some(Cancellation {
@@ -67,19 +109,31 @@ impl Projector {
         self.state.license_by_id(license)
     }
 
-    /// Whether a device command, from a policy or an operator, has suspended the license. Such a command records no
-    /// license change. In contrast, suspending the license itself records one, and recalls its token with a command in
-    /// the same entry.
+    /// Whether a device command, from a policy or an operator, has suspended the license.
     #[must_use]
     pub fn is_suspended_by_order(&self, license: &LicenseId) -> bool {
-        let by_order = |at| {
-            let license = self.state.licenses.get(at).filter(|license| license.is_withheld())?;
-            let mut orders = self.operations_of(&self.state.records.get(license.slot)?.factory.device);
-            let order = orders.rfind(|order| order.directive.kind == OperationKind::SuspendLicense)?;
-            let change = self.state.changes_of(at).rfind(|change| change.what == LicenseMove::Suspended);
-            Some(change.is_none_or(|change| change.index < order.directive.id.index))
-        };
-        self.state.license_by_id(license).and_then(by_order).unwrap_or(false)
+        self.state.license_by_id(license).is_some_and(|at| {
+            let mut holds = self.state.ledger(at).open_holds(self.state.stamp);
+            self.state.is_suspended_by_policy(at)
+                || holds.any(|hold| hold.id.is_v1() && hold.id.owner.is_some())
+        })
+    }
+
+    /// Whether the license has an active hold that `LicenseResumed` does not lift.
+    #[must_use]
+    pub fn has_v2_hold(&self, license: &LicenseId) -> bool {
+        self.state
+            .license_by_id(license)
+            .is_some_and(|at| self.state.has_active_hold(at, |hold| !hold.is_v1()))
+    }
+
+    /// Whether only a `LedgerChanged` event can undo this change.
+    #[must_use]
+    pub fn is_v2_change(&self, license: &LicenseId, change: LogIndex) -> bool {
+        self.state.license_by_id(license).is_some_and(|at| {
+            let was_undone = |later: &LicenseChange| later.undoes == Some(change) && !later.has_terms();
+            self.state.ledger(at).has_stated(change) || self.state.changes_of(at).any(was_undone)
+        })
     }
 
     /// When the license with this number last changed; not known before level 11.
@@ -177,6 +231,18 @@ impl LicenseMoveView {
             (Some(LicenseOperation::Refunded), _) => format!("refunded and cancelled as of {end}"),
             (Some(LicenseOperation::ConvertedToCode), _) => {
                 "ended, and its remaining time became a new code".to_owned()
+            }
+            (Some(LicenseOperation::Paid), _) => format!("payment recorded, ends {end}"),
+            (Some(LicenseOperation::PaymentRefunded), _) => format!("payment refunded, ends {end}"),
+            (Some(LicenseOperation::HoldPlaced), _) => "hold placed".to_owned(),
+            (Some(LicenseOperation::HoldStarted), _) => "hold started".to_owned(),
+            (Some(LicenseOperation::HoldLifted), _) => "hold lifted".to_owned(),
+            (Some(LicenseOperation::CancellationWithdrawn), _) => {
+                format!("cancellation withdrawn, ends {end}")
+            }
+            (Some(LicenseOperation::Recalculated), _) => format!("ends {end}"),
+            (Some(LicenseOperation::Detached), LicenseMove::Transferred { from, .. }) => {
+                format!("detached from {from}")
             }
             (_, LicenseMove::Transferred { from, to }) => format!("transferred from {from} to {to}"),
             (_, LicenseMove::Renewed { .. }) if self.cancelled => format!("cancelled as of {end}"),

@@ -23,6 +23,8 @@ pub(crate) mod held;
 mod held_steps;
 pub(crate) mod hits;
 mod impact;
+mod license_details;
+mod license_warnings;
 mod licenses;
 mod month_report;
 pub(crate) mod preview;
@@ -38,13 +40,15 @@ pub(crate) mod updates;
 mod usage;
 mod usage_site;
 
-pub use crate::apply::changes::{LicenseMoveView, LicenseOperation, PlanChange};
+pub use crate::apply::changes::{LicenseMoveView, PlanChange};
 pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
+pub use crate::state::billing::CATALOG_PLANS_MAX;
 pub use crate::state::checkpoints::CheckpointView;
+pub use crate::state::ledger::LEDGER_ENTRIES_MAX;
 pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
-    BreakerPeriod, BulkChangeStatus, CodeKind, LicenseMove, LicenseState, LostPeriod, RolloutEnding,
-    RolloutStatus, SessionStart,
+    BreakerPeriod, BulkChangeStatus, CodeKind, LicenseMove, LicenseOperation, LicenseState, LostPeriod,
+    RolloutEnding, RolloutStatus, SessionStart,
 };
 pub use api_types::*;
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
@@ -60,7 +64,8 @@ pub use explanation::{
     Explanation, HardwareKeyView, HolderView, KeyRefusalView, NextAction, NextActionKind, RefusedView,
     UnfinishedUpdate, UnusedCode, UsageView,
 };
-pub use impact::{Impact, ImpactEffect};
+pub use impact::{Impact, ImpactEffect, is_harmful_undo};
+pub use license_details::{HoldView, LicenseDetails, LicenseTerm, PaymentView, PlanView};
 pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};
 pub use restore::RestoreProgress;
 pub use scenario::{AdoptionView, AllowanceView, Member, ScenarioFinding};

@@ -4,18 +4,21 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::state::bulk_change::{BulkChange, Harm};
 use crate::state::command::Command;
+use crate::state::ledger::Origin;
 use crate::state::license::LicenseChange;
 use crate::state::subscription::ChangeDetail;
-use crate::vocabulary::{LicenseMove, LicenseState};
+use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
+use events::vocabulary::billing::{Actor, HoldAuthority, LedgerChange};
+use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
-    BindingChangeUndone, CaseDecided, CodeRestored, Event, LicenseCancelled, LicenseChangeUndone,
-    LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled, LicenseTransferred,
-    OperationOrdered, SourceUnbanned, StolenMarkLifted, UpdateAborted,
+    BindingChangeUndone, CaseDecided, CodeRestored, Event, LedgerChanged, LicenseAssigned, LicenseCancelled,
+    LicenseChangeUndone, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
+    LicenseTransferred, OperationOrdered, PlanDefined, SourceUnbanned, StolenMarkLifted, UpdateAborted,
 };
 use std::collections::BTreeSet;
 
@@ -45,6 +48,8 @@ impl Projector {
                 .chain(findings)
                 .chain(codes)
                 .chain(undo.bindings(change))
+                .chain(undo.ledgers(change))
+                .chain(undo.plans(change))
                 .map(|event| vec![event])
                 .chain(orders)
                 .chain(moves)
@@ -130,6 +135,7 @@ impl Projector {
     fn moves_of_change<'a>(&'a self, change: &'a BulkChange) -> impl Iterator<Item = &'a LicenseChange> {
         let mut listed = BTreeSet::new();
         let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
+        let moves = moves.filter(|done| !matches!(done.detail, ChangeDetail::Ledger(operation) if operation != LicenseOperation::Detached));
         moves.filter(move |done| !done.has_terms() || listed.insert((done.index, done.license)))
     }
 }
@@ -201,6 +207,33 @@ impl<'a> Undo<'a> {
             let changes = state.key_record(slot)?.changes;
             let at = changes.iter().position(|index| change.entries.binary_search(index).is_ok())?;
             Some((record.factory.device, (at == 0).then_some(changes[0])))
+        })
+    }
+
+    /// Removes the facts that the change stated. The API replaces the actor with its caller.
+    fn ledgers(self, change: &'a BulkChange) -> impl Iterator<Item = Event> + 'a {
+        let state = &self.fold.state;
+        change.ledgers.into_iter().flat_map(|(lowest, highest)| lowest..=highest).flat_map(move |at| {
+            let entries = state.stored_ledger(at).unwrap_or_default().entries.into_iter();
+            let stated = entries.filter(|entry| entry.origin == Origin::Stated).map(|entry| entry.index);
+            let own: BTreeSet<_> =
+                stated.filter(|index| change.entries.binary_search(index).is_ok()).collect();
+            own.into_iter().filter_map(move |index| {
+                let (by, reason) = self.signature();
+                let actor = Actor { name: by.clone(), authority: HoldAuthority::None };
+                let change = LedgerChange::Undo { change: index };
+                Some(LedgerChanged { license: state.id_of_license(at)?, change, actor, by, reason }.into())
+            })
+        })
+    }
+
+    /// Restores the plans that the change edited, unless they were edited again.
+    fn plans(self, change: &'a BulkChange) -> impl Iterator<Item = Event> + 'a {
+        let catalog = self.fold.state.additions.billing.catalog.values();
+        catalog.filter(|plan| change.entries.contains(&plan.index)).filter_map(move |plan| {
+            let Plan { name, entitlements, lease_seconds, .. } = plan.previous.clone()?;
+            let (by, reason) = self.signature();
+            Some(PlanDefined { name, entitlements, lease_seconds, by, reason }.into())
         })
     }
 
@@ -319,6 +352,12 @@ impl<'a> Undo<'a> {
             LicenseMove::Suspended if now.state == LicenseState::Suspended => {
                 Some(vec![LicenseResumed { license, by, reason }.into()])
             }
+            LicenseMove::Transferred { from, to } if from == to => (!state.is_on_its_device(at)).then(|| {
+                vec![
+                    LicenseAssigned { license, device: Some(from), swap: false, code: None, by, reason }
+                        .into(),
+                ]
+            }),
             LicenseMove::Transferred { from, to } if !now.has_ended() => Some(vec![
                 LicenseTransferred { license, from: to, to: from, by, reason }.into(),
                 self.recall(license, to),

@@ -42,12 +42,20 @@ pub enum CodeKind {
     SamePlanTopUp,
     /// The codes stay unused. The batch represents the paid time of a license that was ended early.
     Remainder,
+    /// The batch has no cards. It represents licenses that were created without a code.
+    Direct,
     /// A kind added in a later version.
     #[serde(other)]
     Other,
 }
 
 impl CodeKind {
+    /// Whether the batch counts toward its reseller's codes.
+    #[must_use]
+    pub const fn is_sold(self) -> bool {
+        !matches!(self, CodeKind::Remainder | CodeKind::Direct)
+    }
+
     #[must_use]
     pub const fn is_activation(&self) -> bool {
         matches!(self, CodeKind::Activation)
@@ -78,6 +86,33 @@ pub enum LicenseMove {
     Reissued {
         code: CodeDigest,
     },
+}
+
+/// License changes that `LicenseMove` cannot express, because that enum cannot be extended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LicenseOperation {
+    PlanChanged,
+    ToppedUp,
+    TopUpRefunded,
+    Paused,
+    PauseEnded,
+    MovedByPause,
+    Refunded,
+    ConvertedToCode,
+    Paid,
+    PaymentRefunded,
+    HoldPlaced,
+    HoldStarted,
+    HoldLifted,
+    Cancelled,
+    CancellationWithdrawn,
+    Detached,
+    /// The end date was derived again, for example after an undo.
+    Recalculated,
+    /// An operation that a later version added.
+    #[serde(other)]
+    Other,
 }
 
 /// The state of a software update rollout.

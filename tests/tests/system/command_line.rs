@@ -4,7 +4,7 @@ use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::Duration;
 
-const NOUNS: [&str; 33] = [
+const NOUNS: [&str; 34] = [
     "node",
     "authorizer",
     "cluster",
@@ -16,6 +16,7 @@ const NOUNS: [&str; 33] = [
     "manifest",
     "code",
     "license",
+    "plan",
     "device",
     "find",
     "flag",

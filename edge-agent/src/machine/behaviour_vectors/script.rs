@@ -307,6 +307,7 @@ impl<'a> Script<'a> {
             lease: 0,
             license_token: None,
             spread_millis: None,
+            license_end: None,
         };
         let device = self.world.device();
         let binding = EpochBinding { device, epoch, offered: self.offered, suite: Suite::Aes256Gcm };

@@ -464,6 +464,7 @@ impl ModelCluster {
             lease: u32::from(!self.withholds_tokens),
             license_token: (!self.withholds_tokens).then(|| self.license_token(id)),
             spread_millis: self.spread_millis,
+            license_end: None,
         }
     }
 

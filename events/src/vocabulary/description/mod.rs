@@ -24,6 +24,8 @@ pub struct Description<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject<'a> {
     Device(DeviceId),
+    /// The device that receives a license. The license's present device is affected too.
+    Recipient(DeviceId),
     License(LicenseId),
     Code(&'a CodeDigest),
     Flag(FlagId),
@@ -72,6 +74,11 @@ pub enum Guarded<'a> {
     PlanChanged(&'a super::PlanChanged),
     LicenseConvertedToCode(&'a super::LicenseConvertedToCode),
     LicenseChangeUndone(&'a super::LicenseChangeUndone),
+    LicenseCreated(&'a super::LicenseCreated),
+    LedgerChanged(&'a super::LedgerChanged),
+    LicenseAssigned(&'a super::LicenseAssigned),
+    PlanDefined(&'a super::PlanDefined),
+    PlanSelected(&'a super::PlanSelected),
     HardwareKeyBound(&'a super::HardwareKeyBound),
     HardwareKeyUnbound(&'a super::HardwareKeyUnbound),
     BindingChangeUndone(&'a super::BindingChangeUndone),

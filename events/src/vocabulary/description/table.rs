@@ -1,10 +1,11 @@
 //! The description of every event.
 
 use super::GuardClass::{Auxiliary, Grants, Removes, Unguarded};
-use super::Subject::{Case, Code, Device, Flag, License, OtpRecord, Source};
+use super::Subject::{Case, Code, Device, Flag, License, OtpRecord, Recipient, Source};
 use super::{Audit, Description, Guarded, describe};
 use crate::case_number::CaseNumber;
 use crate::vocabulary::Event;
+use crate::vocabulary::billing::LedgerChange;
 
 impl Event {
     /// What this event concerns, who caused it, and how it is guarded and audited.
@@ -160,6 +161,59 @@ impl Event {
             )
             .by(&event.by, &event.reason)
             .about(event.license),
+            Event::LicenseCreated(event) => describe(
+                "create a license",
+                [License(event.license)].into_iter().chain(event.device.map(Device)),
+                Grants(Guarded::LicenseCreated(event)),
+            )
+            .by(&event.by, &event.reason)
+            .about(event.license),
+            Event::LedgerChanged(event) => {
+                let guarded = Guarded::LedgerChanged(event);
+                let (action, guard) = match event.change {
+                    LedgerChange::PayPeriod { .. } => ("record a payment", Grants(guarded)),
+                    LedgerChange::AddCredit { .. } => ("add credit", Grants(guarded)),
+                    LedgerChange::RedeemCode { .. } => ("redeem a code as credit", Grants(guarded)),
+                    LedgerChange::Refund { .. } => ("refund a payment", Removes(guarded)),
+                    LedgerChange::PlaceHold { .. } => ("place a hold", Removes(guarded)),
+                    LedgerChange::LiftHold { .. } => ("lift a hold", Grants(guarded)),
+                    LedgerChange::Cancel { .. } => ("cancel a license", Removes(guarded)),
+                    LedgerChange::WithdrawCancellation => ("withdraw a cancellation", Grants(guarded)),
+                    LedgerChange::Undo { .. } => ("undo a change of a license", Removes(guarded)),
+                };
+                describe(action, [License(event.license)], guard)
+                    .by(&event.by, &event.reason)
+                    .about(format_args!("{}: {action}", event.license))
+            }
+            Event::LicenseAssigned(event) => describe(
+                if event.device.is_some() { "assign a license" } else { "detach a license" },
+                [License(event.license)].into_iter().chain(event.device.map(Recipient)),
+                Removes(Guarded::LicenseAssigned(event)),
+            )
+            .by(&event.by, &event.reason)
+            .about(event.license),
+            Event::LicenseCodeIssued(event) => {
+                describe("issue a code for a license", [License(event.license)], Unguarded)
+                    .by(&event.by, &event.reason)
+                    .about(event.license)
+            }
+            Event::CustomerSet(event) => {
+                describe("set the customer of a license", [License(event.license)], Unguarded)
+                    .author(&event.by)
+                    .about(event.license)
+            }
+            Event::PlanDefined(event) => describe("define a plan", [], Removes(Guarded::PlanDefined(event)))
+                .by(&event.by, &event.reason)
+                .about(&event.name),
+            Event::PlanSelected(event) => {
+                describe("change a plan", [License(event.license)], Removes(Guarded::PlanSelected(event)))
+                    .by(&event.by, &event.reason)
+                    .about(event.license)
+            }
+            Event::OwnerConfirmed(event) => {
+                describe("confirm the owner of a device", [Device(event.device)], Unguarded)
+                    .by(&event.by, &event.reason)
+            }
             Event::LicenseTokenRecalled(event) => {
                 describe("recall a license token", [Device(event.device)], Auxiliary)
                     .by(&event.by, &event.reason)

@@ -44,6 +44,7 @@ fn grant(epoch: &Epoch) -> GrantBody {
         lease: 0,
         license_token: None,
         spread_millis: None,
+        license_end: None,
     }
 }
 

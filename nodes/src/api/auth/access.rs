@@ -21,7 +21,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use events::ids::{ClusterId, LogIndex};
 use events::time::{HOUR_MILLIS, Timestamp};
-use events::vocabulary::{Event, LicenseResumed, LicenseSuspended, WriteAttributed};
+use events::vocabulary::billing::{Actor, HoldAuthority};
+use events::vocabulary::{Event, LicenseAssigned, LicenseResumed, LicenseSuspended, WriteAttributed};
 use futures::StreamExt as _;
 use nodes_api::roles::{AccessRole, CallerRole, Job, Right};
 use nodes_api::{PERSON_HEADER, Person, RefusalCode};
@@ -88,6 +89,16 @@ impl Caller {
     /// The name used for limits and approvals. For a user with several names, this is the first one.
     pub(in crate::api) fn person(&self, state: &ApiState) -> String {
         self.names(state).swap_remove(0)
+    }
+
+    /// The caller as the owner of holds. A token's name includes its role, so that it differs from every user's name.
+    pub(in crate::api) fn actor(&self, state: &ApiState) -> Actor {
+        let authority = match self.role {
+            CallerRole::Role(AccessRole::Shop) => HoldAuthority::None,
+            _ if self.may(Right::Assist) => HoldAuthority::All,
+            _ => HoldAuthority::AllButFraud,
+        };
+        Actor { name: if self.is_person() { self.person(state) } else { self.to_string() }, authority }
     }
 
     fn names(&self, state: &ApiState) -> Vec<String> {
@@ -241,7 +252,12 @@ pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Ev
     }
     let obstacle = |event: &Event| match event {
         Event::LicenseTransferred(_) => Some("transfer a license".to_owned()),
-        Event::LicenseResumed(LicenseResumed { license, .. })
+        Event::LicenseAssigned(LicenseAssigned { license, device: to @ Some(_), .. }) => {
+            let from = state.read(|projector| projector.license_details(license)?.device);
+            (from.is_some() && from != *to).then(|| "transfer a license".to_owned())
+        }
+        Event::LicenseAssigned(LicenseAssigned { license, .. })
+        | Event::LicenseResumed(LicenseResumed { license, .. })
         | Event::LicenseSuspended(LicenseSuspended { license, .. }) => {
             state.read(|projector| projector.is_suspended_by_order(license)).then(|| {
                 format!("change the suspension of {license}, which was imposed by a policy or an operator")

@@ -48,6 +48,13 @@ pub(in crate::api) async fn search(
     }
     let words = as_meant(words);
     let mut finds = SearchResults::default();
+    let mut licenses: Vec<_> = state.read(|projector| {
+        projector
+            .licenses_of_customer(words)
+            .take(FOUND_MAX)
+            .filter_map(|at| projector.license_details_numbered(at))
+            .collect()
+    });
     if let Ok(code) = codes::digest(&state, &PlainCode(words.to_owned().into()), None) {
         finds.extend(state.read(|projector| of_code(projector, &code, FoundBy::Code)));
     }
@@ -69,8 +76,9 @@ pub(in crate::api) async fn search(
             };
             look_through(&state, licenses, |found| finds.extend(found)).await;
         }
-        if finds.is_empty() {
+        if finds.is_empty() && licenses.is_empty() {
             let mut similar = similar(&state, words, &sought).await;
+            similar.retain(|found| unattached(found).is_none());
             state.read(|projector| add_licenses(projector, &mut similar));
             let why = if similar.is_empty() { why_nothing(words) } else { typing_error(&state, words) };
             return Ok(Json(SearchAnswer { similar, why, ..SearchAnswer::default() }));
@@ -78,7 +86,19 @@ pub(in crate::api) async fn search(
     }
     let mut answer = finds.into_answer();
     state.read(|projector| add_licenses(projector, &mut answer.found));
-    Ok(Json(answer))
+    for id in
+        answer.found.extract_if(.., |found| unattached(found).is_some()).filter_map(|it| unattached(&it))
+    {
+        if licenses.iter().all(|listed| listed.license != id) {
+            licenses.extend(state.read(|projector| projector.license_details(&id)));
+        }
+    }
+    Ok(Json(SearchAnswer { licenses, ..answer }))
+}
+
+/// Released clients expect every license in `found` to have a device.
+fn unattached(found: &SearchResult) -> Option<LicenseId> {
+    found.license.as_ref()?.license.filter(|_| found.device.is_none())
 }
 
 /// Adds the licenses of devices that matched by another field. This runs only for the listed results, since many more
@@ -312,7 +332,10 @@ fn of_code(projector: &Projector, code: &CodeDigest, by: FoundBy) -> Option<Sear
     let issue = projector.code_batch_of(code);
     let reference = license.as_ref().and_then(|license| license.reference.clone());
     let sold = FoundLicense {
-        license: license.as_ref().map(|license| license.license),
+        license: license
+            .as_ref()
+            .map(|license| license.license)
+            .or_else(|| projector.unattached_license_of(code)),
         code: license.is_none().then_some(own),
         state: license.as_ref().map(|license| license.state),
         is_void: state == CodeState::Void,

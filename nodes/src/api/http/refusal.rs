@@ -146,7 +146,9 @@ impl Refused {
             }
             Decline::KeyReused => "use a new idempotency key for each new request",
             Decline::Malformed => "correct the request: check field lengths, and check for times in the past",
-            Decline::UnknownLicense => "check the id: `muster license show --device …`",
+            Decline::UnknownLicense => {
+                "check the id: `muster license show --device …`; a license without a device needs the console or /v2/licenses"
+            }
             Decline::LicenseElsewhere => "check which device has it: `muster license show …`",
             Decline::LicenseEnded => "renew it first: `muster license renew …`",
             Decline::EndsLater => {
@@ -186,6 +188,16 @@ impl Refused {
             Decline::LeaseTooShort => {
                 "choose a shorter interval, so that those terminals can renew their tokens in time"
             }
+            Decline::UnknownPlan => {
+                "check the name with `muster plan list`, or define the plan with `muster plan set`"
+            }
+            Decline::TooManyEntitlements => "use fewer or shorter entitlements",
+            Decline::PaymentConflict => {
+                "give each payment its own reference; to correct one, refund it and record another"
+            }
+            Decline::CustomerConflict => "give each subscription its own reference",
+            Decline::HoldNotOwned => "ask its owner, or someone with the role support",
+            Decline::UnknownTerminal => "`muster-agent status` on the customer's terminal shows its epoch",
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",
             Decline::UnknownUpdate => "check the id: `muster rollout status`",

@@ -14,7 +14,7 @@ use events::ids::CodeBatchId;
 use nodes_api::{BatchPage, BatchQuery, CodePage, PageQuery, ResellerPage};
 use projector::Projector;
 use projector::names::same;
-use projector::view::{CodeBatchView, CodeKind, ResellerView};
+use projector::view::{CodeBatchView, ResellerView};
 use std::collections::BTreeMap;
 
 /// The number of codes examined per read of the state, when only their batch number is compared.
@@ -35,7 +35,7 @@ pub(in crate::api) async fn list(
     };
     let ask = PageRequest::new(&state, name, after.as_ref(), limit)?;
     let is_wanted = |batch: &CodeBatchView| {
-        reseller.as_ref().is_none_or(|name| same(&batch.reseller, name) && batch.kind != CodeKind::Remainder)
+        reseller.as_ref().is_none_or(|name| same(&batch.reseller, name) && batch.kind.is_sold())
     };
     let (batches, next) = state.read(|projector| match descending {
         Some(true) => from_end(&ask, projector.code_batch_count(), |at| {

@@ -241,7 +241,7 @@ pub(in crate::api) fn digest(
 
 /// Checks a name against the projector's length limit. The projector would reject it without saying which name is too
 /// long.
-fn short(field: &'static str, text: String) -> Result<String, Refused> {
+pub(in crate::api) fn short(field: &'static str, text: String) -> Result<String, Refused> {
     let text = words(field, text)?;
     match text.len() {
         ..=NAME_BYTES_MAX => Ok(text),
@@ -253,7 +253,7 @@ fn short(field: &'static str, text: String) -> Result<String, Refused> {
 
 /// Rejects a plan that the projector would decline. Also rejects one that does not fit in a license token, which the
 /// projector would accept.
-fn checked(plan: Plan) -> Result<Plan, Refused> {
+pub(in crate::api) fn checked(plan: Plan) -> Result<Plan, Refused> {
     if plan.lease_seconds == 0 {
         return Err(Refused::out_of_bounds("`plan.lease_seconds` is 0, expected at least 1"));
     }
@@ -288,11 +288,11 @@ pub(in crate::api) fn plan_for_change(
     let plan = match entitlements {
         Some(entitlements) => checked(Plan { name, entitlements, term_seconds: 0, lease_seconds: 1 })?,
         None => state.read(known).ok_or_else(|| {
-            let why = format!("no codes were issued with the plan `{}`", name.escape_debug());
+            let why = format!("the plan `{}` is not in the catalog, and no codes were issued with it", name.escape_debug());
             Refused::conflict(
                 "unknown_plan",
                 why,
-                "check the name with `muster code show`, or specify the entitlements",
+                "check the name with `muster plan list` or `muster code show`, or define it with `muster plan set`",
             )
         })?,
     };

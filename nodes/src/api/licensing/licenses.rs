@@ -12,10 +12,12 @@ use crate::api::writes::write::{author_and_reason, commit_unless_changed, commit
 use axum::Json;
 use events::ids::LicenseId;
 use events::time::{DAY_MILLIS, Timestamp};
+use events::vocabulary::billing::{End, HoldName, LedgerChange};
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
-    CodeVoided, Event, LicenseCancelled, LicensePaused, LicenseReissued, LicenseRenewed, LicenseResumed,
-    LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, PlanChanged, WriteKeyed, WriteSubject,
+    CodeVoided, Event, LedgerChanged, LicenseCancelled, LicenseChangeUndone, LicensePaused, LicenseReissued,
+    LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, PlanChanged,
+    WriteKeyed, WriteSubject,
 };
 use nodes_api::roles::Right;
 use nodes_api::{
@@ -66,8 +68,11 @@ pub(in crate::api) async fn renew(
 ) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let expires = body.expires;
-    let warning = lost_time(&state, &license, expires);
     let event = LicenseRenewed { license, expires, by, reason }.into();
+    let warning = joined([
+        lost_time(&state, &license, expires),
+        state.read(|projector| projector.license_warning(&event)),
+    ]);
     let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
     // Leave this check to the projector, since a retry may specify a time that has passed in the meantime.
     let Json(done) = done.map_err(|refused| match refused.is(Decline::Malformed) {
@@ -104,7 +109,11 @@ pub(in crate::api) async fn cancel(
 ) -> ApiResult<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let ends = end_of_cancellation(&state, &license, body.ends)?;
-    commit(&state, key, license, LicenseCancelled { license, ends, by, reason }.into()).await
+    let event = LicenseCancelled { license, ends, by, reason };
+    let as_requested = LicenseCancelled { ends: body.ends.unwrap_or_default(), ..event.clone() }.into();
+    let unmoved = state.read(|projector| projector.license_warning(&as_requested));
+    let Json(done) = commit(&state, key, license, event.into()).await?;
+    Ok(Json(LicenseDone { warning: joined([unmoved, done.warning.clone()]), ..done }))
 }
 
 /// Validates the end time of a cancellation. Elsewhere 0 means no expiry, and a small number is a time in seconds.
@@ -151,6 +160,13 @@ pub(in crate::api) async fn change_licenses(
         true => Ok((codes::of_id(&row.license), events_of(&state, row, by.clone(), reason.clone())?)),
         false => Err(Refused::malformed(format!("{} appears twice", row.license))),
     })?;
+    let rows: Vec<_> = rows
+        .into_iter()
+        .map(|(code, events)| (code, Vec::from_iter(events.into_iter().map(|it| translated(&state, it)))))
+        .collect();
+    let warn = |events: &[Event]| state.read(|projector| projector.license_warning(events.first()?));
+    let warnings: Vec<_> =
+        warnings.into_iter().zip(&rows).map(|(lost, (_, events))| joined([lost, warn(events)])).collect();
     let mut done = commit_rows(&state, key, rows, Decline::UnknownLicense).await?;
     for (row, warning) in done.rows.iter_mut().zip(warnings) {
         row.warning = warning.filter(|_| row.refused.is_none());
@@ -250,6 +266,7 @@ async fn take_away(
     let LicenseTokenRecalled { license, device, .. } = recall;
     let recall = Event::from(recall);
     let recalled = all_know(state, recall.level());
+    let warning = warning(state, &event);
     let done = commit_with(state, key, event, recalled.then_some(recall)).await?;
     let license = read(state, &license)?;
     let token = state.read(|projector| {
@@ -266,7 +283,7 @@ async fn take_away(
         license,
         token,
         code: None,
-        warning: None,
+        warning,
     }))
 }
 
@@ -276,9 +293,57 @@ pub(in crate::api) async fn commit(
     license: LicenseId,
     event: Event,
 ) -> ApiResult<LicenseDone> {
+    let event = translated(state, event);
+    let warning = warning(state, &event);
     let done = write::commit(state, key, event).await;
     let Json(done) = done.map_err(|refused| refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME))?;
-    answer(state, license, done)
+    Ok(Json(LicenseDone { warning, ..answer(state, license, done)?.0 }))
+}
+
+/// Only a `LedgerChanged` event names its caller, so only it can touch holds that have an owner.
+fn translated(state: &ApiState, event: Event) -> Event {
+    let translation = state.read(|projector| {
+        let (license, change) = match event {
+            Event::LicenseResumed(LicenseResumed { license, .. }) if projector.has_v2_hold(&license) => {
+                (license, LedgerChange::LiftHold { name: None, reference: None })
+            }
+            Event::LicensePaused(LicensePaused { license, until, .. }) if projector.has_v2_hold(&license) => {
+                (
+                    license,
+                    LedgerChange::PlaceHold {
+                        name: HoldName::Pause,
+                        reference: None,
+                        starts: None,
+                        until: End::At(until),
+                    },
+                )
+            }
+            Event::LicenseChangeUndone(LicenseChangeUndone { license, change, .. })
+                if projector.is_v2_change(&license, change) =>
+            {
+                (license, LedgerChange::Undo { change })
+            }
+            _ => return None,
+        };
+        projector.license(&license).map(|_| (license, change))
+    });
+    let Some(((license, change), caller)) = translation.zip(state.caller()) else { return event };
+    let description = event.description();
+    let [by, reason] =
+        [description.author, description.reason].map(|text| text.unwrap_or_default().to_owned());
+    LedgerChanged { license, change, actor: caller.actor(state), by, reason }.into()
+}
+
+/// The warning of a route that has no conditional writes.
+fn warning(state: &ApiState, event: &Event) -> Option<String> {
+    let ignored = state.write_request().filter(|request| request.has_condition);
+    let ignored =
+        ignored.map(|_| "this route ignores `Muster-Unchanged-Since`; those under /v2 honor it".to_owned());
+    joined([state.read(|projector| projector.license_warning(event)), ignored])
+}
+
+pub(super) fn joined(warnings: [Option<String>; 2]) -> Option<String> {
+    warnings.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
 }
 
 pub(in crate::api) fn answer(state: &ApiState, license: LicenseId, done: Done) -> ApiResult<LicenseDone> {
@@ -306,5 +371,12 @@ pub(in crate::api) fn answer(state: &ApiState, license: LicenseId, done: Done) -
 }
 
 fn read(state: &ApiState, id: &LicenseId) -> Result<LicenseView, Refused> {
-    state.read(|projector| projector.license(id)).ok_or_else(|| Refused::not_found(id))
+    state.read(|projector| projector.license(id)).ok_or_else(|| {
+        let mut refused = Refused::not_found(id);
+        if state.read(|projector| projector.license_number(id).is_some()) {
+            refused.0.message = format!("{id} has no device, so API version 1 does not show it");
+            refused.0.what_to_do = format!("use `muster license statement {id}`, or /v2/licenses/{id}");
+        }
+        refused
+    })
 }

@@ -1,6 +1,7 @@
 //! Endpoints for the codes sold under an order or customer reference: list them, refund them, and replace a lost card.
 
 use super::codes;
+use super::licenses::joined;
 use crate::api::ApiState;
 use crate::api::devices::search::found_device;
 use crate::api::http::cursor::PageRequest;
@@ -8,10 +9,11 @@ use crate::api::http::extract::{QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::http::{freshness, unknown_names};
 use crate::api::writes::write::{author_and_reason, commit, done, propose};
+use crate::api::writes::write_guard::amend_impact;
 use axum::Json;
 use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
-use events::vocabulary::{CodeReplaced, SaleVoided};
+use events::vocabulary::{CodeReplaced, Event, SaleVoided};
 use nodes_api::{CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale};
 use projector::names::same;
 use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, LicenseView};
@@ -44,7 +46,7 @@ pub(in crate::api) fn sold(projector: &Projector, code: &CodeDigest) -> Option<S
     let (license, CodeBatchView { batch, plan, reseller, .. }) =
         (license_of(code), projector.code_batch_of(code)?);
     let (fate, redeemed, extended) = match projector.code_use(code) {
-        Some(CodeUse::Created(license)) => (CodeFate::Used, projector.license(&license), None),
+        Some(CodeUse::Created(license)) => (CodeFate::Used, Some(projector.license(&license)?), None),
         Some(CodeUse::Extended(license)) => (CodeFate::Used, None, Some(license)),
         None if projector.code(code) == CodeState::Unused => (CodeFate::Unused, None, None),
         None => (CodeFate::Void, None, None),
@@ -90,17 +92,13 @@ pub(in crate::api) async fn void(
             }
         });
     }
-    let warning = refund_warning(&foreign, &converted);
-    let proposed = propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await;
+    let events: Vec<Event> = codes.chunks(CODES_PER_EVENT_MAX).map(event).collect();
+    let lost = events.iter().find_map(|event| state.read(|projector| projector.license_warning(event)));
+    let warning = joined([refund_warning(&foreign, &converted), lost]);
+    let proposed = propose(&state, key, events).await;
     // Include the warning in dry runs and confirmation prompts too, before the paid time is lost.
-    let (index, outcomes) = proposed.map_err(|mut refused| {
-        let mut noted = state.write_request().map(|request| request.noted.lock());
-        let of_dry_run = noted.as_mut().and_then(|noted| noted.impact.as_mut());
-        for impact in of_dry_run.into_iter().chain(refused.0.impact.as_deref_mut()) {
-            impact.warning.clone_from(&warning);
-        }
-        refused
-    })?;
+    let (index, outcomes) = proposed
+        .map_err(|refused| amend_impact(&state, refused, |impact| impact.warning.clone_from(&warning)))?;
     let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning };
     for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
         answer.duplicate &= done(index, outcome)?.duplicate;
@@ -108,6 +106,7 @@ pub(in crate::api) async fn void(
             for code in some {
                 match projector.license(&license_of(code)) {
                     Some(license) => answer.licenses += u32::from(!is_converted(&license)),
+                    None if projector.unattached_license_of(code).is_some() => answer.licenses += 1,
                     None => answer.codes += 1,
                 }
             }
@@ -136,7 +135,7 @@ fn refund_warning(
             if converted.len() == 1 { "1 top-up".to_owned() } else { format!("{} top-ups", converted.len()) }
         )
     });
-    ended.into_iter().chain(kept).reduce(|first, second| format!("{first}. Also, {second}"))
+    joined([ended, kept])
 }
 
 /// Whether the license's paid time was converted to another code, which is counted instead.

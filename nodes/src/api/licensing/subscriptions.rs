@@ -1,7 +1,7 @@
 //! Endpoints for plan changes, pauses, top-ups, conversions to a code, and undoing them. All are idempotent.
 
 use super::codes;
-use super::licenses::commit;
+use super::licenses::{commit, joined};
 use crate::api::ApiState;
 use crate::api::http::extract::{Id, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
@@ -32,7 +32,7 @@ pub(in crate::api) async fn change_plan(
     let expires = Some(done.license.expires).filter(|end| *end != Timestamp::ZERO && *end <= starts);
     let warning =
         expires.map(|end| format!("the license ends {end}, so the plan starts only if it is renewed"));
-    Ok(Json(LicenseDone { warning, ..done }))
+    Ok(Json(LicenseDone { warning: joined([warning, done.warning.clone()]), ..done }))
 }
 
 /// Pauses a license until a given date. It resumes automatically, and its end date is extended by the length
@@ -75,7 +75,7 @@ pub(in crate::api) async fn top_up(
             done.license.plan.name
         )
     });
-    Ok(Json(LicenseDone { warning, ..done }))
+    Ok(Json(LicenseDone { warning: joined([warning, done.warning.clone()]), ..done }))
 }
 
 /// Ends a license now, and converts its remaining paid time to a new code with the same plan and reference.

@@ -32,7 +32,10 @@ pub(super) fn complete(document: &mut Value) {
                 add_idempotency_key(operation);
                 add_dry_run(operation);
             }
-            if method == "get" && path.starts_with("/v1/") {
+            if method == "post" && path.starts_with("/v2/licenses/{id}/") {
+                add_condition(operation);
+            }
+            if method == "get" && (path.starts_with("/v1/") || path.starts_with("/v2/")) {
                 add_read_parameters(operation);
             }
             let body = &operation["requestBody"]["content"]["application/json"]["schema"]["$ref"];
@@ -103,6 +106,18 @@ fn add_idempotency_key(operation: &mut Value) {
         json!({ "name": "Idempotency-Key", "in": "header", "required": false, "schema": schema }),
     );
     operation["parameters"] = parameters.into();
+}
+
+fn add_condition(operation: &mut Value) {
+    if let Some(parameters) = operation["parameters"].as_array_mut() {
+        parameters.push(json!({
+            "name": "Muster-Unchanged-Since",
+            "in": "header",
+            "required": false,
+            "description": "Reject the request if the license has changed since it had this `version`",
+            "schema": { "type": "integer", "format": "int64", "minimum": 0 },
+        }));
+    }
 }
 
 /// Adds the bulk change parameters that every write accepts. They come last, so that existing calls of generated

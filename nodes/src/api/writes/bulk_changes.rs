@@ -138,6 +138,12 @@ pub(in crate::api) async fn undo(
     if left.iter().flatten().any(|event| matches!(event, Event::StolenMarkLifted(_))) {
         caller.require(&state, Right::Operate)?;
     }
+    let actor = caller.actor(&state);
+    for event in left.iter_mut().flatten() {
+        if let Event::LedgerChanged(event) = event {
+            event.actor = actor.clone();
+        }
+    }
     check_all_parts(&state, &caller, &left.concat())?;
     let (mut all, mut waiting) = (Vec::new(), None);
     loop {
@@ -159,6 +165,7 @@ pub(in crate::api) async fn undo(
             return Err(refused);
         }
         let goes_on = !is_last && outcomes.first() == Some(&Outcome::Accepted);
+        all.retain(|outcome| *outcome != Outcome::Accepted);
         all.splice(..0, outcomes);
         if !goes_on {
             let Json(done) = answer(&state, id, index, &all).await?;

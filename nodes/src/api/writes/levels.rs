@@ -48,6 +48,12 @@ fn meanwhile(event: &Event) -> &'static str {
         Event::SourceBanned(_) => {
             "; to ban a source with a static user now, remove that user from the NATS servers"
         }
+        Event::LedgerChanged(_)
+        | Event::LicenseAssigned(_)
+        | Event::LicenseCodeIssued(_)
+        | Event::PlanSelected(_) => {
+            "; until then, use `muster license renew`, `pause`, `resume` and the other operations of API version 1"
+        }
         Event::UpdatePlanned(_) => "; until then, you can start rollouts without a plan",
         Event::LotCreated(_) | Event::DeviceProvisioned(_) => {
             "; older members do not support one of its hardware components"

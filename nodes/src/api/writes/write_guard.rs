@@ -14,11 +14,12 @@ use crate::api::http::refusal::Refused;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::update::SignedOffer;
+use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};
 use nodes_api::{Refusal, RefusalCode};
 use projector::bulk_change::FEW;
-use projector::view::Impact;
+use projector::view::{Impact, is_harmful_undo};
 use projector::{Decline, Outcome, features};
 use std::collections::BTreeSet;
 
@@ -26,14 +27,10 @@ use std::collections::BTreeSet;
 pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGuarded>, Refused> {
     let Some(caller) = state.caller() else { return Ok(None) };
     // An approval has already had its count confirmed, and most undos only restore service.
-    let takes_something = || {
-        events
-            .iter()
-            .any(|event| matches!(event, Event::LicenseChangeUndone(_) | Event::BindingChangeUndone(_)))
-    };
     match events.first() {
         Some(Event::LargeChangeUndone(_))
-            if takes_something() && state.read(|projector| projector.harmed_by(events).count > 0) => {}
+            if events.iter().any(is_harmful_undo)
+                && state.read(|projector| projector.harmed_by(events).count > 0) => {}
         Some(Event::LargeChangeConfirmed(_) | Event::LargeChangeUndone(_)) => {
             return stop_if_dry_run(state, &Impact::none()).map(|()| None);
         }
@@ -96,6 +93,18 @@ pub(in crate::api) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Resu
     let Some(request) = state.write_request().filter(|request| request.is_dry_run) else { return Ok(()) };
     request.noted.lock().impact = Some(impact.clone());
     Err(Refused::conflict("dry_run", "this is a dry run", "nothing was changed"))
+}
+
+/// Adds what only the handler knows to the impact in a dry run or a confirmation prompt.
+pub(in crate::api) fn amend_impact(
+    state: &ApiState,
+    mut refused: Refused,
+    amend: impl Fn(&mut Impact),
+) -> Refused {
+    let mut noted = state.write_request().map(|request| request.noted.lock());
+    let of_dry_run = noted.as_mut().and_then(|noted| noted.impact.as_mut());
+    of_dry_run.into_iter().chain(refused.0.impact.as_deref_mut()).for_each(amend);
+    refused
 }
 
 /// Fails unless the confirmed count covers the impact, and is at least `least`. The fleet changes while a user types,
@@ -222,7 +231,7 @@ fn title(event: Guarded<'_>, now: Timestamp) -> String {
         Guarded::LicenseCancelled(_) => "cancel licenses".to_owned(),
         Guarded::LicensePaused(_) => "pause licenses".to_owned(),
         Guarded::LicenseConvertedToCode(_) => "convert licenses to codes".to_owned(),
-        Guarded::PlanChanged(_) => "change plans".to_owned(),
+        Guarded::PlanChanged(_) | Guarded::PlanSelected(_) => "change plans".to_owned(),
         Guarded::LicenseChangeUndone(_) => "undo license changes".to_owned(),
         Guarded::HardwareKeyBound(_) => "bind devices to hardware keys".to_owned(),
         Guarded::HardwareKeyUnbound(_) => "unbind devices from hardware keys".to_owned(),
@@ -240,6 +249,21 @@ fn title(event: Guarded<'_>, now: Timestamp) -> String {
         Guarded::UpdateCreated(update) => start(&update.offer),
         Guarded::UpdatePlanned(update) => start(&update.offer),
         Guarded::UpdatePushed(push) => format!("push the rollout {} to phase {}", push.rollout, push.phase),
+        Guarded::LicenseCreated(_) => "import licenses".to_owned(),
+        Guarded::LicenseAssigned(_) => "assign or detach licenses".to_owned(),
+        Guarded::PlanDefined(event) => format!("edit the plan {}", event.name),
+        Guarded::LedgerChanged(event) => match event.change {
+            LedgerChange::PayPeriod { .. }
+            | LedgerChange::AddCredit { .. }
+            | LedgerChange::RedeemCode { .. } => "record payments",
+            LedgerChange::Refund { .. } => "refund payments",
+            LedgerChange::PlaceHold { .. } => "place holds",
+            LedgerChange::LiftHold { .. } => "lift holds",
+            LedgerChange::Cancel { .. } => "cancel licenses",
+            LedgerChange::WithdrawCancellation => "withdraw cancellations",
+            LedgerChange::Undo { .. } => "undo license changes",
+        }
+        .to_owned(),
         Guarded::LicenseRenewed(_) => "renew licenses".to_owned(),
         Guarded::LicenseResumed(_) => "resume licenses".to_owned(),
     }

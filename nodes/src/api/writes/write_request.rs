@@ -10,7 +10,7 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use nodes_api::roles::Right;
-use nodes_api::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode};
+use nodes_api::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode, UNCHANGED_SINCE_HEADER};
 use parking_lot::Mutex;
 use projector::view::Impact;
 use serde_json::{Map, Value};
@@ -39,6 +39,7 @@ pub(in crate::api) struct WriteRequest {
     pub(in crate::api) is_dry_run: bool,
     pub(in crate::api) confirmed: Option<u32>,
     pub(in crate::api) list: Option<String>,
+    pub(in crate::api) has_condition: bool,
     pub(in crate::api) noted: Mutex<Noted>,
 }
 
@@ -86,7 +87,8 @@ pub(in crate::api) async fn read(
         ));
     }
     let noted = Mutex::new(Noted { right, hit_by_rules: 0, hit_in_all: 0, impact: None });
-    let write = Arc::new(WriteRequest { is_dry_run, confirmed, list, noted });
+    let has_condition = request.headers().contains_key(UNCHANGED_SINCE_HEADER);
+    let write = Arc::new(WriteRequest { is_dry_run, confirmed, list, has_condition, noted });
     request.extensions_mut().insert(write.clone());
     let response = next.run(request).await;
     // The handler may have determined on its own that there is nothing to write.

@@ -204,8 +204,14 @@ impl ActivationWaiter {
         let span = self.received.trace.as_mut().map(|trace| trace.verdict());
         let _entered = span.as_ref().map(tracing::Span::enter);
         let spread = context.spread_for(self.verified.offered, &self.received.source_id());
-        let answer =
-            Answer::Granted(grant_body(context, moment.stamp, grant, Some(&self.public_key), spread));
+        let answer = Answer::Granted(grant_body(
+            context,
+            moment.stamp,
+            grant,
+            Some(&self.public_key),
+            spread,
+            self.verified.offered.extensions(),
+        ));
         self.seal(context, grant.granted, &answer, &AnswerBasis::Granted(grant.epoch))
     }
 

@@ -122,7 +122,7 @@ pub(crate) struct IssueArguments {
     /// The plan that each code grants [default: basic]
     #[arg(long, value_name = "NAME")]
     plan: Option<String>,
-    /// An entitlement of the plan; can be repeated
+    /// An entitlement of the plan; can be repeated [default: those in the catalog, or none]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     entitlement: Option<Vec<String>>,
     /// License term in days from activation; 0 means that the license never expires [default: 365]

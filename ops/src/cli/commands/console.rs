@@ -2,9 +2,10 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::console::{Console, Guard, Team, TeamConfig};
+use crate::console::{Console, Guard, Team, TeamConfig, set_time_zone};
 use anyhow::Result;
 use clap::Args;
+use control::times::Zone;
 use nodes_client::exit::usage;
 use nodes_common::entropy::OsEntropy;
 use std::net::Ipv4Addr;
@@ -29,6 +30,9 @@ pub(crate) struct ConsoleArguments {
     /// Serve a team, using this configuration file [default: console.toml]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "console.toml", conflicts_with = "port")]
     serve: Option<PathBuf>,
+    /// Show and read dates in this time zone, such as Europe/Berlin [default: `time_zone` in the --serve file, or UTC]
+    #[arg(long, value_name = "NAME")]
+    time_zone: Option<Zone>,
 }
 
 pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<()> {
@@ -42,11 +46,15 @@ pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<
 async fn serve(global: &Global, arguments: ConsoleArguments) -> Result<()> {
     if let Some(file) = &arguments.serve {
         let config = TeamConfig::load(file)?;
+        let configured = config.time_zone.as_deref().map(str::parse).transpose();
+        let configured = configured.map_err(|why| usage(format!("{}: time_zone: {why}", file.display())))?;
+        set_time_zone(arguments.time_zone.or(configured).unwrap_or_default());
         let address = config.origin.clone();
         let served = Team::new(config, &global.context()?).await?.listen()?;
         global.answer(fields! { address }, &format!("The console is at {address}"))?;
         return served.await;
     }
+    set_time_zone(arguments.time_zone.unwrap_or_default());
     let api = global.api()?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, arguments.port)).await;
     let listener = listener

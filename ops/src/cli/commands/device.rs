@@ -1,6 +1,7 @@
 //! `muster device`: lists and explains devices, and sends commands to them.
 
 mod binding;
+mod owner;
 mod send;
 mod theft;
 
@@ -66,6 +67,7 @@ pub(crate) enum DeviceCommand {
     /// Copies of the device can then start sessions too, so check the proof of purchase first. A terminal that is
     /// waiting regains service within a minute.
     Unbind(OrderArguments),
+    ConfirmOwner(owner::OwnerArguments),
     MarkStolen(theft::StolenArguments),
     MarkFound(theft::FoundArguments),
     Label(LabelArguments),
@@ -171,6 +173,7 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
         DeviceCommand::Notify(arguments) => send::timed(global, OperationKind::Notify, arguments).await,
         DeviceCommand::Challenge(arguments) => send::challenge(global, arguments).await,
         DeviceCommand::Bind(arguments) => binding::bind(global, arguments).await,
+        DeviceCommand::ConfirmOwner(arguments) => owner::confirm(global, arguments).await,
         DeviceCommand::Unbind(arguments) => binding::unbind(global, arguments).await,
         DeviceCommand::MarkStolen(arguments) => theft::mark_stolen(global, arguments).await,
         DeviceCommand::MarkFound(arguments) => theft::mark_found(global, arguments).await,

@@ -1,6 +1,7 @@
 //! `muster find`: looks up a device, license or source by an identifier that a customer provides.
 
 use super::device::ask_story;
+use super::license::statement::COLUMNS;
 use crate::cli::shared::device_text::human_present;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
@@ -33,7 +34,7 @@ pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()>
         Format::Json => None,
     };
     global.print(&answer, |answer| human(answer) + &present.unwrap_or_default())?;
-    if !answer.found.is_empty() {
+    if !answer.found.is_empty() || !answer.licenses.is_empty() {
         return Ok(());
     }
     Err(answered(CHECK_FAILED, answer.why.unwrap_or_else(|| "no match found".to_owned())))
@@ -48,6 +49,10 @@ async fn present(api: &Api, answer: &SearchAnswer) -> Option<String> {
 
 fn human(answer: &SearchAnswer) -> String {
     match (&answer.found[..], &answer.similar[..]) {
+        ([], _) if !answer.licenses.is_empty() => table(&answer.licenses, COLUMNS),
+        (found, _) if !answer.licenses.is_empty() => {
+            format!("{}\n{}", table(&answer.licenses, COLUMNS), human_table(found))
+        }
         ([], []) => "nothing found".to_owned(),
         ([], similar) => format!("nothing found, but these are similar:\n{}", human_table(similar)),
         (found, _) if answer.more => {

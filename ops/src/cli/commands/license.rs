@@ -1,8 +1,13 @@
-//! `muster license`: manages the licenses that redeemed codes create.
+//! `muster license`: manages licenses.
 
+mod assignment;
 pub(crate) mod change_list;
 mod date_column;
+mod import;
+mod import_file;
+mod ledger;
 mod renew;
+pub(crate) mod statement;
 mod subscription;
 
 use crate::cli::shared::interrupt::Interrupt;
@@ -47,10 +52,17 @@ pub(crate) enum LicenseCommand {
         #[arg(long, value_name = "DEVICE", conflicts_with = "license")]
         device: Option<DeviceId>,
     },
+    Statement(statement::StatementArguments),
+    Import(import::ImportArguments),
+    #[command(flatten)]
+    Assignment(assignment::AssignmentCommand),
+    #[command(flatten)]
+    Ledger(ledger::LedgerCommand),
     Transfer(TransferArguments),
-    /// Extend a license
+    /// Set a later end date
     ///
-    /// An expired license becomes active again, and any cancellation is undone.
+    /// An expired license becomes active again, and any cancellation is undone. The date replaces unused credit and the
+    /// extension for a pause; `muster license pay` keeps both.
     Renew(renew::RenewArguments),
     ChangePlan(subscription::PlanArguments),
     TopUp(subscription::TopUpArguments),
@@ -172,6 +184,10 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
             };
             global.show(&api.get(&format!("/v1/licenses/{id}")).await?, human_license)
         }
+        LicenseCommand::Statement(arguments) => statement::run(global, &api, arguments).await,
+        LicenseCommand::Import(arguments) => import::run(global, &api, arguments).await,
+        LicenseCommand::Assignment(command) => assignment::run(global, &api, command).await,
+        LicenseCommand::Ledger(command) => ledger::run(global, &api, command).await,
         LicenseCommand::Transfer(arguments) => transfer(global, &api, arguments).await,
         LicenseCommand::Renew(arguments) => renew::run(global, &api, arguments).await,
         LicenseCommand::ChangePlan(arguments) => subscription::change_plan(global, &api, arguments).await,

@@ -23,6 +23,7 @@ pub(super) mod manual;
 pub(super) mod member;
 pub(super) mod node;
 pub(super) mod operation;
+pub(super) mod plan;
 pub(super) mod policy;
 pub(super) mod redteam;
 pub(super) mod replay;

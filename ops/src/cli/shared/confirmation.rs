@@ -6,6 +6,7 @@ use super::options::Global;
 use anyhow::{Result, bail};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use control::output::{counted, joined, thousands};
+use control::views::ledger::term_summary;
 use nodes_api::RefusalCode;
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, ask_at_terminal, note, warnings};
 use nodes_client::exit::{REFUSED, refused};
@@ -56,7 +57,16 @@ impl ConfirmationFlags {
         match self.0.during(command).await {
             (_, Some(Stop::DryRun(impact))) => global.print(&impact, |impact| {
                 let warnings = warnings(impact).into_iter().map(|warning| format!("\n  {warning}"));
-                format!("{}{}\nnothing was changed", impact.says, joined(warnings, ""))
+                let result = impact
+                    .result
+                    .as_ref()
+                    .map(|term| format!("\n  afterwards, the license is {}", term_summary(term)));
+                format!(
+                    "{}{}{}\nnothing was changed",
+                    impact.says,
+                    result.unwrap_or_default(),
+                    joined(warnings, "")
+                )
             }),
             (done, _) => done,
         }

@@ -129,13 +129,19 @@ async fn candidates(
     };
     let mut candidates = Candidates::default();
     if let Some(beginning) = beginning {
-        let SearchAnswer { found, more, .. } = search(api, beginning).await?;
+        let SearchAnswer { found, more, licenses, .. } = search(api, beginning).await?;
         let by_id = found.iter().filter(|found| matches!(found.by, FoundBy::DeviceId | FoundBy::LicenseId));
         (candidates.by_id, candidates.more) = (by_id.filter_map(id_of).collect(), more);
+        candidates
+            .by_id
+            .extend(licenses.iter().map(|it| it.license.to_string()).filter(|id| id.starts_with(beginning)));
     }
     if let Some(name) = name {
-        let found = search(api, name).await?.found;
+        let SearchAnswer { found, licenses, .. } = search(api, name).await?;
         candidates.by_name = found.iter().filter(|found| found.whole).filter_map(id_of).collect();
+        let named =
+            licenses.iter().filter(|it| prefix == LicenseId::PREFIX && it.reference.as_deref() == Some(name));
+        candidates.by_name.extend(named.map(|it| it.license.to_string()));
     }
     Ok(candidates)
 }

@@ -49,3 +49,23 @@ impl Act {
         }
     }
 }
+
+/// The first `likely` harmless actions get buttons. The others go into a menu, with the risky ones apart.
+pub(super) fn action_bar(forms: &Forms, mut acts: Vec<Act>, likely: usize) -> Markup {
+    acts.retain(|act| forms.may(act.right));
+    let (risky, mut buttons): (Vec<_>, Vec<_>) = acts.into_iter().partition(|act| act.is_risky);
+    let others = buttons.split_off(likely.min(buttons.len()));
+    let is_refused = others.iter().chain(&risky).any(|act| forms.fields(act.id).is_refused());
+    html! {
+        div.actions {
+            @for act in &buttons { (act.folded(forms)) }
+            @if !others.is_empty() || !risky.is_empty() {
+                details.menu open[is_refused] {
+                    summary { @if buttons.is_empty() { "Actions" } @else { "More actions" } }
+                    div.acts { @for act in &others { (act.folded(forms)) } }
+                    @if !risky.is_empty() { h3 { "Use with care" } div.acts.destructive { @for act in &risky { (act.folded(forms)) } } }
+                }
+            }
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use super::labels::Labels;
 use super::parts::{address, sentence, table, time};
 use super::{Page, page};
+use crate::console::time_zone::zone;
 use crate::console::{Console, Shared};
 use anyhow::{Context as _, Result};
 use axum::extract::{Query, State};
@@ -60,7 +61,7 @@ async fn read(console: &Console, filter: &Filter) -> Result<AuditPage> {
         given.into_iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| (name, text.to_owned())),
     );
     if !trim(&filter.day).is_empty() {
-        let (since, before) = times::day(&filter.day, times::now())?;
+        let (since, before) = zone().day(&filter.day, times::now())?;
         query.extend([("since", since.to_string()), ("before", before.to_string())]);
     }
     let words = trim(&filter.device);

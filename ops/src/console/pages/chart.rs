@@ -1,6 +1,7 @@
 //! Renders bar charts as SVG, so that they need no script. Each chart has a text alternative with the same information.
 
 use super::parts::short_number;
+use crate::console::time_zone::zone;
 use control::output::thousands;
 use control::views::series::{DAY_MILLIS, Part, Series};
 use events::time::Timestamp;
@@ -13,35 +14,42 @@ const GAP: u64 = 2;
 const HEIGHT: u64 = 1_000;
 /// The minimum height of a bar, so that small values stay visible.
 const SEEN_MIN: u64 = 14;
-/// The number of bars in a chart. For a new cluster, some of them are empty.
-const HOURS: usize = 48;
-const DAYS: [usize; 3] = [30, 90, 366];
 /// The number of labels below the plot.
 const TICKS: usize = 4;
 
 /// A chart, with a legend if it has several parts.
 pub(super) fn chart(series: &Series) -> Markup {
-    let length = series.values.len();
-    let bars = match series.step {
-        DAY_MILLIS => DAYS.into_iter().find(|&days| days >= length).unwrap_or(length),
-        _ => HOURS.max(length),
-    };
-    let last = thousands(series.values.last().copied().unwrap_or_default());
-    draw(series, bars, true, (&last, series.latest))
+    let total = series.values.last().copied().unwrap_or_default();
+    if series.values.len() > 1 {
+        return draw(series, true, (&thousands(total), series.latest));
+    }
+    // One bar would show nothing, so the first hour is shown by its parts.
+    html! {
+        figure.chart {
+            figcaption { span { (series.title) } output { strong { (thousands(total)) } " " (series.latest) } }
+            ul.shares {
+                @for part in &series.parts {
+                    @let count = part.values.iter().sum::<u64>();
+                    li { (in_words(part)) " " strong { (thousands(count)) } div aria-hidden="true" { (share([(class_of(part).as_str(), count)].into_iter(), total)) } }
+                }
+                @if total == 0 { li.quiet { "None so far" } }
+            }
+        }
+    }
 }
 
 /// A chart of exactly the days of a series, with their sum and a remark in its caption.
 pub(super) fn whole_chart(series: &Series, remark: &str) -> Markup {
     let sum = thousands(series.values.iter().sum::<u64>());
-    draw(series, series.values.len(), false, (&sum, &format!("in total, {remark}")))
+    draw(series, false, (&sum, &format!("in total, {remark}")))
 }
 
-fn draw(series: &Series, bars: usize, goes_on: bool, (last, now): (&str, &str)) -> Markup {
+fn draw(series: &Series, goes_on: bool, (last, now): (&str, &str)) -> Markup {
     let length = series.values.len();
-    let before = bars - length;
+    let ticks = TICKS.min(length);
     let highest = series.values.iter().copied().max().unwrap_or_default();
-    let (top, width) = (ceiling(highest), bars as u64 * BAR);
-    let began = series.began.as_millis().saturating_sub(before as u64 * series.step);
+    let (top, width) = (ceiling(highest), length as u64 * BAR);
+    let began = series.began.as_millis();
     let when = |bar: usize| moment(Timestamp::from_millis(began + bar as u64 * series.step), series.step);
     let summary = format!("{}: {last} {now}, peak {}", series.title, thousands(highest));
     html! {
@@ -50,13 +58,13 @@ fn draw(series: &Series, bars: usize, goes_on: bool, (last, now): (&str, &str)) 
             div.plot {
                 svg viewBox=(format!("0 0 {width} {HEIGHT}")) preserveAspectRatio="none" role="img" aria-label=(summary) {
                     path.grid d=(format!("M0 0H{width}M0 {}H{width}M0 {HEIGHT}H{width}", HEIGHT / 2)) {}
-                    @for (part, shape) in series.parts.iter().zip(shapes(series, before, top)) {
+                    @for (part, shape) in series.parts.iter().zip(shapes(series, top)) {
                         path class=(class_of(part)) d=(shape) {}
                     }
                     @if goes_on && length > 0 { rect.unfinished x=(width - BAR) y="0" width=(BAR) height=(HEIGHT) {} }
                     @for (at, &value) in series.values.iter().enumerate() {
-                        rect.slot x=((before + at) as u64 * BAR) y="0" width=(BAR) height=(HEIGHT) {
-                            title { (when(before + at)) ": " (thousands(value)) " " (series.unit) (told_apart(series, at)) }
+                        rect.slot x=(at as u64 * BAR) y="0" width=(BAR) height=(HEIGHT) {
+                            title { (when(at)) ": " (thousands(value)) " " (series.unit) (told_apart(series, at)) }
                         }
                     }
                 }
@@ -65,7 +73,7 @@ fn draw(series: &Series, bars: usize, goes_on: bool, (last, now): (&str, &str)) 
                     span.half { (short_number(top / 2)) }
                 }
             }
-            p.axis aria-hidden="true" { @for tick in 0..TICKS { span { (when(bars * tick / TICKS)) } } }
+            p.axis aria-hidden="true" { @for tick in 0..ticks { span { (when(length * tick / ticks)) } } }
             @if series.parts.len() > 1 {
                 ul.legend { @for part in &series.parts { li class=(class_of(part)) { (in_words(part)) } } }
             }
@@ -78,7 +86,7 @@ fn class_of(part: &Part) -> String {
 }
 
 /// One SVG path per part, with its bars stacked on those of the earlier parts.
-fn shapes(series: &Series, before: usize, top: u64) -> Vec<String> {
+fn shapes(series: &Series, top: u64) -> Vec<String> {
     let mut under = vec![0_u64; series.values.len()];
     let height = |sum: u64| match sum {
         0 => 0,
@@ -92,7 +100,7 @@ fn shapes(series: &Series, before: usize, top: u64) -> Vec<String> {
             values.iter().zip(&mut under).enumerate().filter(|(_, (value, _))| **value > 0)
         {
             let (from, to) = (HEIGHT - height(*under), HEIGHT - height(*under + value));
-            let left = (before + at) as u64 * BAR + GAP / 2;
+            let left = at as u64 * BAR + GAP / 2;
             let _ = write!(shape, "M{left} {from}V{to}h{}V{from}z", BAR - GAP);
             *under += value;
         }
@@ -168,7 +176,8 @@ fn ceiling(highest: u64) -> u64 {
 fn moment(at: Timestamp, step: u64) -> String {
     const MONTHS: [&str; 12] =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let text = at.to_string();
+    // The projector counts by UTC days.
+    let text = if step == DAY_MILLIS { at } else { zone().wall_clock(at) }.to_string();
     let part = |from: usize, to: usize| text.get(from..to).unwrap_or_default();
     let month = part(5, 7).parse().ok().and_then(|month: usize| MONTHS.get(month.checked_sub(1)?));
     let day = format!("{} {}", part(8, 10).trim_start_matches('0'), month.unwrap_or(&""));
@@ -209,7 +218,7 @@ mod tests {
             assert!(top >= highest.max(2) && top.is_multiple_of(2), "{highest}: {top}");
             let _ = chart(&series([highest / 2, 0, 1]));
         }
-        let drawn = shapes(&series([1_000_000, 1, 0]), 0, 2_000_000);
+        let drawn = shapes(&series([1_000_000, 1, 0]), 2_000_000);
         assert!(drawn[0].contains(&format!("M11 {HEIGHT}V{}", HEIGHT - SEEN_MIN)), "{drawn:?}");
     }
 

@@ -21,6 +21,9 @@ use nodes_api::{FoundBy, FoundDevice, FoundLicense, SearchResult};
 pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
     let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
     let answer = search(&console.api, &id.to_string()).await?;
+    if let Some(license) = answer.licenses.first().filter(|_| answer.found.is_empty()) {
+        return super::license::show(State(console), Path(license.license.to_string())).await;
+    }
     let found = answer.found.iter().find(|found| found.by == FoundBy::LicenseId);
     let (found, sold) = found
         .and_then(|found| Some((found, found.license.as_ref()?)))
@@ -71,7 +74,7 @@ pub(super) fn screen(
                 }
                 (Some((device, license)), _) => {
                     p { strong { "Next: " } "Ask whether that device belongs to the caller. If not, someone else holds the license. Check the proof of purchase before you move it." }
-                    (LicenseActs { forms, device: device.device, license }.transfer().open(forms, true))
+                    (LicenseActs { forms, device: Some(device.device), license }.transfer().open(forms, true))
                 }
             }
         }

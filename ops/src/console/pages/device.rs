@@ -1,12 +1,12 @@
 //! The page of one device: its state and the reasons, possible actions, its history, its license.
 
-use super::act::Act;
+use super::act::{Act, action_bar};
 use super::cases::{CONFIRM, ends, verdict};
-use super::device_acts::{change_binding, device_acts};
+use super::device_acts::{ASK_FOR_CODE, change_binding, confirm_owner, device_acts};
 use super::forms::{Forms, hidden};
 use super::lanes::lanes;
 use super::license::license_facts;
-use super::license_acts::{LicenseActs, move_here, sold_plans};
+use super::license_acts::{LIKELY_ACTIONS, LicenseActs, move_here, sold_plans};
 use super::next_step::NextStep;
 use super::parts::{
     cause, event_text, headline, list_panel, prose, refusal, sentence, settlement, since, source_link, time,
@@ -26,8 +26,8 @@ use maud::{Markup, html};
 use nodes_api::roles::Right;
 use nodes_api::{DeviceDetail, DeviceHistory};
 use projector::view::{
-    DeviceHistoryLine, DeviceSummary, Explanation, FlagView, HardwareKeyView, OperationView, RefusedView,
-    ServiceReason, UnfinishedUpdate,
+    DeviceHistoryLine, DeviceSummary, Explanation, FlagView, HardwareKeyView, LicenseDetails, OperationView,
+    RefusedView, ServiceReason, UnfinishedUpdate,
 };
 use projector::{CaseStatus, CaseView, DecisionView};
 
@@ -44,19 +44,24 @@ pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<
         sold_plans(api)
     );
     let (detail, story) = (detail?, story?);
+    let license = match detail.summary.license {
+        Some(license) => api.get(&format!("/v2/licenses/{license}")).await.ok(),
+        None => None,
+    };
     let title = detail.summary.label.clone().unwrap_or_else(|| id.to_string());
-    let main = screen(&Forms::of(&console), &detail, &story, &plans, control::times::now());
+    let main = screen(&Forms::of(&console), &detail, license.as_ref(), &story, &plans, control::times::now());
     Ok(page(&console, "/device", &title, &main))
 }
 
 fn screen(
     forms: &Forms,
     detail: &DeviceDetail,
+    license: Option<&LicenseDetails>,
     story: &DeviceHistory,
     plans: &[Plan],
     now: Timestamp,
 ) -> Markup {
-    let (summary, license) = (&detail.summary, detail.license.as_ref());
+    let summary = &detail.summary;
     let device = summary.device;
     let open: Vec<_> = detail.cases.iter().filter(|case| case.standing != CaseStatus::Ended).collect();
     let ends = open.iter().any(|case| case.until > Timestamp::ZERO);
@@ -66,9 +71,13 @@ fn screen(
     let is_key_refused = key.and_then(|key| key.refused.as_ref()).is_some_and(|refused| !refused.heard_since);
     let mut of_device = device_acts(forms, summary, ends, is_copied);
     of_device.extend(key.map(|key| change_binding(forms, device, key)));
-    let others = |mut acts: Vec<Act>| {
-        acts.retain(|act| forms.may(act.right) && !next.as_ref().is_some_and(|next| next.has(act)));
-        html! { @if !acts.is_empty() { div.acts { @for act in &acts { (act.folded(forms)) } } } }
+    of_device.retain(|act| act.id != ASK_FOR_CODE.0 || license.is_none_or(|license| license.has_code));
+    let disputed =
+        detail.explanation.as_ref().filter(|_| license.is_some() && (is_copied || !open.is_empty()));
+    of_device.extend(disputed.map(|why| confirm_owner(forms, device, &why.holders)));
+    let others = |mut acts: Vec<Act>, likely| {
+        acts.retain(|act| !next.as_ref().is_some_and(|next| next.has(act)));
+        action_bar(forms, acts, likely)
     };
     html! {
         div.live data-live="" {
@@ -85,14 +94,15 @@ fn screen(
                     section.panel #license {
                         h2 { "License" }
                         @match license {
-                            Some(license) => { (license_facts(license)) (others(LicenseActs { forms, device, license: license.license }.all(license, plans))) }
-                            None => { p { "None." } (others(vec![move_here(forms, device)])) }
+                            Some(license) => { (license_facts(license)) (others(LicenseActs { forms, device: Some(device), license: license.license }.all(license, plans), LIKELY_ACTIONS)) }
+                            None if summary.license.is_some() => p { "The license cannot be read. If the nodes are older than this console, use " code { "muster license" } "." },
+                            None => { p { "None." } (others(vec![move_here(forms, device)], 0)) }
                         }
                     }
                     (history(story, &detail.flags))
                 }
                 div {
-                    section.panel #device { h2 { "Device" } (facts(summary, key, now)) (others(of_device)) }
+                    section.panel #device { h2 { "Device" } (facts(summary, key, now)) (others(of_device, 0)) }
                     (usage(detail.explanation.as_ref(), now))
                     (refusals(detail.explanation.as_ref(), now))
                     (ended_cases(&detail.cases))

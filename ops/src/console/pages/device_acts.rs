@@ -2,11 +2,12 @@
 
 use super::act::Act;
 use super::forms::{Forms, hidden};
+use control::output::or_dash;
 use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
 use nodes_api::roles::Right;
-use projector::view::{DeviceSummary, HardwareKeyView, ServiceReason};
+use projector::view::{DeviceSummary, HardwareKeyView, HolderView, ServiceReason};
 
 /// The command kind in the form, its display name, and its effect on the customer.
 type Order = (&'static str, &'static str, &'static str);
@@ -103,6 +104,29 @@ pub(super) fn change_binding(forms: &Forms, device: DeviceId, key: &HardwareKeyV
         is_risky: true,
         effect: html! { (effect) },
         fields: html! { (hidden("device", device)) (hidden("key", key.key)) (forms.fields(id).reason()) },
+    }
+}
+
+pub(super) fn confirm_owner(forms: &Forms, device: DeviceId, terminals: &[HolderView]) -> Act {
+    Act {
+        id: "confirm-owner",
+        action: "confirm-owner",
+        name: "Confirm the owner",
+        right: Right::Assist,
+        is_risky: true,
+        effect: html! { "Acts as if the customer had entered the activation code: copies lose their license tokens. The caller might have a copy, so verify their identity first." },
+        fields: html! {
+            (hidden("device", device))
+            @if !terminals.is_empty() {
+                label { "The customer's terminal"
+                    select name="epoch" required {
+                        option value="" {}
+                        @for terminal in terminals { option value=(terminal.epoch) { "session " (terminal.epoch) ", started " (terminal.boot_count) " times, from " (or_dash(terminal.source.as_ref())) } }
+                    }
+                }
+            }
+            (forms.fields("confirm-owner").reason())
+        },
     }
 }
 

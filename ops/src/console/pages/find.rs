@@ -1,6 +1,7 @@
 //! Searches by any identifier that a customer can provide. A single result opens immediately.
 
 use super::code::{order_page, screen as code};
+use super::customer::license_table;
 use super::forms::Forms;
 use super::labels::named;
 use super::parts::{sentence, source_link, table};
@@ -25,6 +26,7 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     }
     match search(&console.api, words).await {
         Ok(answer) => match only_device(&answer) {
+            _ if let Some(page) = customer_or_license(words, &answer) => Redirect::to(&page).into_response(),
             // A user who searches for a code wants to see its status.
             _ if only_code(&answer).is_some() => screen(&console, words, &answer).into_response(),
             Some(device) => Redirect::to(&place(device, &answer)).into_response(),
@@ -34,6 +36,16 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
             },
         },
         Err(error) => super::PageError::from(error).into_response(),
+    }
+}
+
+/// The page of the customer with this reference, or of the only match if that is a license without a device.
+fn customer_or_license(words: &str, answer: &SearchAnswer) -> Option<String> {
+    let first = answer.licenses.first().filter(|_| answer.found.iter().all(|found| !found.whole))?;
+    match first.customer.as_ref().is_some_and(|customer| projector::names::same(customer, words)) {
+        true => Some(format!("/customer/{}", first.license)),
+        false => (answer.licenses.len() == 1 && answer.found.is_empty())
+            .then(|| format!("/license/{}", first.license)),
     }
 }
 
@@ -60,7 +72,8 @@ fn only_order(answer: &SearchAnswer) -> Option<String> {
         .found
         .iter()
         .all(|found| found.by == FoundBy::Reference && reference(found) == reference(first));
-    order_page(first.license.as_ref()?).filter(|_| is_one && (first.whole || !answer.more))
+    order_page(first.license.as_ref()?)
+        .filter(|_| is_one && answer.licenses.is_empty() && (first.whole || !answer.more))
 }
 
 /// The code that the search terms match, possibly with a typo.
@@ -80,10 +93,11 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
     }
     let main = html! {
         div.title { h1 { "Results for “" (words) "”" } }
+        @if !answer.licenses.is_empty() { (license_table(&answer.licenses, &[])) }
         @if !answer.found.is_empty() {
             (list(&answer.found))
             @if answer.more { p.quiet { "There are more results. Enter more characters." } }
-        } @else {
+        } @else if answer.licenses.is_empty() {
             @if answer.similar.is_empty() { div.nothing { h2 { "No match" } (advice(answer.why.as_deref())) } }
             @else {
                 p { strong { "No exact match." } " These differ by one or two typos:" }
@@ -98,7 +112,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
 fn advice(why: Option<&str>) -> Markup {
     html! {
         @if let Some(why) = why { p { (sentence(why)) } }
-        p.quiet { "You can search for part of a terminal label or an order reference, a complete activation code, or the case number that the terminal displays." }
+        p.quiet { "You can search for part of a terminal label or an order reference, a complete customer reference or activation code, or the case number that the terminal displays." }
     }
 }
 

@@ -1,39 +1,101 @@
-//! The state of a license, and its changes.
+//! The page of one license, and its summary on other pages.
 
-use super::parts::{address, time, with_times};
+use super::act::action_bar;
+use super::forms::Forms;
+use super::labels::named;
+use super::license_acts::{LIKELY_ACTIONS, LicenseActs, sold_plans};
+use super::license_timeline::timeline;
+use super::parts::{address, time};
+use super::{Page, page};
+use crate::console::Shared;
+use axum::extract::{Path, State};
+use control::views::ledger::{credit_text, has_ended, status_text};
 use control::views::sales::{entitlements_text, license_status};
+use events::ids::LicenseId;
 use maud::{Markup, html};
-use projector::view::{LicenseState, LicenseView};
+use projector::view::{LicenseDetails, LicenseState, LicenseTerm, LicenseView};
 
-pub(super) fn license_facts(license: &LicenseView) -> Markup {
-    html! {
-        dl {
-            dt { "Status" } dd { (license_state(license)) @if let Some(until) = license.paused_until { " until " (time(until)) } }
-            dt { "Expires" } dd { (time(license.expires)) }
-            @if let Some(paid) = license.paid_until() { dt { "Paid until" } dd { (time(paid)) } }
-            @if let Some(cancelled) = &license.cancellation {
-                dt { "Cancelled" } dd { (time(cancelled.stamp)) " by " bdi { (cancelled.by) } ": " bdi { (cancelled.reason) } }
-            }
-            dt { "Plan" } dd { bdi { (license.plan.name) } }
-            dt { "Entitlements" } dd { bdi { (entitlements_text(&license.plan.entitlements)) } }
-            @if let Some(next) = &license.next_plan {
-                dt { "Next plan" } dd { bdi { (next.name) } " (" bdi { (entitlements_text(&next.entitlements)) } ") from " (time(next.starts)) }
-            }
-            dt { "Sold by" } dd { (reseller_link(&license.reseller)) ", in " a href={ "/batch/" (license.batch) } { "this batch" } }
-            dt { "Order" } dd { @match &license.reference { Some(reference) => a href={ "/sale/" (license.license) } { (reference) }, None => span.quiet { "no reference" } } }
-            dt { "License" } dd { code { (license.license) } }
-        }
-        @if !license.moves.is_empty() {
-            details.technical {
-                summary { "License history" }
-                ul.plainlist {
-                    @for done in license.moves.iter().rev() {
-                        li { (with_times(&done.summary())) br; small { (time(done.stamp)) " by " bdi { (done.by) } ": " bdi { (done.reason) } } }
+pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
+    let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
+    let path = format!("/v2/licenses/{id}");
+    let (license, plans) = tokio::join!(console.api.get::<LicenseDetails>(&path), sold_plans(&console.api));
+    let license = license?;
+    let forms = Forms::of(&console);
+    let acts = LicenseActs { forms: &forms, device: None, license: id };
+    let main = html! {
+        div.live data-live="" {
+            div.title { h1 { "License" } (term_badge(&license.term)) code.whole { (id) } }
+            section.panel #license aria-label="Summary" {
+                div.columns {
+                    dl { (term_facts(&license)) }
+                    dl {
+                        dt { "Device" } dd { @match license.device { Some(device) => (named(device, license.device_label.as_deref())), None => span.quiet { "none" } } }
+                        (sale_facts(&license))
                     }
                 }
+                (action_bar(&forms, acts.all(&license, &plans), LIKELY_ACTIONS))
             }
+            (timeline(&license))
+        }
+    };
+    Ok(page(&console, "/sales", "License", &main))
+}
+
+/// The summary on a device's page.
+pub(super) fn license_facts(license: &LicenseDetails) -> Markup {
+    html! {
+        dl {
+            dt { "Status" } dd { (term_badge(&license.term)) " " a href={ "/license/" (license.license) } { "Payments and holds" } }
+            (term_facts(license))
+            (sale_facts(license))
         }
     }
+}
+
+fn term_facts(license: &LicenseDetails) -> Markup {
+    let term = &license.term;
+    html! {
+        dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else { "Ends" } } dd { strong { (end_date(term)) } }
+        @if let Some(paid) = term.paid_until.filter(|paid| Some(*paid) != term.ends) { dt { "Paid until" } dd { (time(paid)) } }
+        @if let Some(start) = term.paid_again_at { dt { "Paid again from" } dd { (time(start)) } }
+        @if term.credit_seconds >= 60 { dt { "Unused credit" } dd { (credit_text(term.credit_seconds)) } }
+        @if let Some((cancelled, end)) = license.cancellation.as_ref().zip(term.cancels_at) {
+            dt { "Cancelled" } dd { @if Some(end) != term.ends { "as of " (time(end)) ", " } "by " bdi { (cancelled.by) } ": " bdi { (cancelled.reason) } }
+        }
+        @if let Some(successor) = license.successor { dt { "Successor" } dd { a href={ "/code/" (successor) } { (successor) } } }
+        dt { "Plan" } dd { bdi { (license.plan) } " (" bdi { (entitlements_text(&license.entitlements)) } ")" }
+        @if let Some(next) = &license.next_plan {
+            dt { "Next plan" } dd { bdi { (next.name) } " (" bdi { (entitlements_text(&next.entitlements)) } ") from " (time(next.starts)) }
+        }
+    }
+}
+
+fn sale_facts(license: &LicenseDetails) -> Markup {
+    html! {
+        @if let Some(customer) = &license.customer { dt { "Customer" } dd { a href={ "/customer/" (license.license) } { (customer) } } }
+        @if let Some(reference) = &license.reference {
+            dt { "Reference" } dd { @if license.device.is_some() { a href={ "/sale/" (license.license) } { (reference) } } @else { bdi { (reference) } } }
+        }
+        dt { "Sold by" }
+        dd {
+            @if license.has_code { (reseller_link(&license.reseller)) ", in " a href={ "/batch/" (license.batch) } { "this batch" } }
+            @else { bdi { (license.reseller) } ", without a code" }
+        }
+    }
+}
+
+pub(super) fn end_date(term: &LicenseTerm) -> Markup {
+    html! { @match term.ends { Some(end) => (time(end)), None if term.endless => "never", None => "no paid time yet" } }
+}
+
+pub(super) fn term_badge(term: &LicenseTerm) -> Markup {
+    let color = match term.status.as_str() {
+        "active" => "legitimate",
+        "paused" | "on_hold" => "suspect",
+        "expired" | "cancelled" => "restricted",
+        _ => "provisioned",
+    };
+    html! { span class={ "state " (color) } { (status_text(term)) } }
 }
 
 pub(super) fn license_state(license: &LicenseView) -> Markup {

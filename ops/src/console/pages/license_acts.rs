@@ -1,183 +1,311 @@
-//! The actions that a user can take on a device's license.
+//! The actions that a user can take on a license.
 
 use super::act::Act;
-use super::forms::{Forms, hidden};
-use super::parts::{time, with_times};
+use super::forms::{Fields, Forms, hidden};
+use super::parts::with_days;
+use crate::console::time_zone::zone;
+use control::views::ledger::{change_text, credit_text, has_ended};
 use control::views::sales::{entitlements_text, term_text};
 use events::ids::{DeviceId, LicenseId};
-use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use maud::{Markup, html};
 use nodes_api::CodePage;
+use nodes_api::billing::PlanCatalog;
 use nodes_api::roles::Right;
 use nodes_client::Api;
-use projector::view::{CodeKind, LicenseState, LicenseView, UnusedCode};
+use projector::view::{LicenseDetails, PaymentView, PlanView, UnusedCode};
+use std::collections::BTreeSet;
 
 /// The plan selector offers the plans of this many recent batches.
 const BATCHES_READ: usize = 500;
+pub(super) const LIKELY_ACTIONS: usize = 3;
 
-/// Builds the actions for the license of one device.
 pub(super) struct LicenseActs<'a> {
     pub(super) forms: &'a Forms<'a>,
-    pub(super) device: DeviceId,
+    /// The forms return to this device's page, or else to the license's.
+    pub(super) device: Option<DeviceId>,
     pub(super) license: LicenseId,
 }
 
 impl LicenseActs<'_> {
-    /// The actions that apply to the license's state, most commonly requested first.
-    pub(super) fn all(&self, license: &LicenseView, plans: &[Plan]) -> Vec<Act> {
-        let (runs, has_end) = (license.state != LicenseState::Expired, license.expires != Timestamp::ZERO);
-        let is_suspended = license.state == LicenseState::Suspended && license.paused_until.is_none();
+    /// The actions that apply to the license's state, most likely first.
+    pub(super) fn all(&self, license: &LicenseDetails, plans: &[Plan]) -> Vec<Act> {
+        if license.successor.is_some() {
+            return Vec::from_iter(self.undo(license));
+        }
+        let term = &license.term;
+        let runs = !has_ended(term);
+        let is_held = term.status == "on_hold" || license.holds.iter().any(|hold| hold.is_open());
         let acts = [
-            (license.state == LicenseState::Suspended).then(|| self.resume(license)),
-            runs.then(|| self.change_plan(plans)),
-            has_end.then(|| self.top_up()),
-            (runs && !is_suspended && license.cancellation.is_none()).then(|| self.pause()),
-            runs.then(|| self.new_code()),
-            runs.then(|| self.transfer()),
-            Some(self.renew(license)),
-            runs.then(|| self.cancel()),
-            (runs || license.paid_until().is_some()).then(|| self.end_now(runs)),
-            (runs && !is_suspended).then(|| self.suspend()),
+            is_held.then(|| self.resume(license)),
+            license.device.is_none().then(|| self.assign()),
+            term.cancels_at.map(|_| self.withdraw_cancellation()),
+            (!runs).then(|| self.pay()),
+            Some(self.change_plan(plans)),
+            (!term.endless).then(|| self.top_up()),
+            runs.then(|| self.pause()),
+            (runs && !term.endless).then(|| self.pay()),
+            (!term.endless).then(|| self.credit()),
+            Some(self.add_ons(license)),
+            Some(self.new_code()),
             self.undo(license),
-            Some(self.reference(license)),
+            Some(self.rename(
+                "license/customer",
+                "Change the customer",
+                "customer",
+                license.customer.as_deref(),
+            )),
+            Some(self.rename(
+                "license/reference",
+                "Change the reference",
+                "reference",
+                license.reference.as_deref(),
+            )),
+            license.device.map(|_| self.transfer()),
+            license.device.map(|_| self.detach()),
+            self.refund(license),
+            Some(self.hold()),
+            Some(self.cancel()),
         ];
         acts.into_iter().flatten().collect()
     }
 
-    fn change_plan(&self, plans: &[Plan]) -> Act {
-        let fields = self.forms.fields("license-plan");
-        let fields = html! {
-            label.short { "New plan" input name="plan" list="plans" value=(fields.value("plan", "")) required maxlength="64" autocomplete="off"; }
-            (plan_list(plans))
-            label { "Entitlements" input name="entitlements" value=(fields.value("entitlements", "")) placeholder="default: the plan's entitlements" autocomplete="off"; }
-            label.short { "Start date (optional)" input type="date" name="starts" value=(fields.value("starts", "")); }
+    /// What lets a license play again after its end.
+    pub(super) fn restart(&self, license: &LicenseDetails) -> Act {
+        match self.device {
+            Some(device) if license.successor.is_some() => move_here(self.forms, device),
+            _ if license.term.status == "cancelled" => self.withdraw_cancellation(),
+            _ => self.pay(),
+        }
+    }
+
+    fn pay(&self) -> Act {
+        let effect =
+            html! { "Adds a paid period, including both days. Credit, holds and a cancellation stay." };
+        self.act("license-pay", "license/pay", "Record a payment", effect, |fields| html! {
+            label.short { "Invoice number" input name="reference" value=(fields.value("reference", "")) required maxlength="64" autocomplete="off"; }
+            (date(fields, "starts", "From (optional)", false))
+            (date(fields, "until", "Last paid day", true))
             (fields.reason())
-        };
-        let effect = html! { "The device receives the plan at its next heartbeat, unless you set a start date. The license expiry does not change." };
-        self.act("license-plan", "Change the plan", effect, &fields)
+        })
+    }
+
+    fn credit(&self) -> Act {
+        let effect = html! { "The days are used only while no invoice covers the license." };
+        self.act("license-credit", "license/credit", "Add free days", effect, |fields| html! {
+            label.short { "Days" input name="days" inputmode="numeric" value=(fields.value("days", "")) required; }
+            (fields.reason())
+        })
     }
 
     /// The code is not shown again in a form that was refused.
     fn top_up(&self) -> Act {
-        let fields = html! {
-            label { "Code" input name="code" required maxlength="64" autocomplete="off"; }
-            (self.forms.fields("license-top-up").reason())
-        };
-        let effect = html! { "Redeems any unused code and adds its time to this license." };
-        self.act("license-top-up", "Top up with a code", effect, &fields)
+        let effect = html! { "Redeems any unused code, and adds its time as credit." };
+        self.act("license-top-up", "license/top-up", "Top up with a code", effect, |fields| {
+            html! {
+                label { "Code" input name="code" required maxlength="64" autocomplete="off"; }
+                (fields.reason())
+            }
+        })
     }
 
     pub(super) fn apply_code(&self, UnusedCode { code, plan, .. }: &UnusedCode) -> Act {
-        let fields = html! { (hidden("code_id", code)) (self.forms.fields("license-apply").reason()) };
         let effect = html! { "Redeems the code and adds its time (" (term_text(plan)) ") to the license. Ask first whether the code is meant for another terminal." };
-        Act { action: "license-top-up", ..self.act("license-apply", "Apply the code", effect, &fields) }
+        self.act(
+            "license-apply",
+            "license/top-up",
+            "Apply the code",
+            effect,
+            |fields| html! { (hidden("code_id", code)) (fields.reason()) },
+        )
+    }
+
+    fn refund(&self, license: &LicenseDetails) -> Option<Act> {
+        let payments = license.payments.iter().rev().filter(|it| !it.refunded && !it.superseded);
+        let payments: Vec<_> = payments.filter_map(|it| Some((it.reference.as_ref()?, extent(it)))).collect();
+        payments.first()?;
+        let effect = html! { "Removes the time of this payment, and keeps all others. Return the money in your shop." };
+        Some(risky(self.act("license-refund", "license/refund", "Refund a payment", effect, |fields| html! {
+            label { "Payment" select name="reference" { @for (reference, extent) in &payments { option value=(reference) selected[fields.has("reference", reference)] { (reference) ", " (extent) } } } }
+            (fields.reason())
+        })))
     }
 
     fn pause(&self) -> Act {
-        let effect = html! { "Service stops now and resumes automatically at the start of the selected day (UTC). The license is extended by the length of the pause." };
-        self.act("license-pause", "Pause", effect, &self.day("license-pause", "Resume on"))
+        let effect = html! { "Service resumes at the start of the selected day (" (zone()) "). No paid time is used meanwhile." };
+        self.act("license-pause", "license/hold", "Pause", effect, |fields| {
+            html! {
+                (hidden("name", "pause"))
+                (date(fields, "starts", "From (optional)", false))
+                (date(fields, "until", "Resume on", true))
+                (fields.reason())
+            }
+        })
     }
 
-    fn end_now(&self, runs: bool) -> Act {
-        let fields = self.forms.fields("license-end");
-        let fields = html! {
-            @if runs {
-                label { "Remaining paid time"
-                    select name="rest" {
-                        option value="code" { "becomes a new code" }
-                        option value="none" selected[fields.has("rest", "none")] { "is not converted" }
-                    }
-                }
-            } @else { (hidden("rest", "code")) }
+    fn hold(&self) -> Act {
+        let effect = html! { "Service stops until someone lifts the hold. A payment does not lift it." };
+        risky(self.act("license-hold", "license/hold", "Place a hold", effect, |fields| html! {
+            label.short { "Hold" select name="name" { @for name in ["unpaid", "fraud"] { option value=(name) selected[fields.has("name", name)] { (name) } } } }
+            (date(fields, "starts", "From (optional)", false))
             (fields.reason())
-        };
+        }))
+    }
+
+    pub(super) fn resume(&self, license: &LicenseDetails) -> Act {
+        let names: BTreeSet<_> =
+            license.holds.iter().filter(|hold| hold.is_open()).map(|hold| hold.name.as_str()).collect();
+        let action = if names.is_empty() { "license/resume" } else { "license/lift" };
         let effect = html! {
-            @if runs { "Service stops at the next heartbeat, and the next owner of the device can enter another code. " }
-            "The next page shows the new code once. It has monetary value, so check the proof of purchase first."
+            @match Vec::from_iter(names.iter().copied())[..] {
+                [] | ["suspension"] => "Ends the suspension.",
+                ["pause"] => "Ends the pause now. The customer loses no paid time.",
+                [name] => { "Lifts the " (name) " hold." }
+                _ => "Lifts one hold. Service resumes when none is active.",
+            }
         };
-        let name = if runs { "End the license now" } else { "Convert the paid time to a code" };
-        Act { is_risky: true, ..self.act("license-end", name, effect, &fields) }
-    }
-
-    fn undo(&self, license: &LicenseView) -> Option<Act> {
-        let change = license.moves.iter().find(|done| Some(done.index) == license.undoable)?;
-        let fields = html! { (hidden("change", change.index)) (self.forms.fields("license-undo").reason()) };
-        let effect = html! { "Reverts: " strong { (with_times(&change.summary())) } ", by " bdi { (change.by) } " at " (time(change.stamp)) "." };
-        Some(self.act("license-undo", "Undo the last change", effect, &fields))
-    }
-
-    pub(super) fn new_code(&self) -> Act {
-        let effect = html! { "Invalidates the old code. The next page shows the new code once. Whoever has the code owns the license, so check the proof of purchase first." };
-        let fields = self.forms.fields("license-reissue").reason_called("Proof of purchase that you checked");
-        self.act("license-reissue", "Send a new code", effect, &fields)
-    }
-
-    pub(super) fn transfer(&self) -> Act {
-        let fields = self.forms.fields("license-transfer");
-        let fields = html! {
-            label { "To device" input name="to" value=(fields.value("to", "")) required placeholder="label or ID" autocomplete="off"; }
+        self.act("license-resume", action, "Resume", effect, |fields| html! {
+            @if names.len() > 1 { label.short { "Hold" select name="name" { @for name in names.iter().rev() { option value=(name) { (name) } } } } }
+            @else if let Some(name) = names.first() { (hidden("name", name)) }
             (fields.reason())
-        };
-        let effect = html! { "The other device receives the license, and this device loses service." };
-        Act { is_risky: true, ..self.act("license-transfer", "Move the license", effect, &fields) }
-    }
-
-    pub(super) fn renew(&self, license: &LicenseView) -> Act {
-        let effect = html! {
-            "The license is valid until the end of the selected day (UTC)."
-            @if license.cancellation.is_some() { " This reverts the cancellation." }
-            @if let Some(paid) = license.paid_until() { " The customer has paid until " strong { (time(paid)) } "." }
-        };
-        self.act("license-renew", "Renew", effect, &self.day("license-renew", "Valid until"))
-    }
-
-    pub(super) fn resume(&self, license: &LicenseView) -> Act {
-        let effect = html! {
-            "Service resumes at the next heartbeat."
-            @if license.paused_until.is_some() { " The expiry moves earlier by the unused part of the pause." }
-        };
-        self.act("license-resume", "Resume", effect, &self.forms.fields("license-resume").reason())
+        })
     }
 
     fn cancel(&self) -> Act {
-        let effect = html! { "Service continues until the end of the selected day (UTC). To revert a cancellation, use “Undo the last change”." };
-        Act {
-            is_risky: true,
-            ..self.act(
-                "license-cancel",
-                "Cancel the license",
-                effect,
-                &self.day("license-cancel", "Last day of service"),
-            )
-        }
+        let effect = html! { "Service continues until the end of the selected day (" (zone()) "). Without a day, it stops now. The payments stay." };
+        risky(self.act(
+            "license-cancel",
+            "license/cancel",
+            "Cancel the license",
+            effect,
+            |fields| html! { (date(fields, "until", "Last day of service", false)) (fields.reason()) },
+        ))
     }
 
-    fn suspend(&self) -> Act {
-        let effect = html! { "Service stops at the next heartbeat, until someone resumes the license." };
-        let fields = self.forms.fields("license-suspend").reason();
-        Act { is_risky: true, ..self.act("license-suspend", "Suspend", effect, &fields) }
+    fn withdraw_cancellation(&self) -> Act {
+        let effect = html! { "The license runs until the end of its paid time." };
+        self.act("license-withdraw", "license/withdraw", "Withdraw the cancellation", effect, |fields| {
+            fields.reason()
+        })
     }
 
-    fn reference(&self, license: &LicenseView) -> Act {
-        let fields = self.forms.fields("license-reference");
-        let reference = fields.value("reference", license.reference.as_deref().unwrap_or_default());
-        let fields = html! {
-            (fields.id())
-            label { "Customer or order" input name="reference" value=(reference) maxlength="64" placeholder="leave empty to delete"; }
+    fn change_plan(&self, plans: &[Plan]) -> Act {
+        let effect = html! { "The device receives the plan at its next heartbeat, unless you set a start date. The end date and the add-ons stay." };
+        self.act("license-plan", "license/plan", "Change the plan", effect, |fields| html! {
+            label.short { "New plan" input name="plan" list="plans" value=(fields.value("plan", "")) required maxlength="64" autocomplete="off"; }
+            (plan_list(plans))
+            (date(fields, "starts", "From (optional)", false))
+            (fields.reason())
+        })
+    }
+
+    fn add_ons(&self, license: &LicenseDetails) -> Act {
+        let effect =
+            html! { "Entitlements in addition to those of the plan. They stay when the plan changes." };
+        self.act("license-add-ons", "license/add-ons", "Change the add-ons", effect, |fields| html! {
+            label { "Add-ons" input name="add_ons" value=(fields.value("add_ons", &license.add_ons.join(", "))) placeholder="separated by commas" autocomplete="off"; }
+            (fields.reason())
+        })
+    }
+
+    fn undo(&self, license: &LicenseDetails) -> Option<Act> {
+        let change = license.undoable?;
+        let what = change_text(license, change)?;
+        let effect = html! { "Reverts: " strong { (with_days(&what)) } "." };
+        Some(self.act(
+            "license-undo",
+            "license/undo",
+            "Undo the last change",
+            effect,
+            |fields| html! { (hidden("change", change)) (fields.reason()) },
+        ))
+    }
+
+    pub(super) fn new_code(&self) -> Act {
+        let effect = html! { "Invalidates any earlier code. The next page shows the new code once. Whoever has the code owns the license, so check the proof of purchase first." };
+        self.act("license-reissue", "license/code", "Send a new code", effect, |fields| {
+            fields.reason_called("Proof of purchase that you checked")
+        })
+    }
+
+    fn assign(&self) -> Act {
+        let effect = html! { "The terminal starts to play without a code." };
+        self.act(
+            "license-assign",
+            "license/assign",
+            "Assign a device",
+            effect,
+            |fields| html! { (target(fields)) (fields.reason()) },
+        )
+    }
+
+    pub(super) fn transfer(&self) -> Act {
+        let effect = html! { "The other device receives the license. The present one loses service, unless you swap their licenses." };
+        risky(self.act("license-transfer", "license/assign", "Move the license", effect, |fields| html! {
+            (target(fields))
+            label.short { "If it has a license" select name="swap" { option value="" { "change nothing" } option value="yes" { "swap them" } } }
+            (fields.reason())
+        }))
+    }
+
+    fn detach(&self) -> Act {
+        let effect = html! { "For a terminal that was sold or returned. The customer keeps the license, and its paid time keeps running. Check the proof of purchase first." };
+        risky(self.act("license-detach", "license/detach", "Detach the device", effect, |fields| html! {
+            label { "The customer's next terminal" select name="next" { option value="code" { "gets a new code" } option value="none" { "is assigned later" } } }
+            (fields.reason())
+        }))
+    }
+
+    fn rename(
+        &self,
+        action: &'static str,
+        name: &'static str,
+        field: &'static str,
+        value: Option<&str>,
+    ) -> Act {
+        let effect = html! { "You can search for the license by its " (field) "." };
+        let fields = |fields: Fields| {
+            html! {
+                (fields.id())
+                label { "New " (field) input name=(field) value=(fields.value(field, value.unwrap_or_default())) maxlength="64" placeholder="leave empty to delete"; }
+            }
         };
-        let effect = html! { "You can search for the license by its reference." };
-        Act { right: Right::Name, ..self.act("license-reference", "Change the reference", effect, &fields) }
+        Act { right: Right::Name, ..self.act(field, action, name, effect, fields) }
     }
 
-    fn day(&self, id: &str, label: &str) -> Markup {
-        let fields = self.forms.fields(id);
-        html! { label.short { (label) input type="date" name="until" value=(fields.value("until", "")) required; } (fields.reason()) }
+    fn act(
+        &self,
+        id: &'static str,
+        action: &'static str,
+        name: &'static str,
+        effect: Markup,
+        fields: impl FnOnce(Fields) -> Markup,
+    ) -> Act {
+        let fields = html! {
+            @if let Some(device) = self.device { (hidden("device", device)) }
+            (hidden("license", self.license)) (hidden("title", name)) (fields(self.forms.fields(id)))
+        };
+        Act { id, action, name, right: Right::License, is_risky: false, effect, fields }
     }
+}
 
-    fn act(&self, id: &'static str, name: &'static str, effect: Markup, fields: &Markup) -> Act {
-        let fields = html! { (hidden("device", self.device)) (hidden("license", self.license)) (fields) };
-        Act { id, action: id, name, right: Right::License, is_risky: false, effect, fields }
+fn risky(act: Act) -> Act {
+    Act { is_risky: true, ..act }
+}
+
+fn date(fields: Fields, name: &str, label: &str, is_required: bool) -> Markup {
+    html! { label.short { (label) input type="date" name=(name) value=(fields.value(name, "")) required[is_required]; } }
+}
+
+fn target(fields: Fields) -> Markup {
+    html! { label { "To device" input name="to" value=(fields.value("to", "")) required placeholder="label or ID" autocomplete="off"; } }
+}
+
+fn extent(payment: &PaymentView) -> String {
+    match (payment.credit_seconds, payment.until) {
+        (Some(seconds), _) => credit_text(seconds),
+        (None, Some(until)) => format!("until {:.10}", zone().wall_clock(until).to_string()),
+        (None, None) => "without end".to_owned(),
     }
 }
 
@@ -193,22 +321,26 @@ pub(super) fn move_here(forms: &Forms, device: DeviceId) -> Act {
         effect: html! { "This device receives the license, and the other device loses service." },
         fields: html! {
             (hidden("device", device))
-            label { "From device" input name="from" value=(fields.value("from", "")) required placeholder="label or ID" autocomplete="off"; }
+            label { "License ID, or its device" input name="from" value=(fields.value("from", "")) required placeholder="label or ID" autocomplete="off"; }
             (fields.reason())
         },
     }
 }
 
-/// The distinct plans that were sold recently.
+/// The plans of the catalog, and others that were sold recently.
 pub(super) async fn sold_plans(api: &Api) -> Vec<Plan> {
     let query = [("descending", "true".to_owned()), ("limit", BATCHES_READ.to_string())];
     let batches =
         api.get_where::<CodePage>("/v1/codes", &query).await.map(|page| page.batches).unwrap_or_default();
-    let mut plans: Vec<_> = batches
-        .into_iter()
-        .filter(|batch| batch.kind != CodeKind::Remainder)
-        .map(|batch| batch.plan)
-        .collect();
+    let catalog = api.get::<PlanCatalog>("/v2/plans").await.map(|catalog| catalog.plans).unwrap_or_default();
+    let defined = catalog.into_iter().map(|PlanView { name, entitlements, lease_seconds }| Plan {
+        name,
+        entitlements,
+        term_seconds: 0,
+        lease_seconds,
+    });
+    let sold = batches.into_iter().filter(|batch| batch.kind.is_sold()).map(|batch| batch.plan);
+    let mut plans: Vec<_> = defined.chain(sold).collect();
     plans.sort_by(|one, other| one.name.cmp(&other.name));
     plans.dedup_by(|one, other| one.name == other.name);
     plans

@@ -11,6 +11,7 @@ mod chart;
 pub(super) mod code;
 pub(super) mod commands;
 mod csv_file;
+pub(super) mod customer;
 pub(super) mod device;
 mod device_acts;
 pub(super) mod devices;
@@ -21,8 +22,10 @@ mod held;
 mod icons;
 mod labels;
 mod lanes;
-mod license;
+pub(super) mod license;
 mod license_acts;
+pub(super) mod license_preview;
+mod license_timeline;
 pub(super) mod login;
 pub(super) mod logins;
 mod new_rollout;
@@ -139,7 +142,7 @@ fn navigation(path: &str, words: &str) -> Markup {
         form.find method="post" action="/find" role="search" {
             (icon("find"))
             input #words type="search" name="words" value=(words) required maxlength="200" autocomplete="off" accesskey="f"
-                aria-label="Find a device, a license or a case" placeholder="Label, ID, code, order, case…";
+                aria-label="Find a device, a license or a case" placeholder="Customer, label, ID, code, case…";
             button { "Find" }
         }
     }
@@ -166,7 +169,7 @@ fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
                     p.said.bad #old role="alert" hidden { "This page is out of date: no response since " time {} "." }
                     (main)
                 }
-                footer { "All times are UTC." }
+                footer { "All times are in " span #zone { (super::time_zone::zone()) } "." }
             }
         }
     };

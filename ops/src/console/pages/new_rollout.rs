@@ -1,6 +1,7 @@
 //! The form that starts a rollout. The offer is signed beforehand, on the machine that has the update key.
 
 use super::forms::Fields;
+use crate::console::time_zone::zone;
 use control::output::thousands;
 use maud::{Markup, html};
 use nodes_api::DeviceGroup;
@@ -21,7 +22,7 @@ pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Markup {
                         } }
                     }
                     label { "Installation window" input name="window" value=(fields.value("window", "")) placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the device's local time" } }
-                    label { "Start" input name="start" value=(fields.value("start", "")) placeholder="now, or tomorrow 22:00" maxlength="40"; small { "in UTC" } }
+                    label { "Start" input name="start" value=(fields.value("start", "")) placeholder="now, or tomorrow 22:00" maxlength="40"; small { "in " (zone()) } }
                 }
                 (fields.reason())
                 button { "Start" }

@@ -11,12 +11,13 @@ use super::license_acts::{LicenseActs, move_here};
 use super::parts::sentence;
 use events::ids::DeviceId;
 use maud::{Markup, html};
-use projector::view::{Explanation, LicenseView, NextAction, NextActionKind as Kind};
+use projector::view::{Explanation, LicenseDetails, NextAction, NextActionKind as Kind};
 
 pub(super) struct NextStep {
     words: String,
     /// Several terminals use the identity, so the caller may have a clone.
     is_copied: bool,
+    has_code: bool,
     acts: Vec<Act>,
 }
 
@@ -24,11 +25,12 @@ impl NextStep {
     pub(super) fn of(
         forms: &Forms,
         device: DeviceId,
-        license: Option<&LicenseView>,
+        license: Option<&LicenseDetails>,
         why: &Explanation,
     ) -> Option<Self> {
         let is_copied = !why.holders.is_empty();
-        let of_license = license.map(|license| LicenseActs { forms, device, license: license.license });
+        let of_license =
+            license.map(|license| LicenseActs { forms, device: Some(device), license: license.license });
         let act = |next: &NextAction| {
             let order = |one| order(forms, device, one);
             Some(match next.action {
@@ -50,7 +52,7 @@ impl NextStep {
                 Kind::TransferLicense => of_license.as_ref()?.transfer(),
                 Kind::ReissueCode => of_license.as_ref()?.new_code(),
                 Kind::ResumeLicense => of_license.as_ref()?.resume(license?),
-                Kind::RenewLicense => of_license.as_ref()?.renew(license?),
+                Kind::RenewLicense => of_license.as_ref()?.restart(license?),
                 Kind::ApplyCode => of_license.as_ref()?.apply_code(why.unused_code.as_ref()?),
                 Kind::UnbindKey => change_binding(forms, device, why.hardware_key.as_ref()?),
                 Kind::Other => return None,
@@ -60,7 +62,7 @@ impl NextStep {
         // A device still works after a failed update, so the cluster provides no text for that action.
         let retry = "the device is still running its previous firmware; fix the cause, then retry the update";
         let words = why.next_step.clone().or_else(|| (!acts.is_empty()).then(|| retry.to_owned()))?;
-        Some(NextStep { words, is_copied, acts })
+        Some(NextStep { words, is_copied, has_code: license.is_none_or(|license| license.has_code), acts })
     }
 
     /// Whether the panel includes this action's form, so that the page does not repeat it.
@@ -75,7 +77,7 @@ impl NextStep {
         let (folded, open): (Vec<_>, Vec<_>) = self.acts.iter().partition(helps_a_liar);
         html! {
             p { strong { "Next: " } (sentence(&self.words)) }
-            @if self.is_copied {
+            @if self.is_copied && self.has_code {
                 p.question { small { "The caller might have the copy. Ask this first:" } q { "Please type your activation code at the terminal." } }
             }
             @for (at, act) in open.into_iter().enumerate() { (act.open(forms, at == 0)) }

@@ -1,11 +1,13 @@
 //! Small page components: numbers, times, and text that contains commands.
 
+use crate::console::time_zone::zone;
 use control::output::thousands;
 use events::ids::{DeviceId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use maud::{Markup, html};
+use nodes_api::calendar::{self, DayOrMoment};
 use projector::view::OperationView;
 
 /// Longer names of NATS users are truncated.
@@ -40,13 +42,13 @@ pub(super) fn time(stamp: Timestamp) -> Markup {
 pub(super) fn since(stamp: Timestamp, now: Timestamp) -> Markup {
     html! {
         @if stamp == Timestamp::ZERO { "never" } @else {
-            time datetime=(stamp) title={ (to_the_second(stamp)) " UTC" } { (ago(stamp, now)) }
+            time datetime=(stamp) title={ (to_the_second(stamp)) " " (zone()) } { (ago(stamp, now)) }
         }
     }
 }
 
 fn to_the_second(stamp: Timestamp) -> String {
-    let exact = stamp.to_string();
+    let exact = zone().wall_clock(stamp).to_string();
     exact.get(..19).unwrap_or(&exact).replace('T', " ")
 }
 
@@ -124,7 +126,9 @@ pub(super) fn words(name: &str) -> String {
 }
 
 /// For each CLI command: the equivalent button or page, and its URL if it is on another page.
-const BUTTONS: [(&str, &str, &str); 21] = [
+const BUTTONS: [(&str, &str, &str); 23] = [
+    ("muster license lift", "Resume", ""),
+    ("muster device confirm-owner", "Confirm the owner", ""),
     ("muster case decide", "Restore service", ""),
     ("muster source unban", "Lift the ban", ""),
     ("muster device challenge", "Ask for the activation code", ""),
@@ -137,7 +141,7 @@ const BUTTONS: [(&str, &str, &str); 21] = [
     // Released nodes use this name.
     ("muster update retry", "Retry the update", ""),
     ("muster rollout retry", "Retry the update", ""),
-    ("muster license renew", "Renew", ""),
+    ("muster license renew", "Record a payment", ""),
     ("muster license top-up", "Apply the code", ""),
     ("muster device mark-found", "Mark as found", ""),
     ("muster license resume", "Resume", ""),
@@ -176,7 +180,9 @@ pub(super) fn prose(text: &str) -> Markup {
 }
 
 /// Prefixes of history lines that use protocol terms, and their plain-language replacements.
-const PLAIN_EVENTS: [(&str, &str); 10] = [
+const PLAIN_EVENTS: [(&str, &str); 12] = [
+    ("suspend-license obeyed", "the terminal deleted its license token"),
+    ("suspend-license expired", "the terminal no longer needs to delete its license token"),
     ("provisioned at ", "provisioned at the factory"),
     ("activated: epoch ", "activated with a code"),
     ("re-keyed: epoch ", "renewed its keys"),
@@ -201,6 +207,7 @@ pub(super) fn event_text(what: &str) -> Markup {
     let ends = [", evidence at log index", " (fla_", ", because of flag fla_"];
     let text = &what[..ends.iter().filter_map(|words| what.find(words)).min().unwrap_or(what.len())];
     match text.split_once(" ordered by ").filter(|(kind, _)| !kind.contains(' ')) {
+        Some(("suspend-license", by)) => with_times(&format!("license token recalled by {by}")),
         Some((kind, by)) => with_times(&format!("{kind} requested by {by}")),
         None => with_times(text),
     }
@@ -238,19 +245,28 @@ pub(super) fn refusal(reason: &str) -> &str {
 /// Formats `2026-11-22T14:34:00.123Z` as `2026-11-22 14:34:00`, without a line break. Use this for text that may
 /// contain user input, where backticks have no special meaning.
 pub(super) fn with_times(text: &str) -> Markup {
+    replace_times(text, time)
+}
+
+/// As [`with_times`], but shows only the days.
+pub(super) fn with_days(text: &str) -> Markup {
+    replace_times(text, day)
+}
+
+fn replace_times(text: &str, show: fn(Timestamp) -> Markup) -> Markup {
     html! {
         @for (at, word) in text.split(' ').enumerate() {
             @if at > 0 { " " }
-            @if let Some((exact, rest)) = split_time(word) { time datetime=(exact) { (exact[..19].replace('T', " ")) } (rest) }
-            @else { (word) }
+            @if let Some((stamp, rest)) = split_time(word) { (show(stamp)) (rest) } @else { (word) }
         }
     }
 }
 
 /// Splits a word into a leading RFC 3339 time and the characters after it.
-fn split_time(word: &str) -> Option<(&str, &str)> {
-    let end = word.find('Z').filter(|end| *end >= 19)? + 1;
-    (word.as_bytes().get(10) == Some(&b'T') && word.is_char_boundary(19)).then(|| word.split_at(end))
+fn split_time(word: &str) -> Option<(Timestamp, &str)> {
+    let (exact, rest) = word.split_at(word.find('Z').filter(|end| *end >= 19)? + 1);
+    let DayOrMoment::Moment(stamp) = calendar::read(exact)? else { return None };
+    Some((stamp, rest))
 }
 
 /// As `prose`, formatted as a complete sentence.
@@ -262,7 +278,7 @@ pub(super) fn sentence(text: &str) -> Markup {
 /// The day of a time, with the exact time as a tooltip; `never` for zero.
 pub(super) fn day(stamp: Timestamp) -> Markup {
     let exact = to_the_second(stamp);
-    html! { @if stamp == Timestamp::ZERO { "never" } @else { time datetime=(stamp) title={ (exact) " UTC" } { (exact.get(..10).unwrap_or(&exact)) } } }
+    html! { @if stamp == Timestamp::ZERO { "never" } @else { time datetime=(stamp) title={ (exact) " " (zone()) } { (exact.get(..10).unwrap_or(&exact)) } } }
 }
 
 /// A table of a list. A header may end with the classes of its column: `Flags.number.minor`.

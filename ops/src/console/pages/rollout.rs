@@ -128,7 +128,7 @@ fn plan(view: &RolloutView) -> Markup {
                 dt { "Scope" } dd { (view.scope) }
                 dt { "Started" } dd { (time(view.created_at)) " by " bdi { (view.by) } ": " (view.reason) }
                 @if let Some(plan) = &view.plan {
-                    @if plan.not_before > Timestamp::ZERO { dt { "Starts" } dd { (time(plan.not_before)) " UTC" } }
+                    @if plan.not_before > Timestamp::ZERO { dt { "Starts" } dd { (time(plan.not_before)) } }
                     @if !plan.windows.is_empty() { dt { "Installs" } dd { (windows_text(&plan.windows)) ", in the device's local time" } }
                 }
                 dt { "Advances" } dd { "when " (rules.success_permille / 10) " % of the notified devices run the update" }

@@ -1,6 +1,6 @@
 //! Shows whether a device is allowed service, based on the API's structured `service` field.
 
-use super::parts::{standing, time};
+use super::parts::standing;
 use control::views::search::service_text;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
@@ -40,6 +40,7 @@ pub(super) fn customer_view(service: &Service) -> Markup {
     let Some(action) = service.action else { return html! {} };
     let advice = match action {
         CustomerAction::EnterCode => "enter an activation code",
+        CustomerAction::Renew if service.reason == Some(ServiceReason::Suspended) => "pay the open invoice",
         CustomerAction::Renew => "renew, or enter a new code",
         CustomerAction::Wait => "wait",
         CustomerAction::ContactSupport | CustomerAction::Other => "contact support",
@@ -47,7 +48,6 @@ pub(super) fn customer_view(service: &Service) -> Markup {
     html! {
         p data-action=(action) {
             strong { "For the customer: " } "the terminal has no service (" (service_text(Some(service)))
-            @if let Some(until) = service.until { " until " (time(until)) }
             "), and the next step is to " (advice) "."
         }
     }

@@ -21,6 +21,7 @@ pub struct TeamConfig {
     /// The URL that users open. Loading normalizes it to the form that browsers send as the origin.
     #[serde(rename = "url")]
     pub origin: String,
+    pub time_zone: Option<String>,
     pub(super) listen: SocketAddr,
     pub(super) certificate: PathBuf,
     pub(super) key: PathBuf,

@@ -2,7 +2,7 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
-use crate::apply::step::Step;
+use crate::apply::step::{RENEWALS_APART_MILLIS, Step};
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::vocabulary::LostPeriod;
@@ -17,8 +17,6 @@ const DECLARED_WITHIN_MILLIS: u64 = 60 * 60_000;
 const PERIODS_KEPT: usize = 4;
 /// More leases than a terminal gets in a month.
 const LEASES_SKIPPED: u32 = 100;
-/// Each token costs a resume and a signature, so a million terminals get theirs within 33 minutes.
-const RENEWALS_APART_MILLIS: u64 = 2;
 
 impl Step<'_> {
     /// `last_entry` is the time of the entry before this one.

@@ -79,7 +79,13 @@ impl WorkingState {
                 Some(holder) => (&holder.session, &holder.proof),
                 None => (&record.session, &incidents.contest.proof),
             };
-        if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE }
+        let missing =
+            if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE };
+        if missing.has(Factor::Code) && self.lacks_code(slot) {
+            missing.without(Factors::CODE)
+        } else {
+            missing
+        }
     }
 
     /// If a challenge cannot decide between several terminals, each is also asked for the activation code.
@@ -126,7 +132,9 @@ impl Step<'_> {
             return Outcome::Declined(Decline::Malformed);
         }
         let standing = self.state.legitimacy_at(slot);
-        if matches!(standing, Some(Legitimacy::Revoked | Legitimacy::Retired)) {
+        if matches!(standing, Some(Legitimacy::Revoked | Legitimacy::Retired))
+            || factors.has(Factor::Code) && self.state.lacks_code(slot)
+        {
             return Outcome::Declined(Decline::NotApplicable);
         }
         if !self.state.has_policies() || !self.state.can_answer_challenge(slot) {
@@ -156,6 +164,7 @@ impl Step<'_> {
             let policy = self.state.policy_on(flag);
             self.add_case(flag, policy, None, Timestamp::ZERO, None);
         }
+        let repeated = repeated.filter(|_| !self.state.lacks_code(slot));
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let factors =
             if record.incidents.contest.coded != 0 || repeated.is_some() { Factors::CODE } else { factors };

@@ -5,3 +5,4 @@ pub(crate) mod claimants;
 pub(super) mod holder;
 pub(super) mod ownership;
 pub(super) mod usage_challenge;
+pub(super) mod without_code;

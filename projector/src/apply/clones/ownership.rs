@@ -123,7 +123,7 @@ impl Step<'_> {
     /// Checks whether a new proof decides who owns the identity.
     pub(crate) fn weigh_answer(&mut self, slot: Slot, place: HolderPosition, brought_code: bool) {
         if brought_code && self.state.is_contested(slot) {
-            return self.settle_by_code(slot, place);
+            return self.settle_for_customer(slot, place, |step| step.require_code_from_now(slot));
         }
         let Some(record) = self.state.records.get(slot) else { return };
         let judged = record.incidents.contest.challenge.map(|challenge| challenge.judged);
@@ -235,16 +235,21 @@ impl Step<'_> {
         }
     }
 
-    /// The terminal that presents the license's own code owns it. The last one to present it counts, so that the
-    /// buyer is never locked out.
-    fn settle_by_code(&mut self, slot: Slot, place: HolderPosition) {
+    /// The terminal that presents the license's own code, or that support confirms, owns it. The last one counts, so
+    /// that the buyer is never locked out. `protect` runs once that terminal is in the device's row.
+    pub(super) fn settle_for_customer(
+        &mut self,
+        slot: Slot,
+        place: HolderPosition,
+        protect: impl FnOnce(&mut Self),
+    ) {
         let Some(at) = self.state.open_clone(slot) else { return };
         if let HolderPosition::Beside(beside) = place {
             self.give_place_to(slot, beside);
         }
         let asked_at = self.state.flags.get(at).map_or(self.now, |flag| flag.raised_at);
         let (order, since) = (u32::MAX, self.index);
-        self.require_code_from_now(slot);
+        protect(self);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let (factors, judged) = (Factors::CODE, ChallengeResult::NotYet);
         let challenge = Challenge { order, factors, asked_at, since, within_ms: 0, judged };

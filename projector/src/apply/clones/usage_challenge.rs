@@ -100,7 +100,7 @@ impl Step<'_> {
         }
     }
 
-    fn accept_late_answer(&mut self, slot: Slot, flag: u32, factors: Factors) {
+    pub(super) fn accept_late_answer(&mut self, slot: Slot, flag: u32, factors: Factors) {
         let Some((id, subject)) = self.state.flags.get(flag).map(|flag| (flag.id, flag.subject.clone()))
         else {
             return;

@@ -98,6 +98,14 @@ impl Step<'_> {
         if policy.simulate {
             return self.simulate_step(policy, key, escalation);
         }
+        if let Some(slot) = self.state.slot_of_subject(&key.0)
+            && self.state.needs_missing_code(slot, flag, rung)
+        {
+            self.refer_to_support(slot, flag, &policy.name);
+            // A skipped step does not count toward the next one.
+            self.state.set_escalation(key.clone(), Some(Escalation { rung: 0, repeats: 0, ..escalation }));
+            return self.rest(policy, key);
+        }
         if rung.approvals > 0 {
             return self.ask(policy, key, escalation);
         }

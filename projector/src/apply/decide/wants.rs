@@ -163,7 +163,7 @@ impl WorkingState {
     }
 
     fn license_of(&self, slot: u32, state: LicenseState) -> bool {
-        self.license_at(slot).is_some_and(|license| license.state == state)
+        self.license_at(slot).is_some_and(|license| license.v1_state() == state)
     }
 
     /// The only function that changes an escalation.

@@ -220,18 +220,7 @@ impl Step<'_> {
         let digest = CodeDigest::from_bytes(*known.device.as_bytes());
         let code = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(license) });
         self.state.index.add_code(&self.state.stored.codes, code);
-        self.state.licenses.push(License {
-            floor: Default::default(),
-            subscription: Default::default(),
-            code,
-            slot,
-            state: LicenseState::Active,
-            created: self.index,
-            created_at: self.now,
-            expires: Timestamp::ZERO,
-            leases: 0,
-            source: None,
-        });
+        self.state.licenses.push(License::new(code, slot, self.index, self.now));
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = Some(license);

@@ -141,7 +141,7 @@ impl Step<'_> {
     }
 
     fn license_is(&self, slot: Slot, state: LicenseState) -> bool {
-        self.state.license_at(slot).is_some_and(|license| license.state == state)
+        self.state.license_at(slot).is_some_and(|license| license.v1_state() == state)
     }
 
     pub(crate) fn record_order(
@@ -176,6 +176,9 @@ impl Step<'_> {
                     self.set_license_state(license, LicenseState::Suspended);
                 }
                 self.hold_license(slot, at, &event.cause);
+                if let Cause::Operator { name, .. } = &event.cause {
+                    self.place_suspension(slot, name);
+                }
             }
             OperationKind::Notify => self.notify(order, event),
             OperationKind::Throttle => self.throttle(slot, at, &event.cause),
@@ -247,6 +250,7 @@ impl Step<'_> {
         self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(features::SUBSCRIPTIONS));
         let license = self.state.records.get(slot).and_then(|record| record.license);
         if let Some(at) = license.filter(|_| is_withheld(self)) {
+            self.lift_suspensions(at);
             self.set_license_state(at, LicenseState::Active);
         }
     }

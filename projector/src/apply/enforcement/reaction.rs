@@ -5,6 +5,7 @@ use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::apply::step::{RENEWALS_PER_LEASE, Step};
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::rules::policy;
 use crate::state::detection::Adoption;
 use crate::state::escalation::EscalationKey;
@@ -125,9 +126,17 @@ impl Step<'_> {
 
     /// Releases a license that automation suspended.
     pub(crate) fn release_license(&mut self, slot: Slot) {
+        self.release_ended_license(slot);
         let Some(record) = self.state.records.get(slot) else { return };
         if let (Some(license), Some(_)) = (record.license, record.incidents.license_held_by) {
             self.set_license_state(license, LicenseState::Active);
+        }
+    }
+
+    /// Ends automation's suspension of a license that has ended meanwhile.
+    pub(crate) fn release_ended_license(&mut self, slot: Slot) {
+        if self.state.has_level(features::BILLING) && !self.state.has_customer(slot) {
+            self.let_license_go(slot);
         }
     }
 

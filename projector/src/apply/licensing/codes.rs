@@ -13,7 +13,7 @@ use events::limits::CODES_PER_EVENT_MAX;
 use events::vocabulary::license::Plan;
 use events::vocabulary::{CodeReplaced, CodeRestored, CodeVoided, CodesIssued};
 
-const NAME_BYTES_MAX: usize = 64;
+pub(super) const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
 
 impl WorkingState {
@@ -39,7 +39,13 @@ impl WorkingState {
 
 impl Step<'_> {
     /// Idempotent for each code. A conflict changes nothing.
-    pub(crate) fn codes_issued(&mut self, event: CodesIssued, kind: CodeKind) -> Outcome {
+    pub(crate) fn codes_issued(&mut self, mut event: CodesIssued, kind: CodeKind) -> Outcome {
+        if let Some(defined) = self.state.catalog_plan(&event.plan.name)
+            && event.plan.entitlements.is_empty()
+            && kind.is_sold()
+        {
+            event.plan.entitlements.clone_from(&defined.entitlements);
+        }
         if !is_well_formed(&event) {
             return Outcome::Declined(Decline::Malformed);
         }

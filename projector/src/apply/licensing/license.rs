@@ -25,6 +25,13 @@ use events::vocabulary::{
 type MoveResult = Result<(), Outcome>;
 
 impl WorkingState {
+    /// A suspension by a policy or by an operator's command outlasts the paid time.
+    fn state_when_reopened(&self, at: u32) -> LicenseState {
+        let is_suspended = self.has_level(features::BILLING) && self.is_suspended_by_policy(at)
+            || self.has_active_hold(at, |hold| hold.is_v1() && hold.owner.is_some());
+        if is_suspended { LicenseState::Suspended } else { LicenseState::Active }
+    }
+
     /// Declines a device that is revoked or retired, or that already has another license.
     pub(crate) fn may_take(&self, slot: Slot) -> MoveResult {
         if self.theft(slot).is_some() {
@@ -84,6 +91,9 @@ impl Step<'_> {
 
     pub(crate) fn license_reissued(&mut self, event: &LicenseReissued) -> Outcome {
         self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            if edit.license.has_ended() && step.state.code(&event.code).is_none() {
+                return Err(Outcome::Declined(Decline::LicenseEnded));
+            }
             step.reissue(edit, event.code)?;
             step.record_plain(edit, LicenseMove::Reissued { code: event.code })
         })
@@ -107,13 +117,14 @@ impl Step<'_> {
         }
         self.state.may_take(to)?;
         self.withdraw_recall(to);
+        self.release_ended_license(to);
         if self.let_license_go(from) {
             // Automation suspended the license because of the former device, so lift that suspension.
             self.set_license_state(at, LicenseState::Active);
         }
-        self.take_license(from, event.license, event.to);
+        self.take_license(from, HistoryEvent::LicenseGone { license: event.license, to: event.to });
         self.skip_leases_of(to, at);
-        self.give_license(to, at, event.license, event.from);
+        self.give_license(to, at, HistoryEvent::LicenseCame { license: event.license, from: event.from });
         self.set_license_timers(at);
         self.signal(Signal::of_device(SignalKind::LicenseMoved, event.to));
         Ok(())
@@ -121,7 +132,7 @@ impl Step<'_> {
 
     /// An agent ignores the announcement of a lease that has the same counter as its current token, even if that token
     /// belongs to another license.
-    fn skip_leases_of(&mut self, slot: Slot, at: u32) {
+    pub(super) fn skip_leases_of(&mut self, slot: Slot, at: u32) {
         let former = self
             .state
             .license_at(slot)
@@ -132,29 +143,34 @@ impl Step<'_> {
         }
     }
 
-    fn take_license(&mut self, slot: Slot, license: LicenseId, to: events::ids::DeviceId) {
+    pub(super) fn take_license(&mut self, slot: Slot, history: HistoryEvent) {
         if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = None;
             row.set(marks::LICENSED, false);
         }
-        self.add_history(slot, HistoryEvent::LicenseGone { license, to });
+        self.add_history(slot, history);
         if self.state.legitimacy_at(slot) == Some(Legitimacy::Legitimate) {
             self.set_legitimacy(slot, Legitimacy::Provisioned);
         }
         self.leave_rollout(slot);
     }
 
-    fn give_license(&mut self, slot: Slot, at: u32, id: LicenseId, from: events::ids::DeviceId) {
+    pub(super) fn give_license(&mut self, slot: Slot, at: u32, history: HistoryEvent) {
+        let has_code = self.state.has_code(at);
         let Some(license) = self.state.licenses.get_mut(at) else { return };
         license.slot = slot;
         let active = license.state == LicenseState::Active;
         if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = Some(at);
+            if !has_code {
+                // Otherwise the terminal would need a code to open a session.
+                record.incidents.contest.coded = 0;
+            }
             row.set(marks::LICENSED, active);
             // The next verdict brings the first lease.
             row.lease_due = Timestamp::ZERO;
         }
-        self.add_history(slot, HistoryEvent::LicenseCame { license: id, from });
+        self.add_history(slot, history);
         self.admit(slot);
     }
 
@@ -197,7 +213,7 @@ impl Step<'_> {
         self.set_license_timers(at);
         self.add_history(slot, HistoryEvent::LicenseRenewed { license: id, expires });
         if license.has_ended() {
-            self.set_license_state(at, LicenseState::Active);
+            self.set_license_state(at, self.state.state_when_reopened(at));
         }
         self.admit(slot);
         Ok(())
@@ -207,12 +223,15 @@ impl Step<'_> {
     pub(crate) fn reopen(&mut self, at: u32) {
         let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
         self.return_to_device(at, slot);
-        self.set_license_state(at, LicenseState::Active);
+        self.set_license_state(at, self.state.state_when_reopened(at));
         self.admit(slot);
     }
 
-    fn return_to_device(&mut self, at: u32, slot: Slot) {
+    pub(super) fn return_to_device(&mut self, at: u32, slot: Slot) {
         self.withdraw_recall(slot);
+        if !self.state.is_on_its_device(at) {
+            self.release_ended_license(slot);
+        }
         self.skip_leases_of(slot, at);
         if let Some(record) = self.state.records.get_mut(slot) {
             record.license = Some(at);
@@ -230,7 +249,7 @@ impl Step<'_> {
         if license.has_ended() {
             return Err(Outcome::Declined(Decline::LicenseEnded));
         }
-        if license.state == to {
+        if license.v1_state() == to {
             // An operator takes over a temporary suspension by automation, so that it stays in force.
             let is_taken_over = to == LicenseState::Suspended && self.let_license_go(license.slot);
             return is_taken_over.then_some(()).ok_or(Outcome::Duplicate);
@@ -245,7 +264,9 @@ impl Step<'_> {
     /// Ends a suspension or a pause.
     pub(crate) fn activate_license(&mut self, at: u32) {
         let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
-        self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        if !self.state.has_active_hold(at, |hold| !hold.is_v1()) {
+            self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        }
         self.set_license_state(at, LicenseState::Active);
     }
 
@@ -285,7 +306,7 @@ impl Step<'_> {
     }
 
     /// The new code counts as used by this license at once, so that nobody else can redeem it.
-    fn reissue(
+    pub(super) fn reissue(
         &mut self,
         &LicenseEdit { at, id, license, .. }: &LicenseEdit<'_>,
         digest: CodeDigest,
@@ -293,9 +314,6 @@ impl Step<'_> {
         if let Some(known) = self.state.code(&digest) {
             let same = known.status == CodeStatus::Used(at);
             return Err(if same { Outcome::Duplicate } else { Outcome::Declined(Decline::CodeConflict) });
-        }
-        if license.has_ended() {
-            return Err(Outcome::Declined(Decline::LicenseEnded));
         }
         let before = self.state.code_in_use(at).unwrap_or(license.code);
         let Some(code) = self.state.codes.get_mut(before) else {
@@ -314,7 +332,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    fn record_plain(&mut self, edit: &LicenseEdit<'_>, what: LicenseMove) -> MoveResult {
+    pub(super) fn record_plain(&mut self, edit: &LicenseEdit<'_>, what: LicenseMove) -> MoveResult {
         self.record_move(edit, what, None, ChangeDetail::None);
         Ok(())
     }

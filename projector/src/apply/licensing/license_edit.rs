@@ -6,12 +6,12 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::device_history::HistoryEvent;
-use crate::state::license::{License, LicenseChange};
+use crate::state::license::{License, LicenseChange, NO_DEVICE};
 use crate::state::subscription::{ChangeDetail, Subscription, Terms};
 use crate::state::timers::Timer;
 use crate::text::clip;
 use crate::vocabulary::{LicenseMove, LicenseState};
-use events::ids::{LicenseId, LogIndex};
+use events::ids::{LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
 
 /// The author of changes that a timer makes.
@@ -38,11 +38,26 @@ impl WorkingState {
         moves.into_iter().flatten().filter_map(|&at| self.moves.get(at))
     }
 
+    /// The log index that conditional writes compare with.
+    pub(crate) fn last_license_change(&self, at: u32) -> Option<LogIndex> {
+        let stored = self.changes_of(at).next_back().map(|change| change.index);
+        stored.max(self.account(at).map(|account| account.changed))
+    }
+
+    pub(crate) fn is_suspended_by_policy(&self, at: u32) -> bool {
+        let record = self.attached_slot(at).and_then(|slot| self.records.get(slot));
+        record.is_some_and(|record| record.incidents.license_held_by.is_some())
+    }
+
+    pub(crate) fn attached_slot(&self, at: u32) -> Option<Slot> {
+        Some(self.licenses.get(at)?.slot).filter(|_| self.is_on_its_device(at))
+    }
+
     pub(crate) fn terms(&self, at: u32) -> Option<Terms> {
         let license = self.licenses.get(at)?;
-        let is_held = self.records.get(license.slot)?.incidents.license_held_by.is_some();
+        let is_held = self.is_suspended_by_policy(at);
         Some(Terms {
-            state: if is_held && license.is_withheld() { LicenseState::Active } else { license.state },
+            state: if is_held && license.is_withheld() { LicenseState::Active } else { license.v1_state() },
             expires: license.expires,
             cancelled_from: self.cancellation(at).and_then(|cancellation| cancellation.cancelled_from),
             subscription: license.subscription,
@@ -67,8 +82,20 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// Runs an operation, which returns an error if it changed nothing.
+    /// Runs an operation of API version 1, which knows no license without a device.
     pub(crate) fn edit_license(
+        &mut self,
+        request: (&LicenseId, &str, &str),
+        operation: impl FnOnce(&mut Self, &LicenseEdit<'_>) -> Result<(), Outcome>,
+    ) -> Outcome {
+        self.edit_any_license(request, |step, edit| match edit.license.slot {
+            NO_DEVICE => Err(Outcome::Declined(Decline::UnknownLicense)),
+            _ => step.translated(edit, |step| operation(step, edit)),
+        })
+    }
+
+    /// Runs an operation, which returns an error if it changed nothing.
+    pub(crate) fn edit_any_license(
         &mut self,
         (license, by, reason): (&LicenseId, &str, &str),
         operation: impl FnOnce(&mut Self, &LicenseEdit<'_>) -> Result<(), Outcome>,
@@ -87,14 +114,29 @@ impl Step<'_> {
         cancelled_from: Option<Timestamp>,
         detail: ChangeDetail,
     ) -> u32 {
+        let change = self.report_move(edit, what, cancelled_from, detail);
+        let at = self.state.moves.push(change.clone());
+        self.state.index.add_move(at, &change);
+        at
+    }
+
+    /// Tells watchers of a change without storing it. They learn nothing of a license that has no device.
+    pub(crate) fn report_move(
+        &mut self,
+        edit: &LicenseEdit<'_>,
+        what: LicenseMove,
+        cancelled_from: Option<Timestamp>,
+        detail: ChangeDetail,
+    ) -> LicenseChange {
         let LicenseEdit { id: license, before, undoes, .. } = *edit;
         let (index, stamp, by, reason) = (self.index, self.now, clip(edit.by), clip(edit.reason));
         let change =
             LicenseChange { index, stamp, license, what, by, reason, cancelled_from, detail, before, undoes };
-        let at = self.state.moves.push(change.clone());
-        self.state.index.add_move(at, &change);
-        self.changed(Change::LicenseMoved((&change).into()));
-        at
+        match self.state.licenses.get(edit.at).map(|license| license.slot) {
+            Some(NO_DEVICE) => self.license_changed(edit.at),
+            _ => self.changed(Change::LicenseMoved((&change).into())),
+        }
+        change
     }
 
     /// Moves the end time in either direction. The license ends if that time has passed, but an ended license is not
@@ -142,6 +184,9 @@ impl Step<'_> {
     pub(crate) fn set_license_timers(&mut self, at: u32) {
         let Some(&License { slot, expires, subscription, .. }) = self.state.licenses.get(at) else { return };
         let plan_starts = self.state.plan_in(subscription.next_plan).map(|(_, starts)| starts);
+        if slot == NO_DEVICE {
+            return self.state.timers.set(plan_starts.unwrap_or_default(), Timer::LedgerChanges, at);
+        }
         self.state.timers.set(expires, Timer::LicenseExpires, slot);
         for when in [subscription.paused_until, plan_starts.unwrap_or_default()] {
             self.state.timers.set(when, Timer::SubscriptionChanges, slot);

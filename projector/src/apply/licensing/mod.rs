@@ -1,12 +1,14 @@
 //! Codes and licenses.
 
-pub(super) mod cancel;
-pub(super) mod codes;
-pub(super) mod lease_floor;
-pub(super) mod license;
-pub(super) mod license_edit;
-pub(crate) mod license_undo;
-pub(super) mod pause;
-pub(super) mod plan;
-pub(super) mod recall;
-pub(super) mod top_up;
+pub(crate) mod assignment;
+mod catalog;
+mod codes;
+mod creation;
+mod lease_floor;
+mod ledger_changes;
+mod ledger_status;
+mod license;
+mod license_edit;
+mod plan;
+mod recall;
+pub(crate) mod v1;

@@ -152,6 +152,7 @@ impl Step<'_> {
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
         let source = self.source(&event.source);
         let redeemed = event.code.and_then(|code| self.redeem(slot, &code, source));
+        self.note_first_source(slot, source);
         let history_event = match redeemed {
             Some(license) => HistoryEvent::Activated { epoch: event.epoch, license },
             None => HistoryEvent::Rekeyed { epoch: event.epoch },
@@ -210,6 +211,10 @@ impl Step<'_> {
 
     /// Turns an unused code into the device's license. Returns `None` if there was nothing to redeem.
     fn redeem(&mut self, slot: Slot, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
+        if let Some(license) = self.state.license_attached_by(digest) {
+            self.attach_first(license, slot);
+            return self.state.id_of_license(license);
+        }
         let at = self.state.code_at(digest)?;
         let code = self.state.stored.codes.get(at).filter(|code| code.status == CodeStatus::Unused)?;
         let batch = self.state.stored.code_batches.get_mut(code.batch)?;
@@ -220,19 +225,13 @@ impl Step<'_> {
             seconds => self.now.plus_millis(seconds.saturating_mul(1000)),
         };
         self.withdraw_recall(slot);
+        self.release_ended_license(slot);
         self.forget_lost_activation(slot);
         let source = self.state.has_level(features::LICENSED_SOURCES).then_some(source);
         let license = self.state.licenses.push(License {
-            code: at,
-            slot,
-            state: LicenseState::Active,
-            created: self.index,
-            created_at: self.now,
             expires,
-            leases: 0,
             source,
-            floor: Default::default(),
-            subscription: Default::default(),
+            ..License::new(at, slot, self.index, self.now)
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         self.state.timers.set(expires, Timer::LicenseExpires, slot);

@@ -165,7 +165,10 @@ impl WorkingState {
     }
 
     fn redeems(&self, code: Option<&CodeDigest>) -> bool {
-        code.is_some_and(|digest| self.code(digest).is_some_and(|code| code.status == CodeStatus::Unused))
+        code.is_some_and(|digest| {
+            self.code(digest).is_some_and(|code| code.status == CodeStatus::Unused)
+                || self.license_attached_by(digest).is_some()
+        })
     }
 
     /// Whether a re-key was requested externally: by a directive that is open or was just executed, or by a restore,
@@ -202,6 +205,7 @@ impl WorkingState {
             // A code that is entered on a stolen device must not count against the code's owner.
             Some(_) if record.incidents.theft.is_some() => Err(RejectionReason::NotLicensed),
             Some(CodeStatus::Used(at)) if Some(at) == record.license => Ok(()),
+            Some(_) if self.license_attached_by(digest).is_some() && self.may_take(slot).is_ok() => Ok(()),
             Some(CodeStatus::Unused)
                 if may_redeem(row.legitimacy)
                     && (license.is_none_or(|l| l.has_ended())

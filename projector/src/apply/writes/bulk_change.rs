@@ -85,6 +85,7 @@ impl BulkChange {
             ended: None,
             may_grow: list.is_some(),
             undo_entries: Vec::new(),
+            ledgers: None,
             list,
         }
     }
@@ -331,6 +332,12 @@ impl Step<'_> {
             !matches!(event, Event::WriteConditioned(_))
                 && matches!(outcome, Outcome::Accepted | Outcome::Ordered { .. })
         });
+        let ledger = |event: &Event| match event {
+            Event::LicenseCreated(event) => self.state.license_by_id(&event.license),
+            Event::LedgerChanged(event) => self.state.license_by_id(&event.license),
+            _ => None,
+        };
+        let ledgers: Vec<_> = events.iter().filter_map(ledger).collect();
         let changes = &mut self.state.stored.additions.large_changes;
         match admitted {
             Admitted::Alone(part) if is_applied => {
@@ -348,6 +355,11 @@ impl Step<'_> {
                 changes.get_mut(id).into_iter().for_each(|change| change.standing = Failed);
             }
             Admitted::Alone(_) | Admitted::Confirmed(_) => {}
+        }
+        if let Some(change) =
+            changes.all.iter_mut().rfind(|change| change.entries.last() == Some(&self.index))
+        {
+            change.add_ledgers(&ledgers);
         }
         changes.tidy(self.now);
     }

@@ -5,6 +5,7 @@ use crate::state::bulk_change::HOUR_MILLIS;
 use events::ids::DeviceId;
 use events::time::Timestamp;
 use events::vocabulary::Event;
+use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::description::Guarded;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -24,8 +25,8 @@ struct Terms {
     /// The end time, and its distance from the time of the request. `None` if there is no end.
     end: Option<(Timestamp, u64)>,
     to: Option<DeviceId>,
-    /// A digest of the name and the entitlements.
-    plan: Option<[u8; 32]>,
+    /// A digest of other parameters, such as a plan.
+    digest: Option<[u8; 32]>,
 }
 
 /// Each list of events comes with the time at which it was requested.
@@ -43,13 +44,20 @@ pub(crate) fn overlap(held: (&[Event], Timestamp), write: (&[Event], Timestamp))
 }
 
 impl Terms {
+    fn of(parameters: &impl serde::Serialize) -> Self {
+        Terms {
+            digest: postcard::to_stdvec(parameters).ok().map(|bytes| Sha256::digest(bytes).into()),
+            ..Terms::default()
+        }
+    }
+
     /// A repeated command has either the same end time or the same duration.
     fn equal(self, other: Terms) -> bool {
         let is_same_end = match (self.end, other.end) {
             (Some(one), Some(other)) => one.0 == other.0 || one.1.abs_diff(other.1) < HOUR_MILLIS / 60,
             (one, other) => one.is_none() && other.is_none(),
         };
-        is_same_end && self.to == other.to && self.plan == other.plan
+        is_same_end && self.to == other.to && self.digest == other.digest
     }
 }
 
@@ -66,11 +74,32 @@ fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms)
         Guarded::LicensePaused(event) => (event.license.to_string(), ending(event.until)),
         Guarded::PlanChanged(event) => {
             let plan = Sha256::digest(format!("{:?}", (&event.name, &event.entitlements))).into();
-            (event.license.to_string(), Terms { plan: Some(plan), ..lasting(event.starts) })
+            (event.license.to_string(), Terms { digest: Some(plan), ..lasting(event.starts) })
         }
         Guarded::LicenseTransferred(event) => {
             (event.license.to_string(), Terms { to: Some(event.to), ..Terms::default() })
         }
+        Guarded::LicenseAssigned(event) => {
+            (event.license.to_string(), Terms { to: event.device, ..Terms::default() })
+        }
+        Guarded::PlanDefined(event) => {
+            (event.name.to_ascii_lowercase(), Terms::of(&(&event.entitlements, event.lease_seconds)))
+        }
+        Guarded::PlanSelected(event) => (event.license.to_string(), Terms::of(&event.selection)),
+        Guarded::LedgerChanged(event) => match &event.change {
+            LedgerChange::Cancel { ends } => (event.license.to_string(), lasting(ends.unwrap_or_default())),
+            LedgerChange::PlaceHold { name, reference, starts, until } => (
+                format!("{} {} {}", event.license, name.as_str(), reference.as_deref().unwrap_or_default()),
+                Terms::of(&(starts, until)),
+            ),
+            LedgerChange::PayPeriod { .. }
+            | LedgerChange::AddCredit { .. }
+            | LedgerChange::RedeemCode { .. }
+            | LedgerChange::Refund { .. }
+            | LedgerChange::LiftHold { .. }
+            | LedgerChange::WithdrawCancellation
+            | LedgerChange::Undo { .. } => return whole(),
+        },
         Guarded::SourceBanned(event) => (event.source.to_string(), lasting(event.until)),
         Guarded::OperationOrdered(event) => {
             (format!("{} {}", event.device, event.kind), lasting(event.expires))
@@ -80,6 +109,7 @@ fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms)
             (format!("{} {}", event.device, factors.join(" ")), lasting(event.expires))
         }
         Guarded::StationRevoked(_)
+        | Guarded::LicenseCreated(_)
         | Guarded::CodeVoided(_)
         | Guarded::CodeReplaced(_)
         | Guarded::SaleVoided(_)

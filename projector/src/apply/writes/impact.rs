@@ -1,26 +1,24 @@
 //! Computes which devices a write affects, before it is applied.
 
-use crate::apply::licensing::license_undo::Reversal;
+use crate::apply::licensing::v1::undo::Reversal;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::rules::policy::takes;
 use crate::state::breaker::Breaker;
 use crate::state::bulk_change::{Harm, Hits, NAMED_MAX};
-use crate::state::license::CodeStatus;
+use crate::state::license::{CodeStatus, NO_DEVICE};
 use crate::state::row::Row;
 use crate::state::subscription::{ends_before, loses_entitlements};
 use crate::state::update::Rollout;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{CodeDigest, DeviceId, LicenseId, Slot, SourceId, StationId};
+use events::ids::{CodeDigest, DeviceId, LicenseId, LogIndex, Slot, SourceId, StationId};
 use events::time::Timestamp;
 use events::update::SignedOffer;
 use events::vocabulary::description::Guarded;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use events::vocabulary::{
-    Event, LicenseChangeUndone, OperationOrdered, PlanChanged, SourceBanned, UpdatePushed,
-};
+use events::vocabulary::{Event, OperationOrdered, PlanChanged, SourceBanned, UpdatePushed};
 use std::collections::BTreeSet;
 
 /// The targets of one write's events. Each counts once, however often it is named.
@@ -41,6 +39,7 @@ impl WorkingState {
         let Targets { mut terminals, sources, codes, stations, findings } = targets;
         let cut_off = self.on_sources(sources.into_iter()).into_values().flatten();
         terminals.extend(cut_off.map(|slot| (slot, Harm::LosesService)));
+        let unattached: Vec<_> = terminals.extract_if(.., |(slot, _)| *slot == NO_DEVICE).collect();
         terminals.sort_unstable();
         terminals.dedup_by_key(|(slot, _)| *slot);
 
@@ -54,6 +53,9 @@ impl WorkingState {
         for (slot, harm) in terminals {
             hits.add(harm, 1);
             hits.licensed += u32::from(!harm.is_gift() && self.rows.get(slot).is_some_and(Row::is_licensed));
+        }
+        for (_, harm) in unattached {
+            hits.add(if harm == Harm::LicenseCreated { harm } else { Harm::UnattachedChanged }, 1);
         }
         for code in codes.into_iter().filter_map(|digest| self.code(digest)) {
             hits.add(Harm::CodeVoided, u32::from(code.status == CodeStatus::Unused));
@@ -172,7 +174,14 @@ impl WorkingState {
                 add_if_supported(resumed.map(|license| (license.slot, Harm::Resumed)));
             }
             Guarded::PlanChanged(event) => add_if_supported(self.hit_by_plan(event)),
-            Guarded::LicenseChangeUndone(event) => add_if_supported(self.hit_by_undo(event)),
+            Guarded::LicenseChangeUndone(event) => {
+                add_if_supported(self.hit_by_undo(&event.license, event.change))
+            }
+            Guarded::LicenseCreated(event) => add_if_supported(self.hit_by_creation(event)),
+            Guarded::LedgerChanged(event) => add_if_supported(self.hit_by_ledger(event)),
+            Guarded::PlanSelected(event) => add_if_supported(self.hit_by_selection(event)),
+            Guarded::LicenseAssigned(event) => add_if_supported(self.hit_by_assignment(event)),
+            Guarded::PlanDefined(event) => targets.terminals.extend(self.hit_by_definition(event)),
             // The node that proposes rules evaluates them, and logs the count as `hit_by_rules`.
             Guarded::ScenariosAdopted(_) | Guarded::PoliciesAdopted(_) => {}
         }
@@ -185,10 +194,10 @@ impl WorkingState {
         differs.then(|| (license.slot, plan_change(plan, &event.entitlements)))
     }
 
-    fn hit_by_undo(&self, event: &LicenseChangeUndone) -> Option<(Slot, Harm)> {
-        let at = self.license_by_id(&event.license)?;
+    pub(super) fn hit_by_undo(&self, license: &LicenseId, change: LogIndex) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(license)?;
         let license = self.licenses.get(at)?;
-        let Reversal { from, to, .. } = self.reversal(at, event.change).ok()?;
+        let Reversal { from, to, .. } = self.reversal(at, change).ok()?;
         let harm = match (from.state, to.state) {
             (LicenseState::Expired, _) => return None,
             (LicenseState::Active, LicenseState::Suspended) | (_, LicenseState::Expired) => {
@@ -245,7 +254,7 @@ impl WorkingState {
     /// Whether the device's license is active, paused, or only temporarily suspended by automation.
     fn serves_or_will(&self, slot: Slot) -> bool {
         self.license_at(slot)
-            .is_some_and(|license| license.state == LicenseState::Active || license.is_paused())
+            .is_some_and(|license| license.v1_state() == LicenseState::Active || license.is_paused())
             || self.records.get(slot).is_some_and(|record| record.incidents.license_held_by.is_some())
     }
 
@@ -285,7 +294,7 @@ impl WorkingState {
     }
 }
 
-fn plan_change(from: &Plan, to: &[String]) -> Harm {
+pub(super) fn plan_change(from: &Plan, to: &[String]) -> Harm {
     if loses_entitlements(&from.entitlements, to) { Harm::LosesEntitlements } else { Harm::Upgraded }
 }
 

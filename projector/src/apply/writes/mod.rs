@@ -1,6 +1,7 @@
 //! API writes: idempotency, the audit log, and approval of bulk changes.
 
 pub(super) mod audit;
+mod billing_impact;
 pub(super) mod bulk_change;
 pub(crate) mod held_terms;
 pub(super) mod impact;

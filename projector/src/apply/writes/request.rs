@@ -45,8 +45,7 @@ impl Step<'_> {
         let state = &*self.state;
         let changed = match &event.subject {
             WriteSubject::License(license) => {
-                let last = state.index.moves_of.get(license).and_then(|moves| moves.last());
-                last.and_then(|&at| state.moves.get(at)).map(|last| last.index)
+                state.license_by_id(license).and_then(|at| state.last_license_change(at))
             }
             WriteSubject::Policies => state.reactions.adopted.as_ref().map(|adopted| adopted.index),
             WriteSubject::Scenarios => state.detection.adopted.as_ref().map(|adopted| adopted.index),

@@ -27,6 +27,7 @@ impl WorkingState {
                 CodeStatus::Unused | CodeStatus::Void => None,
             },
             Subject::Device(_)
+            | Subject::Recipient(_)
             | Subject::Flag(_)
             | Subject::Case(_)
             | Subject::Source(_)
@@ -40,7 +41,7 @@ impl WorkingState {
             Some(device)
         };
         match subject {
-            Subject::Device(device) => Some(device),
+            Subject::Device(device) | Subject::Recipient(device) => Some(device),
             Subject::License(_) | Subject::Code(_) => {
                 self.device_at(self.licenses.get(self.resolve_license(subject)?)?.slot)
             }

@@ -250,6 +250,9 @@ impl DeviceView<'_> {
     /// The device has an open `clone` flag, but is not restricted yet.
     fn cloned(&self) -> Sentences {
         let (device, sentence) = (self.id(), "suspect: two terminals use its identity");
+        if self.state.lacks_code(self.slot) {
+            return (sentence.to_owned(), Some(self.by_support()));
+        }
         let asking = self.state.open_clone(self.slot).and_then(|flag| self.state.case_of_flag(flag));
         if let Some((from, (case, _))) = self.state.undecided(&FlagSubject::Device(device)).zip(asking) {
             let next = format!(
@@ -316,6 +319,9 @@ impl DeviceView<'_> {
     /// How the owner of a cloned identity regains service. The caller may have the copy, so the first step is the check
     /// that only the owner can pass.
     fn by_code(&self) -> NextStep {
+        if self.state.lacks_code(self.slot) {
+            return self.by_support();
+        }
         let device = self.id();
         let has_code = |holder: &HolderView| {
             holder.asked.contains(&Factor::Code) || holder.proven.contains(&Factor::Code)
@@ -335,6 +341,17 @@ impl DeviceView<'_> {
              even if one is a pirated copy"
         );
         NextStep::new(text, &Vec::from_iter(actions.into_iter().flatten()))
+    }
+
+    /// Like [`Self::by_code`], for a customer who has no code.
+    fn by_support(&self) -> NextStep {
+        let text = format!(
+            "the customer has no activation code. Verify the caller's identity, and run `muster license reissue {}` to \
+             send one, or run `muster device confirm-owner {}` for the customer's terminal",
+            self.license().map(|license| license.to_string()).unwrap_or_default(),
+            self.id()
+        );
+        NextStep::new(text, &[ReissueCode])
     }
 
     pub(super) fn why_and_until(&self, taken: &CommandInForce<'_>) -> String {

@@ -56,6 +56,16 @@ impl DeviceView<'_> {
         let (at, id, license) = (self.record.license?, self.license()?, self.state.license_at(self.slot)?);
         let (problem, next, action) = match license.state {
             LicenseState::Active => return None,
+            LicenseState::Suspended if license.has_only_v2_holds => {
+                let hold = self.state.ledger(at).status(self.state.stamp).active_holds.into_iter().next()?;
+                let name = hold.id.name.as_str();
+                let until = hold.until.time().map(|end| format!(" until {end}")).unwrap_or_default();
+                (
+                    format!("its license is on hold ({name}){until}, placed by {}", hold.id.owner?),
+                    format!("`muster license lift {id} {name}` lifts the hold"),
+                    ResumeLicense,
+                )
+            }
             LicenseState::Suspended if license.is_paused() && !license.outlasts_its_pause() => (
                 format!("its license is paused, and ends {} without resuming", license.expires),
                 format!("`muster license resume {id}` lets it play until then"),

@@ -3,12 +3,14 @@
 use super::DeviceView;
 use crate::apply::projector::Projector;
 use crate::features;
+use crate::state::ledger::Hold;
 use crate::state::row::marks;
 use crate::vocabulary::LicenseState;
 use events::case_number::CaseNumber;
 use events::ids::{Epoch, Slot};
 use events::service::{CustomerAction, ServiceNotice, ServiceReason};
 use events::time::Timestamp;
+use events::vocabulary::billing::HoldName;
 use events::vocabulary::challenge::extensions;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::operation::Cause;
@@ -117,6 +119,7 @@ struct Obstacle<'a> {
     reason: ServiceReason,
     until: Timestamp,
     cause: Option<&'a Cause>,
+    is_unpaid: bool,
 }
 
 impl<'a> DeviceView<'a> {
@@ -125,7 +128,7 @@ impl<'a> DeviceView<'a> {
         let expires = self.state.license_at(self.slot).map(|license| license.expires);
         let expires = expires.filter(|end| *end != Timestamp::ZERO);
         let obstacles = self.obstacles();
-        let Some((first, others)) = obstacles.split_first() else {
+        let Some(first) = obstacles.first() else {
             return Service {
                 may_play: true,
                 reason: None,
@@ -144,8 +147,14 @@ impl<'a> DeviceView<'a> {
         Service {
             may_play: false,
             reason: Some(first.reason),
-            also: others.iter().map(|obstacle| obstacle.reason).collect(),
-            until: ends.max().filter(|last| all_end && expires.is_none_or(|end| *last < end)),
+            also: obstacles
+                .chunk_by(|one, next| one.reason == next.reason)
+                .skip(1)
+                .map(|same| same[0].reason)
+                .collect(),
+            until: ends
+                .max()
+                .filter(|last| all_end && expires.is_none_or(|end| *last < end || end <= self.state.stamp)),
             action: Some(self.action_against(first)),
             case: obstacles.iter().find_map(case_of).map(|(at, _)| CaseNumber::of(at)),
         }
@@ -154,9 +163,14 @@ impl<'a> DeviceView<'a> {
     /// In the order in which they must be resolved: a banned device cannot redeem a code, and a restricted one gets no
     /// token.
     fn obstacles(&self) -> Vec<Obstacle<'a>> {
-        let lasting = |reason| Obstacle { reason, until: Timestamp::ZERO, cause: None };
+        let lasting = |reason| Obstacle { reason, until: Timestamp::ZERO, cause: None, is_unpaid: false };
         let ordered = |reason, order: Option<u32>| match order.and_then(|at| self.state.operations.get(at)) {
-            Some(order) => Obstacle { reason, until: order.directive.expires, cause: Some(&order.cause) },
+            Some(order) => Obstacle {
+                reason,
+                until: order.directive.expires,
+                cause: Some(&order.cause),
+                is_unpaid: false,
+            },
             None => lasting(reason),
         };
         let incidents = &self.record.incidents;
@@ -168,29 +182,46 @@ impl<'a> DeviceView<'a> {
             reason: ServiceReason::Banned,
             until: ban.until,
             cause: Some(&ban.cause),
+            is_unpaid: false,
         });
         let is_restricted = self.legitimacy() == Legitimacy::Restricted;
         let restricted = is_restricted.then(|| ordered(ServiceReason::Restricted, incidents.bound_by));
         let hardware =
             (self.condition() & condition::RESTRICTED != 0).then(|| lasting(ServiceReason::HardwareChanged));
-        let is_cancelled = || self.record.license.is_some_and(|at| self.state.cancellation(at).is_some());
-        let license = self.state.license_at(self.slot);
-        let paused_until = license.map_or(Timestamp::ZERO, |license| license.subscription.paused_until);
-        let license = match license.map(|license| license.state) {
-            Some(LicenseState::Active) => None,
-            Some(LicenseState::Suspended) if paused_until != Timestamp::ZERO => {
-                let resumes = license.is_some_and(|license| license.outlasts_its_pause());
-                let until = if resumes { paused_until } else { Timestamp::ZERO };
-                Some(Obstacle { reason: ServiceReason::Paused, until, cause: None })
-            }
-            Some(LicenseState::Suspended) => {
-                Some(ordered(ServiceReason::Suspended, incidents.license_held_by))
-            }
-            Some(LicenseState::Expired) if is_cancelled() => Some(lasting(ServiceReason::Cancelled)),
-            Some(LicenseState::Expired) => Some(lasting(ServiceReason::Expired)),
-            None => Some(lasting(ServiceReason::NoLicense)),
-        };
-        [revoked, banned, restricted, hardware, license].into_iter().flatten().collect()
+        let by_policy = incidents.license_held_by.map(|order| ordered(ServiceReason::Suspended, Some(order)));
+        let mut obstacles: Vec<_> =
+            [revoked, banned, restricted, hardware, by_policy].into_iter().flatten().collect();
+        match self.record.license.zip(self.state.license_at(self.slot)) {
+            Some((_, license)) if license.state == LicenseState::Active => {}
+            Some((at, _)) => obstacles.extend(self.license_obstacles(at)),
+            None => obstacles.push(lasting(ServiceReason::NoLicense)),
+        }
+        obstacles
+    }
+
+    fn license_obstacles(&self, at: u32) -> Vec<Obstacle<'a>> {
+        let status = self.state.ledger(at).status(self.state.stamp);
+        // Without paid time, only the holds that paying would not end matter.
+        let matters =
+            |hold: &&Hold| status.is_paid || hold.id.owner.is_some() && hold.id.name < HoldName::Unpaid;
+        let holds = status.active_holds.iter().filter(matters).map(|hold| Obstacle {
+            reason: if hold.id.name == HoldName::Pause {
+                ServiceReason::Paused
+            } else {
+                ServiceReason::Suspended
+            },
+            until: if Some(hold.until) < status.ends { hold.until.to_expiry() } else { Timestamp::ZERO },
+            cause: None,
+            is_unpaid: hold.id.name == HoldName::Unpaid,
+        });
+        let is_cancelled = status.cancelled_at.is_some_and(|end| end <= self.state.stamp);
+        let ended = (!status.is_paid).then(|| Obstacle {
+            reason: if is_cancelled { ServiceReason::Cancelled } else { ServiceReason::Expired },
+            until: status.paid_again_at.unwrap_or_default(),
+            cause: None,
+            is_unpaid: true,
+        });
+        holds.chain(ended).collect()
     }
 
     fn action_against(&self, obstacle: &Obstacle<'_>) -> CustomerAction {
@@ -199,7 +230,7 @@ impl<'a> DeviceView<'a> {
             ServiceReason::Restricted if self.asks(self.epoch()).has(Factor::Code) => {
                 CustomerAction::EnterCode
             }
-            ServiceReason::Cancelled | ServiceReason::Expired => CustomerAction::Renew,
+            _ if obstacle.is_unpaid => CustomerAction::Renew,
             _ if obstacle.until != Timestamp::ZERO => CustomerAction::Wait,
             _ => CustomerAction::ContactSupport,
         }

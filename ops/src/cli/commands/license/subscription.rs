@@ -25,8 +25,8 @@ pub(crate) struct PlanArguments {
     /// The name of the new plan
     #[arg(long, value_name = "NAME")]
     plan: String,
-    /// An entitlement of the plan; can be repeated. Pass "" for none [default: the entitlements of the newest codes
-    /// with this plan]
+    /// An entitlement of the plan; can be repeated. Pass "" for none [default: those in the catalog, or else of
+    /// the newest codes with this plan]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     entitlement: Option<Vec<String>>,
     /// First day of the new plan, or an exact time [default: now]

@@ -314,7 +314,10 @@ impl Model {
             cases: Vec::new(),
             ladders: Vec::new(),
         };
-        let page = screen(&Forms::example(&Right::ALL, ""), &detail, &story, &[], now).into_string();
+        let license =
+            detail.summary.license.and_then(|id| self.fleet.projector().read(|f| f.license_details(&id)));
+        let page = screen(&Forms::example(&Right::ALL, ""), &detail, license.as_ref(), &story, &[], now)
+            .into_string();
         for shown in [&page, &first_cells(&detail.summary, now).into_string()] {
             assert!(shown.contains(&format!("data-service=\"{reason}\"")), "{shown}\n{}", context());
             assert_eq!(

@@ -3,13 +3,13 @@
 //! The plan, the end time and the suspension are restored independently. An undo is therefore blocked only by a later
 //! change to the same part, and only until that change is itself undone.
 
-use super::license_edit::LicenseEdit;
 use super::pause::shifted;
+use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::license::{CodeStatus, LicenseChange};
+use crate::state::license::{CodeStatus, LicenseChange, NO_DEVICE};
 use crate::state::subscription::{ChangeDetail, Terms};
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::LogIndex;
@@ -35,6 +35,7 @@ pub(crate) struct Reversal {
 impl LicenseChange {
     fn part(&self) -> Option<LicenseAspect> {
         match (self.what, &self.detail) {
+            (_, ChangeDetail::Ledger(_)) => None,
             (_, ChangeDetail::Plan { .. }) => Some(LicenseAspect::Plan),
             (LicenseMove::Renewed { .. }, _) => Some(LicenseAspect::End),
             (LicenseMove::Suspended | LicenseMove::Resumed, _) => Some(LicenseAspect::Suspension),
@@ -57,8 +58,10 @@ impl WorkingState {
             let is_undone = undone.contains(&change.index);
             undone.extend(change.undoes.filter(|_| !is_undone));
             !is_undone && change.undoes.is_none()
-        })?;
-        self.reversal(at, latest.index).ok().map(|_| latest.index)
+        });
+        let latest = latest.map(|change| change.index);
+        let stated = self.stored_ledger(at).and_then(|ledger| ledger.last_stated());
+        if stated > latest { stated } else { latest.filter(|index| self.reversal(at, *index).is_ok()) }
     }
 
     pub(crate) fn reversal(&self, at: u32, entry: LogIndex) -> Result<Reversal, Outcome> {
@@ -67,6 +70,10 @@ impl WorkingState {
         let (first, from) = own.clone().next().zip(self.terms(at)).ok_or_else(nothing)?;
         let parts: BTreeSet<_> = own.clone().filter_map(LicenseChange::part).collect();
         self.require_latest(at, entry, &parts)?;
+        let stated = self.stored_ledger(at).and_then(|ledger| ledger.last_stated());
+        if stated > Some(entry) && parts.contains(&LicenseAspect::End) {
+            return Err(Outcome::Declined(Decline::ChangedSince));
+        }
         // The code of a change that was undone may be in use elsewhere by now.
         let has_code =
             |change: &LicenseChange| Some(change.index) == first.undoes && change.detail.code().is_some();
@@ -76,8 +83,10 @@ impl WorkingState {
         let to = self.restored(from, first.before.ok_or_else(nothing)?, &parts, first.stamp);
         let codes = own.filter_map(|change| self.code_after_undo(at, &change.detail).transpose());
         let codes: Vec<_> = codes.collect::<Result<_, _>>()?;
-        if from.state == LicenseState::Expired && to.state != from.state && !self.is_on_its_device(at) {
-            self.may_take(self.licenses.get(at).ok_or_else(nothing)?.slot)?;
+        let slot = self.licenses.get(at).ok_or_else(nothing)?.slot;
+        let was_replaced = slot != NO_DEVICE && !self.is_on_its_device(at);
+        if from.state == LicenseState::Expired && to.state != from.state && was_replaced {
+            self.may_take(slot)?;
         }
         if to == from && codes.is_empty() { Err(nothing()) } else { Ok(Reversal { from, to, codes }) }
     }
@@ -165,10 +174,14 @@ impl WorkingState {
 impl Step<'_> {
     pub(crate) fn license_change_undone(&mut self, event: &LicenseChangeUndone) -> Outcome {
         self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            let reversal = step.state.reversal(edit.at, event.change)?;
-            step.reverse_change(&LicenseEdit { undoes: Some(event.change), ..*edit }, reversal);
-            Ok(())
+            step.undo_v1_change(edit, event.change)
         })
+    }
+
+    pub(crate) fn undo_v1_change(&mut self, edit: &LicenseEdit<'_>, change: LogIndex) -> Result<(), Outcome> {
+        let reversal = self.state.reversal(edit.at, change)?;
+        self.reverse_change(&LicenseEdit { undoes: Some(change), ..*edit }, reversal);
+        Ok(())
     }
 
     fn reverse_change(&mut self, edit: &LicenseEdit<'_>, Reversal { from, to, codes }: Reversal) {
@@ -180,7 +193,7 @@ impl Step<'_> {
         if (old.plan, old.next_plan) != (new.plan, new.next_plan)
             && let Some(plan) = self.state.plan_with(&edit.license, new).cloned()
         {
-            self.record_plan(edit, plan, self.now);
+            self.record_plan(edit, plan, &[], self.now);
             self.announce_plan(edit);
             self.set_license_timers(edit.at);
         }

@@ -3,7 +3,7 @@
 //! When a pause begins, the license's end time is extended by its full length, so the license cannot expire during the
 //! pause. If the pause ends early, the unused time is subtracted again.
 
-use super::license_edit::LicenseEdit;
+use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::state::subscription::ChangeDetail;

@@ -3,20 +3,22 @@
 //! A token is valid offline until its lease ends. The next verdict therefore delivers a token that expires with the
 //! license. If an older token may outlive the license, the device is told to delete it when the license ends.
 
-use super::license_edit::LicenseEdit;
 use super::pause::shifted;
+use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::device_history::HistoryEvent;
-use crate::state::license::{CodeStatus, LicenseChange};
+use crate::state::ledger::HoldId;
+use crate::state::license::{CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, ends_before};
 use crate::state::timers::Timer;
 use crate::vocabulary::{CodeKind, DirectiveView, LicenseMove, LicenseState};
 use events::ids::{CodeBatchId, LicenseId, Slot};
 use events::limits::{BATCH_EVENTS_MAX, CODES_PER_EVENT_MAX};
 use events::time::Timestamp;
+use events::vocabulary::billing::HoldName;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
@@ -65,6 +67,15 @@ impl WorkingState {
         Some(term_ends.map_or(lease_ends, |end| end.min(lease_ends)))
     }
 
+    /// The code that has the license's paid time, unless the license was renewed since.
+    pub(crate) fn converted_to(&self, at: u32) -> Option<LicenseId> {
+        self.licenses.get(at).filter(|license| license.subscription.is_repaid)?;
+        let repays = |change: &&LicenseChange| {
+            matches!(change.detail, ChangeDetail::ConvertedTo(_) | ChangeDetail::Refund)
+        };
+        self.changes_of(at).rfind(repays)?.detail.code().map(|code| license_id(&code))
+    }
+
     fn last_new_end(&self, at: u32) -> Option<&LicenseChange> {
         self.changes_of(at).rfind(|change| change.new_end().is_some())
     }
@@ -89,11 +100,11 @@ impl Step<'_> {
             let edit = |at| self.state.edit(at, &event.by, &event.reason);
             let is_done = match self.state.codes.get(code).map(|code| code.status) {
                 Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
-                    edit(at).is_some_and(|edit| self.refund(&edit).is_ok())
+                    edit(at).is_some_and(|edit| self.translated(&edit, |step| step.refund(&edit)).is_ok())
                 }
-                Some(CodeStatus::ToppedUp(at)) => {
-                    edit(at).map(|edit| self.refund_top_up(&edit, code)).is_some()
-                }
+                Some(CodeStatus::ToppedUp(at)) => edit(at)
+                    .map(|edit| self.translated(&edit, |step| step.refund_top_up(&edit, code)))
+                    .is_some(),
                 Some(CodeStatus::Unused | CodeStatus::Void) | None => {
                     self.void(code, None, &event.reason) == Outcome::Accepted
                 }
@@ -119,12 +130,19 @@ impl Step<'_> {
                 });
             }
             // Declined for a suspended license, because the new code would bypass the suspension.
-            if license.is_withheld() {
+            let blocks = |hold: &HoldId| hold.owner.is_some() && hold.name != HoldName::Pause;
+            if license.is_withheld()
+                || state.ledger(edit.at).open_holds(step.now).any(|hold| blocks(&hold.id))
+            {
                 return Err(Outcome::Declined(Decline::LicenseSuspended));
             }
+            let ledger = state.stored_ledger(edit.at).filter(|ledger| ledger.last_stated().is_some());
+            let unused = ledger.map(|ledger| ledger.status(step.now).unused_millis);
             let term_seconds = match state.paid_until(edit.at) {
                 Timestamp::ZERO => 0,
-                paid => match paid.millis_since(license.subscription.paused_until.max(step.now)) {
+                paid => match unused
+                    .unwrap_or(paid.millis_since(license.subscription.paused_until.max(step.now)))
+                {
                     0 => return Err(Outcome::Declined(Decline::NoPaidTime)),
                     left => left.div_ceil(1_000),
                 },

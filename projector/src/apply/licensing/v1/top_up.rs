@@ -1,6 +1,6 @@
 //! Top-ups: the term of a code is added to a license. The license keeps its plan.
 
-use super::license_edit::LicenseEdit;
+use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
@@ -13,6 +13,29 @@ use events::time::Timestamp;
 use events::vocabulary::{LicenseToppedUp, TopUpCodesIssued};
 
 impl WorkingState {
+    /// The index of a code, if it can extend this license.
+    pub(crate) fn top_up_code(&self, license: u32, digest: &CodeDigest) -> Result<u32, Outcome> {
+        let code = self.code_at(digest).ok_or(Outcome::Declined(Decline::UnknownCode))?;
+        match self.codes.get(code).map(|code| code.status) {
+            Some(CodeStatus::Unused) => {}
+            Some(CodeStatus::ToppedUp(at)) if at == license => return Err(Outcome::Duplicate),
+            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => {
+                return Err(Outcome::Declined(Decline::CodeVoid));
+            }
+            _ => return Err(Outcome::Declined(Decline::CodeUsed)),
+        }
+        if self.licenses.get(license).is_some_and(|license| license.expires == Timestamp::ZERO) {
+            return Err(Outcome::Declined(Decline::LicenseEndless));
+        }
+        Ok(code)
+    }
+
+    /// Zero means no end time.
+    pub(crate) fn term_millis(&self, code: u32) -> u64 {
+        let batch = self.codes.get(code).and_then(|code| self.code_batches.get(code.batch));
+        batch.map_or(0, |batch| batch.plan.term_seconds.saturating_mul(1_000))
+    }
+
     /// The license that this code extends if it is entered at this terminal. A top-up code that has no license to
     /// extend acts as an ordinary code.
     pub(crate) fn extended_by(&self, slot: Slot, code: &CodeDigest) -> Option<u32> {
@@ -65,23 +88,12 @@ impl Step<'_> {
         let at = self.state.extended_by(slot, &code);
         let edit =
             at.and_then(|at| self.state.edit(at, "the customer", "typed a top-up code at the terminal"));
-        edit.is_some_and(|edit| self.top_up(&edit, code).is_ok())
+        edit.is_some_and(|edit| self.translated(&edit, |step| step.top_up(&edit, code)).is_ok())
     }
 
     fn top_up(&mut self, edit: &LicenseEdit<'_>, digest: CodeDigest) -> Result<(), Outcome> {
-        let code = self.state.code_at(&digest).ok_or(Outcome::Declined(Decline::UnknownCode))?;
-        match self.state.codes.get(code).map(|code| code.status) {
-            Some(CodeStatus::Unused) => {}
-            Some(CodeStatus::ToppedUp(at)) if at == edit.at => return Err(Outcome::Duplicate),
-            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => {
-                return Err(Outcome::Declined(Decline::CodeVoid));
-            }
-            _ => return Err(Outcome::Declined(Decline::CodeUsed)),
-        }
-        if edit.license.expires == Timestamp::ZERO {
-            return Err(Outcome::Declined(Decline::LicenseEndless));
-        }
-        let expires = match self.term_millis(code) {
+        let code = self.state.top_up_code(edit.at, &digest)?;
+        let expires = match self.state.term_millis(code) {
             0 => Timestamp::ZERO,
             term => self.state.paid_until(edit.at).max(edit.license.expires).max(self.now).plus_millis(term),
         };
@@ -98,7 +110,7 @@ impl Step<'_> {
             self.state.changes_of(edit.at).rfind(|change| change.detail == ChangeDetail::TopUp(digest));
         let end_before = added.and_then(|change| change.before).map(|before| before.expires);
         let earliest = if edit.license.has_ended() { edit.license.expires } else { self.now };
-        let term = self.term_millis(code);
+        let term = self.state.term_millis(code);
         let shorten = |end: Timestamp| match (end, term) {
             (_, 0) => end_before.map_or(end, |end| end.max(earliest)),
             (Timestamp::ZERO, _) => end,
@@ -123,11 +135,5 @@ impl Step<'_> {
                 typed.retain(|_, (_, at)| now.millis_since(*at) < TYPED_CODE_KEPT_MILLIS);
             }
         }
-    }
-
-    /// Zero means no end time.
-    fn term_millis(&self, code: u32) -> u64 {
-        let batch = self.state.codes.get(code).and_then(|code| self.state.code_batches.get(code.batch));
-        batch.map_or(0, |batch| batch.plan.term_seconds.saturating_mul(1_000))
     }
 }

@@ -1,0 +1,343 @@
+//! Types for API version 2: licenses with payments and holds, and the plan catalog. Times are milliseconds since 1970
+//! or RFC 3339.
+
+use super::pages::page_query;
+use super::{Cursor, PlainCode, Refusal, moment};
+use events::ids::{Epoch, LicenseId, LogIndex};
+use events::time::Timestamp;
+use projector::view::{LicenseDetails, PlanView};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+page_query! {
+    /// Filters for licenses, which are listed in order of creation.
+    LicenseDetailsQuery {
+        /// The complete customer reference. Case-insensitive.
+        customer: String,
+        /// The complete reference of the license. Case-insensitive.
+        reference: String,
+        has_device: bool,
+        /// The `as_of` of an earlier listing, or 0.
+        #[serde(deserialize_with = "moment::given")]
+        changed_since: Timestamp,
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LicenseDetailsPage {
+    pub licenses: Vec<LicenseDetails>,
+    pub next: Option<Cursor>,
+    /// With `changed_since`: its value for the next listing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<Timestamp>,
+}
+
+/// A license after a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LicenseChanged {
+    /// The log index of this request.
+    pub index: LogIndex,
+    /// True if the requested state already existed, so nothing was changed.
+    pub duplicate: bool,
+    pub license: LicenseDetails,
+    /// A code that the node generated. Only a retry with the same `Idempotency-Key` returns it again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<PlainCode>,
+    /// A consequence that the caller may not expect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateLicense {
+    /// Your ID of the subscription. The same reference always gives the same license.
+    #[schema(min_length = 1, max_length = 64)]
+    pub reference: String,
+    /// Your ID of the customer.
+    #[schema(min_length = 1, max_length = 64)]
+    pub customer: String,
+    /// A plan in the catalog.
+    pub plan: String,
+    /// A device ID or a label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<String>,
+    /// Defaults to `direct`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImportLicenses {
+    #[schema(min_items = 1, max_items = 1000)]
+    pub licenses: Vec<ImportedLicense>,
+    /// Defaults to `direct`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<String>,
+    /// Change nothing, and return the result that each row would have by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub validate_only: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+/// A license is identified by `reference`, or else by `customer` and `device`, or else by `customer` and `position`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImportedLicense {
+    pub customer: String,
+    pub plan: String,
+    /// Either this or `endless` is required.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub paid_until: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub endless: bool,
+    /// A device ID or a label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+    /// Counts a customer's rows that have neither `reference` nor `device`, from 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<u32>,
+}
+
+/// The result of each row, in request order. A rejected row does not affect the others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LicenseResults {
+    /// The log index of this request.
+    pub index: LogIndex,
+    pub rows: Vec<LicenseResult>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LicenseResult {
+    /// Null if the row was rejected.
+    pub license: Option<LicenseId>,
+    pub duplicate: bool,
+    pub refused: Option<Refusal>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// Exactly one of `until`, `endless` and `credit_seconds` is required.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecordPayment {
+    /// Your ID of the payment, such as an invoice number. It is case-sensitive, and makes the request idempotent.
+    #[schema(min_length = 1, max_length = 64)]
+    pub reference: String,
+    /// The start of a period. Defaults to now.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub starts: Option<Timestamp>,
+    /// The end of a period.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub until: Option<Timestamp>,
+    /// A period without an end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub endless: bool,
+    /// Time that is used only while no period covers the license.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credit_seconds: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecordPayments {
+    #[schema(min_items = 1, max_items = 1000)]
+    pub payments: Vec<PaymentRow>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+/// The fields are those of `RecordPayment`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PaymentRow {
+    pub license: LicenseId,
+    pub reference: String,
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub starts: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub until: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub endless: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credit_seconds: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RefundPayment {
+    /// The reference of the payment, which may arrive later.
+    pub reference: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PlaceHold {
+    /// `unpaid`, `pause` or `fraud`.
+    pub name: String,
+    /// Your ID of the cause, such as an invoice number. Once a hold with a reference is lifted, it is not placed again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+    /// Defaults to now.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub starts: Option<Timestamp>,
+    /// Required for a pause.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub until: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LiftHold {
+    /// `unpaid`, `pause`, `fraud` or `suspension`.
+    pub name: String,
+    /// Lift only the hold with this reference, which may arrive later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetCancellation {
+    /// If omitted or in the past, the license ends now.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub ends: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SelectPlan {
+    pub plan: String,
+    /// Defaults to now.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::plausible")]
+    pub starts: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetAddOns {
+    /// All entitlements that the license has in addition to those of its plan.
+    pub add_ons: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AssignDevice {
+    /// A device ID or a label.
+    pub device: String,
+    /// If that device has a license, it moves to this license's present device.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub swap: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DetachDevice {
+    /// Generate a code that attaches the license to the terminal at which it is entered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub issue_code: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetCustomer {
+    /// Omit it to erase the customer reference.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub customer: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DefinePlan {
+    #[schema(min_length = 1, max_length = 64)]
+    pub name: String,
+    pub entitlements: Vec<String>,
+    /// The lifetime of the license tokens of new licenses. Defaults to the present value, or to 72 hours.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_seconds: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PlanCatalog {
+    pub plans: Vec<PlanView>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ConfirmOwner {
+    /// The epoch of the customer's terminal. Required if several terminals use the identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<Epoch>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}

@@ -1,0 +1,147 @@
+//! What the writes of API version 2 share: conditions, warnings, dry runs and responses.
+
+use crate::api::ApiState;
+use crate::api::auth::access::Caller;
+use crate::api::http::extract::{Id, UnchangedSince};
+use crate::api::http::freshness::require_current;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::writes::levels;
+use crate::api::writes::write::{author_and_reason, commit_unless_changed, done, propose};
+use crate::api::writes::write_guard::amend_impact;
+use axum::Json;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use events::ids::LicenseId;
+use events::vocabulary::billing::LedgerChange;
+use events::vocabulary::{Event, LedgerChanged, WriteKeyed, WriteSubject};
+use nodes_api::billing::{LicenseChanged, LicenseResult, LicenseResults};
+use projector::{Decline, Outcome, features};
+
+/// The license that a request changes.
+pub(in crate::api) struct Target {
+    pub(super) state: ApiState,
+    pub(super) license: LicenseId,
+    pub(super) since: UnchangedSince,
+}
+
+impl FromRequestParts<ApiState> for Target {
+    type Rejection = Refused;
+
+    async fn from_request_parts(parts: &mut Parts, shared: &ApiState) -> Result<Self, Refused> {
+        let Ok(state) = ApiState::from_request_parts(parts, shared).await;
+        let Id(license) = Id::from_request_parts(parts, shared).await?;
+        let since = UnchangedSince::from_request_parts(parts, shared).await?;
+        require_ready(&state).await?;
+        Ok(Target { state, license, since })
+    }
+}
+
+/// Warnings, labels and references are read from this node's state, so it must include all acknowledged writes.
+pub(super) async fn require_ready(state: &ApiState) -> Result<(), Refused> {
+    require_current(state).await?;
+    levels::require(state, features::BILLING, "API version 2")
+}
+
+impl Target {
+    pub(super) async fn change_ledger(
+        self,
+        key: Option<WriteKeyed>,
+        caller: &Caller,
+        (by, reason): (Option<String>, String),
+        change: LedgerChange,
+    ) -> ApiResult<LicenseChanged> {
+        let (by, reason) = author_and_reason(caller, by, reason)?;
+        let event =
+            LedgerChanged { license: self.license, change, actor: caller.actor(&self.state), by, reason };
+        self.commit(key, event.into()).await
+    }
+
+    pub(super) async fn commit(self, key: Option<WriteKeyed>, event: Event) -> ApiResult<LicenseChanged> {
+        let Target { state, license, since } = self;
+        let warning = state.read(|projector| projector.license_warning(&event));
+        let mut result = None;
+        if state.write_request().is_some_and(|request| request.is_dry_run) {
+            done(0, &state.read(|projector| projector.expected_outcome(&event)))
+                .map_err(|it| advised(&state, license, it))?;
+            result = state.read(|projector| projector.term_after(&event)).map(Box::new);
+        }
+        let committed =
+            commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
+        let Json(done) = committed.map_err(|refused| {
+            amend_impact(&state, advised(&state, license, refused), |impact| {
+                impact.warning.clone_from(&warning);
+                impact.result.clone_from(&result);
+            })
+        })?;
+        let license = state
+            .read(|projector| projector.license_details(&license))
+            .ok_or_else(|| Refused::not_found(license))?;
+        Ok(Json(LicenseChanged {
+            index: done.index,
+            duplicate: done.duplicate,
+            license,
+            code: None,
+            warning,
+        }))
+    }
+}
+
+fn advised(state: &ApiState, license: LicenseId, refused: Refused) -> Refused {
+    let successor = || state.read(|projector| projector.license_details(&license)?.successor);
+    match refused.is(Decline::LicenseConverted).then(successor).flatten() {
+        Some(successor) => refused.with_advice(
+            Decline::LicenseConverted,
+            &format!("use its successor {successor}, which exists once the customer has entered the code"),
+        ),
+        None => {
+            refused.with_advice(Decline::NothingToUndo, "see its changes with `muster license statement …`")
+        }
+    }
+}
+
+/// Commits the rows that would change something in one entry, so that repeating a list does not grow the log.
+pub(super) async fn commit_list(
+    state: &ApiState,
+    key: Option<WriteKeyed>,
+    rows: Vec<Result<(LicenseId, Event), Refused>>,
+    validate_only: bool,
+) -> ApiResult<LicenseResults> {
+    let rejected = |row: usize, refused: Refused| LicenseResult {
+        license: None,
+        duplicate: false,
+        refused: Some(refused.in_rows([row]).0),
+        warning: None,
+    };
+    let result = |row, license, outcome: &Outcome, warning| match done(0, outcome) {
+        Ok(done) => {
+            LicenseResult { license: Some(license), duplicate: done.duplicate, refused: None, warning }
+        }
+        Err(refused) => rejected(row, advised(state, license, refused)),
+    };
+    let mut results = Vec::new();
+    let mut proposed = Vec::new();
+    let mut events = Vec::new();
+    for (row, item) in rows.into_iter().enumerate() {
+        results.push(match item {
+            Err(refused) => rejected(row, refused),
+            Ok((license, event)) => {
+                let (outcome, warning) = state.read(|projector| {
+                    (projector.expected_outcome(&event), projector.license_warning(&event))
+                });
+                if outcome == Outcome::Accepted && !validate_only {
+                    proposed.push((row, license));
+                    events.push(event);
+                }
+                result(row, license, &outcome, warning)
+            }
+        });
+    }
+    let (index, outcomes) = match events.is_empty() {
+        true => (state.read(|projector| projector.applied()), Vec::new()),
+        false => propose(state, key, events).await?,
+    };
+    for ((row, license), outcome) in proposed.into_iter().zip(outcomes) {
+        results[row] = result(row, license, &outcome, results[row].warning.take());
+    }
+    Ok(Json(LicenseResults { index, rows: results }))
+}

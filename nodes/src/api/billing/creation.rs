@@ -1,0 +1,139 @@
+//! Creates and imports licenses, and sets their customers.
+
+use super::commit::{Target, commit_list, require_ready};
+use super::devices::device_named;
+use crate::api::ApiState;
+use crate::api::devices::naming::name;
+use crate::api::http::extract::{UnchangedSince, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::codes::short;
+use crate::api::writes::write::{author, author_and_reason};
+use events::ids::LicenseId;
+use events::vocabulary::billing::End;
+use events::vocabulary::{CustomerSet, LicenseCreated};
+use nodes_api::ROWS_MAX;
+use nodes_api::billing::{
+    CreateLicense, ImportLicenses, ImportedLicense, LicenseChanged, LicenseResults, SetCustomer,
+};
+use nodes_api::roles::Right;
+use sha2::{Digest, Sha256};
+
+const DEFAULT_RESELLER: &str = "direct";
+
+/// Creates the license of a subscription, or returns the one that has its reference. It has no paid time yet. Also
+/// requires the permission `sell`.
+#[utoipa::path(post, path = "/v2/licenses", tag = "billing", request_body = CreateLicense,
+    responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn create_license(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<CreateLicense>,
+) -> ApiResult<LicenseChanged> {
+    let CreateLicense { reference, customer, plan, device, reseller, by, reason } = body;
+    caller.require(&state, Right::Sell)?;
+    let signature = author_and_reason(&caller, by, reason)?;
+    require_ready(&state).await?;
+    let row =
+        ImportedLicense { customer, plan, device, reference: Some(reference), ..ImportedLicense::default() };
+    let event = creation(&state, row, reseller.as_deref(), signature)?;
+    Target { state, license: event.license, since: UnchangedSince(None) }.commit(key, event.into()).await
+}
+
+/// Imports licenses with their paid time. Each row succeeds or fails independently, and a repeated row changes nothing.
+/// Also requires the permission `sell`.
+#[utoipa::path(post, path = "/v2/license-imports", tag = "billing", request_body = ImportLicenses,
+    responses((status = 200, body = LicenseResults)))]
+pub(in crate::api) async fn import_licenses(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<ImportLicenses>,
+) -> ApiResult<LicenseResults> {
+    caller.require(&state, Right::Sell)?;
+    Refused::unless_some("licenses", "licenses", body.licenses.len(), ROWS_MAX)?;
+    let signature = author_and_reason(&caller, body.by, body.reason)?;
+    require_ready(&state).await?;
+    let row = |row: ImportedLicense| {
+        if row.paid_until.is_some() == row.endless {
+            return Err(Refused::malformed("expected either `paid_until` or `endless`"));
+        }
+        creation(&state, row, body.reseller.as_deref(), signature.clone())
+            .map(|event| (event.license, event.into()))
+    };
+    commit_list(&state, key, body.licenses.into_iter().map(row).collect(), body.validate_only).await
+}
+
+/// Sets or erases the customer reference of a license.
+#[utoipa::path(post, path = "/v2/licenses/{id}/customer", tag = "billing", request_body = SetCustomer,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn set_customer(
+    target: Target,
+    Write { body, caller, key, .. }: Write<SetCustomer>,
+) -> ApiResult<LicenseChanged> {
+    let event = CustomerSet {
+        license: target.license,
+        customer: name("customer", body.customer)?,
+        by: author(&caller, body.by)?,
+    };
+    target.commit(key, event.into()).await
+}
+
+fn creation(
+    state: &ApiState,
+    row: ImportedLicense,
+    reseller: Option<&str>,
+    (by, reason): (String, String),
+) -> Result<LicenseCreated, Refused> {
+    let customer = required("customer", row.customer)?;
+    let reference = row.reference.map(|text| required("reference", text)).transpose()?;
+    let device = row.device.map(|device| device_named(state, &device)).transpose()?;
+    let license = match (&reference, device) {
+        (Some(reference), _) => license_with_reference(state, reference)?,
+        (None, Some(device)) => derived_id(&format!("device\n{customer}\n{device}")),
+        (None, None) => derived_id(&format!("position\n{customer}\n{}", row.position.unwrap_or(0))),
+    };
+    Ok(LicenseCreated {
+        license,
+        reference: reference.unwrap_or_default(),
+        customer,
+        plan: short("plan", row.plan)?,
+        reseller: short("reseller", reseller.unwrap_or(DEFAULT_RESELLER).to_owned())?,
+        device,
+        paid_until: row.paid_until.map(End::At).or(row.endless.then_some(End::Never)),
+        by,
+        reason,
+    })
+}
+
+/// A license that a code created can have the reference too.
+fn license_with_reference(state: &ApiState, reference: &str) -> Result<LicenseId, Refused> {
+    let derived = derived_id(&format!("reference\n{reference}"));
+    let known: Vec<_> = state.read(|projector| {
+        let licenses = projector
+            .licenses_with_reference(reference)
+            .filter_map(|(at, _)| projector.license_details_numbered(at));
+        let exact =
+            licenses.filter(|it| it.reference.as_deref() == Some(reference) && it.successor.is_none());
+        exact.map(|it| it.license).take(2).collect()
+    });
+    match known[..] {
+        [] => Ok(derived),
+        [only] => Ok(only),
+        _ if known.contains(&derived) => Ok(derived),
+        _ => Err(Refused::conflict(
+            "ambiguous_reference",
+            "several licenses have this reference",
+            "give each license its own reference",
+        )),
+    }
+}
+
+/// The ID depends only on the request, so a repetition gives the same ID even after a restore.
+fn derived_id(identity: &str) -> LicenseId {
+    let digest = Sha256::digest(format!("muster license id v1\n{identity}"));
+    LicenseId::from_bytes(std::array::from_fn(|at| digest[at]))
+}
+
+pub(super) fn required(field: &str, text: String) -> Result<String, Refused> {
+    match text.trim().is_empty() {
+        true => Err(Refused::malformed(format!("`{field}` is empty"))),
+        false => name(field, Some(text)),
+    }
+}

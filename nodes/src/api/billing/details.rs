@@ -1,0 +1,63 @@
+//! Reads licenses with their payments and holds.
+
+use crate::api::ApiState;
+use crate::api::devices::listing::{ListedPage, Listing};
+use crate::api::http::cursor::PageRequest;
+use crate::api::http::extract::{Id, QueryParams};
+use crate::api::http::refusal::{ApiResult, Refused};
+use axum::Json;
+use events::ids::LicenseId;
+use nodes_api::billing::{LicenseDetailsPage, LicenseDetailsQuery};
+use projector::Projector;
+use projector::names::same;
+use projector::view::LicenseDetails;
+
+/// Returns a license with its payments and holds.
+#[utoipa::path(get, path = "/v2/licenses/{id}", tag = "billing", params(("id" = LicenseId, Path)),
+    responses((status = 200, body = LicenseDetails)))]
+pub(in crate::api) async fn show_license_details(
+    state: ApiState,
+    Id(id): Id<LicenseId>,
+) -> ApiResult<LicenseDetails> {
+    state.read(|projector| projector.license_details(&id)).map(Json).ok_or_else(|| Refused::not_found(id))
+}
+
+/// Lists licenses, including those without a device.
+#[utoipa::path(get, path = "/v2/licenses", tag = "billing", params(LicenseDetailsQuery),
+    responses((status = 200, body = LicenseDetailsPage)))]
+pub(in crate::api) async fn list_license_details(
+    state: ApiState,
+    QueryParams(query): QueryParams<LicenseDetailsQuery>,
+) -> ApiResult<LicenseDetailsPage> {
+    let LicenseDetailsQuery { after, limit, customer, reference, has_device, changed_since } = query;
+    let name = format!("license details {customer:?} {reference:?} {has_device:?} {changed_since:?}");
+    let ask = PageRequest::ordered(&state, name, after.as_ref(), limit)?;
+    let listing = state.read(|projector| {
+        let among = match (&reference, &customer) {
+            (Some(reference), _) => {
+                Some(projector.licenses_with_reference(reference).map(|(at, _)| at).collect())
+            }
+            (None, Some(customer)) => Some(projector.licenses_of_customer(customer).collect()),
+            (None, None) => None,
+        };
+        Listing {
+            ask,
+            stamp: projector.stamp(),
+            count: projector.license_count(),
+            among,
+            key: None,
+            descending: false,
+            changed_since,
+            changed_at: Projector::license_changed_at,
+        }
+    });
+    let is_wanted = |license: &LicenseDetails| {
+        has_device.is_none_or(|wanted| license.device.is_some() == wanted)
+            && customer
+                .as_ref()
+                .is_none_or(|wanted| license.customer.as_ref().is_some_and(|own| same(own, wanted)))
+    };
+    let ListedPage { items: licenses, next, as_of } =
+        listing.page(&state, |projector, at| projector.license_details_numbered(at).filter(is_wanted)).await;
+    Ok(Json(LicenseDetailsPage { licenses, next, as_of }))
+}

@@ -1,0 +1,92 @@
+//! Attaches licenses to devices, directly or with a code.
+
+use super::commit::Target;
+use crate::api::ApiState;
+use crate::api::http::extract::{Id, Write};
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::codes::given_or_made;
+use crate::api::writes::write::{author_and_reason, commit};
+use axum::Json;
+use events::ids::{DeviceId, LicenseId};
+use events::vocabulary::{LicenseAssigned, LicenseCodeIssued, OwnerConfirmed};
+use nodes_api::billing::{AssignDevice, ConfirmOwner, DetachDevice, LicenseChanged};
+use nodes_api::{Done, ReissueLicense};
+
+/// Assigns a license to a device, which then plays without a code. A former device loses the license.
+#[utoipa::path(post, path = "/v2/licenses/{id}/device", tag = "billing", request_body = AssignDevice,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn assign_device(
+    target: Target,
+    Write { body, caller, key, .. }: Write<AssignDevice>,
+) -> ApiResult<LicenseChanged> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let device = Some(device_named(&target.state, &body.device)?);
+    let event = LicenseAssigned { license: target.license, device, swap: body.swap, code: None, by, reason };
+    target.commit(key, event.into()).await
+}
+
+/// Detaches a license from its device. It keeps its ID and its payments, and its former code cannot attach it again.
+#[utoipa::path(post, path = "/v2/licenses/{id}/detach", tag = "billing", request_body = DetachDevice,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn detach_device(
+    target: Target,
+    Write { body, caller, key, seed, .. }: Write<DetachDevice>,
+) -> ApiResult<LicenseChanged> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (code, made) =
+        body.issue_code.then(|| given_or_made(&target.state, None, seed.as_deref())).transpose()?.unzip();
+    let event = LicenseAssigned { license: target.license, device: None, swap: false, code, by, reason };
+    let Json(changed) = target.commit(key, event.into()).await?;
+    Ok(Json(LicenseChanged { code: made.flatten(), ..changed }))
+}
+
+/// Issues a code for a license, and voids its former one. If the license has no device, entering the code attaches it.
+#[utoipa::path(post, path = "/v2/licenses/{id}/code", tag = "billing", request_body = ReissueLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn issue_license_code(
+    target: Target,
+    Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
+) -> ApiResult<LicenseChanged> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (code, made) = given_or_made(&target.state, body.code.as_ref(), seed.as_deref())?;
+    let event = LicenseCodeIssued { license: target.license, code, by, reason };
+    let Json(changed) = target.commit(key, event.into()).await?;
+    Ok(Json(LicenseChanged { code: made, ..changed }))
+}
+
+/// Confirms which terminal is the customer's, as entering the activation code would. Copies lose their sessions.
+#[utoipa::path(post, path = "/v1/devices/{id}/confirm-owner", tag = "devices", request_body = ConfirmOwner,
+    params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
+pub(in crate::api) async fn confirm_owner(
+    state: ApiState,
+    Id(device): Id<DeviceId>,
+    Write { body, caller, key, .. }: Write<ConfirmOwner>,
+) -> ApiResult<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    commit(&state, key, OwnerConfirmed { device, epoch: body.epoch, by, reason }.into()).await
+}
+
+/// Resolves a device ID, or a label that exactly one device has.
+pub(super) fn device_named(state: &ApiState, name: &str) -> Result<DeviceId, Refused> {
+    if let Ok(device) = name.trim().to_ascii_lowercase().parse() {
+        return Ok(device);
+    }
+    let devices: Vec<_> = state.read(|projector| {
+        projector
+            .devices_with_label(name.trim())
+            .take(2)
+            .filter_map(|slot| Some(projector.device(slot)?.id()))
+            .collect()
+    });
+    match devices[..] {
+        [device] => Ok(device),
+        [] => Err(Refused::conflict(
+            "unknown_device",
+            "no device has this ID or label",
+            "check it with `muster find …`",
+        )),
+        _ => {
+            Err(Refused::conflict("ambiguous_label", "several devices have this label", "use the device ID"))
+        }
+    }
+}

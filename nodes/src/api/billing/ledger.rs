@@ -1,0 +1,188 @@
+//! Payments, refunds, holds and cancellations.
+
+use super::commit::{Target, commit_list, require_ready};
+use super::creation::required;
+use crate::api::ApiState;
+use crate::api::http::extract::Write;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::codes;
+use crate::api::writes::write::author_and_reason;
+use events::ids::LicenseId;
+use events::time::Timestamp;
+use events::vocabulary::LedgerChanged;
+use events::vocabulary::billing::{End, HoldName, LedgerChange};
+use nodes_api::billing::{
+    LicenseChanged, LicenseResults, LiftHold, PaymentRow, PlaceHold, RecordPayment, RecordPayments,
+    RefundPayment, SetCancellation,
+};
+use nodes_api::{ROWS_MAX, SwitchLicense, UndoLicenseChange, UseCode};
+use projector::Decline;
+
+/// A month in milliseconds, sent by mistake, exceeds this.
+const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
+
+/// Records a paid period, or credit. A payment never shortens a license, and lifts no hold.
+#[utoipa::path(post, path = "/v2/licenses/{id}/payments", tag = "billing", request_body = RecordPayment,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn record_payment(
+    target: Target,
+    Write { body, caller, key, .. }: Write<RecordPayment>,
+) -> ApiResult<LicenseChanged> {
+    let RecordPayment { reference, starts, until, endless, credit_seconds, .. } = body;
+    let change =
+        payment(PaymentRow { license: target.license, reference, starts, until, endless, credit_seconds })?;
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await
+}
+
+/// Records the payments of a billing run. Each row succeeds or fails independently.
+#[utoipa::path(post, path = "/v2/payments", tag = "billing", request_body = RecordPayments,
+    responses((status = 200, body = LicenseResults)))]
+pub(in crate::api) async fn record_payments(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<RecordPayments>,
+) -> ApiResult<LicenseResults> {
+    Refused::unless_some("payments", "payments", body.payments.len(), ROWS_MAX)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_ready(&state).await?;
+    let actor = caller.actor(&state);
+    let row = |row: PaymentRow| {
+        let license = row.license;
+        let event = LedgerChanged {
+            license,
+            change: payment(row)?,
+            actor: actor.clone(),
+            by: by.clone(),
+            reason: reason.clone(),
+        };
+        Ok((license, event.into()))
+    };
+    commit_list(&state, key, body.payments.into_iter().map(row).collect(), false).await
+}
+
+/// Redeems an unused code as credit. The payment's reference is the ID of the code.
+#[utoipa::path(post, path = "/v2/licenses/{id}/top-up", tag = "billing", request_body = UseCode,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn redeem_code(
+    target: Target,
+    Write { body, caller, key, .. }: Write<UseCode>,
+) -> ApiResult<LicenseChanged> {
+    let change = LedgerChange::RedeemCode { code: codes::named(&target.state, &body).await? };
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await
+}
+
+/// Removes the time of one payment. The refund may arrive before the payment.
+#[utoipa::path(post, path = "/v2/licenses/{id}/refunds", tag = "billing", request_body = RefundPayment,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn refund_payment(
+    target: Target,
+    Write { body, caller, key, .. }: Write<RefundPayment>,
+) -> ApiResult<LicenseChanged> {
+    let change = LedgerChange::Refund { reference: required("reference", body.reference)? };
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await
+}
+
+/// Places a hold, which the caller owns. It replaces the dates of a hold with the same name, owner and reference.
+#[utoipa::path(post, path = "/v2/licenses/{id}/holds", tag = "billing", request_body = PlaceHold,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn place_hold(
+    target: Target,
+    Write { body, caller, key, .. }: Write<PlaceHold>,
+) -> ApiResult<LicenseChanged> {
+    let name = hold_name(&body.name, &[HoldName::Unpaid, HoldName::Pause, HoldName::Fraud])?;
+    if name == HoldName::Pause && body.until.is_none() {
+        return Err(Refused::malformed("a pause requires `until`"));
+    }
+    let reference = body.reference.map(|text| required("reference", text)).transpose()?;
+    let change = LedgerChange::PlaceHold {
+        name,
+        reference,
+        starts: body.starts,
+        until: end(body.starts, body.until)?,
+    };
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await.map_err(|refused| match refused
+        .is(Decline::Malformed)
+    {
+        true => Refused::malformed("`until` has passed, expected a time in the future"),
+        false => refused,
+    })
+}
+
+/// Lifts the active and scheduled holds of one name, as far as the caller may. A shop lifts only its own.
+#[utoipa::path(post, path = "/v2/licenses/{id}/holds/lift", tag = "billing", request_body = LiftHold,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn lift_hold(
+    target: Target,
+    Write { body, caller, key, .. }: Write<LiftHold>,
+) -> ApiResult<LicenseChanged> {
+    let name =
+        hold_name(&body.name, &[HoldName::Unpaid, HoldName::Pause, HoldName::Fraud, HoldName::Suspension])?;
+    let reference = body.reference.map(|text| required("reference", text)).transpose()?;
+    let change = LedgerChange::LiftHold { name: Some(name), reference };
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await
+}
+
+/// Cancels a license, or moves its cancellation in either direction. The payments stay as they are.
+#[utoipa::path(post, path = "/v2/licenses/{id}/cancellation", tag = "billing", request_body = SetCancellation,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn set_cancellation(
+    target: Target,
+    Write { body, caller, key, .. }: Write<SetCancellation>,
+) -> ApiResult<LicenseChanged> {
+    let change = LedgerChange::Cancel { ends: body.ends };
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await
+}
+
+/// Withdraws the cancellation, even after it has taken effect.
+#[utoipa::path(post, path = "/v2/licenses/{id}/cancellation/withdraw", tag = "billing", request_body = SwitchLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn withdraw_cancellation(
+    target: Target,
+    Write { body, caller, key, .. }: Write<SwitchLicense>,
+) -> ApiResult<LicenseChanged> {
+    let change = LedgerChange::WithdrawCancellation;
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await
+}
+
+/// Undoes one payment, refund, hold, cancellation or plan change.
+#[utoipa::path(post, path = "/v2/licenses/{id}/undo", tag = "billing", request_body = UndoLicenseChange,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn undo_ledger_change(
+    target: Target,
+    Write { body, caller, key, .. }: Write<UndoLicenseChange>,
+) -> ApiResult<LicenseChanged> {
+    let change = LedgerChange::Undo { change: body.change };
+    target.change_ledger(key, &caller, (body.by, body.reason), change).await
+}
+
+fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {
+    let reference = required("reference", row.reference)?;
+    match (row.until, row.endless, row.credit_seconds) {
+        (Some(_), false, None) | (None, true, None) => {
+            Ok(LedgerChange::PayPeriod { reference, starts: row.starts, until: end(row.starts, row.until)? })
+        }
+        (None, false, Some(_)) if row.starts.is_some() => Err(Refused::malformed("credit has no `starts`")),
+        (None, false, Some(seconds @ 1..=CREDIT_SECONDS_MAX)) => {
+            Ok(LedgerChange::AddCredit { reference, seconds })
+        }
+        (None, false, Some(seconds)) => Err(Refused::malformed(format!(
+            "`credit_seconds` is {seconds}, expected 1 to {CREDIT_SECONDS_MAX} (25 years)"
+        ))),
+        _ => Err(Refused::malformed("expected exactly one of `until`, `endless` and `credit_seconds`")),
+    }
+}
+
+fn end(starts: Option<Timestamp>, until: Option<Timestamp>) -> Result<End, Refused> {
+    match starts.zip(until) {
+        Some((starts, until)) if until <= starts => {
+            Err(Refused::malformed(format!("`until` is {until}, expected a time after `starts` ({starts})")))
+        }
+        _ => Ok(until.map_or(End::Never, End::At)),
+    }
+}
+
+fn hold_name(text: &str, allowed: &[HoldName]) -> Result<HoldName, Refused> {
+    allowed.iter().copied().find(|name| name.as_str().eq_ignore_ascii_case(text.trim())).ok_or_else(|| {
+        let names: Vec<_> = allowed.iter().map(|name| name.as_str()).collect();
+        Refused::malformed(format!("`name`: expected one of {}", names.join(", ")))
+    })
+}

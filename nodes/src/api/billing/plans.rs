@@ -1,0 +1,81 @@
+//! The plan catalog, and the plans and add-ons of licenses.
+
+use super::commit::{Target, require_ready};
+use crate::api::ApiState;
+use crate::api::http::extract::Write;
+use crate::api::http::refusal::{ApiResult, Refused};
+use crate::api::licensing::codes::{checked, plan_for_change, short};
+use crate::api::writes::write::{author_and_reason, commit, done};
+use axum::Json;
+use events::ids::LicenseId;
+use events::vocabulary::billing::PlanSelection;
+use events::vocabulary::license::Plan;
+use events::vocabulary::{PlanDefined, PlanSelected};
+use nodes_api::Done;
+use nodes_api::billing::{DefinePlan, LicenseChanged, PlanCatalog, SelectPlan, SetAddOns};
+use nodes_api::roles::Right;
+use std::collections::BTreeSet;
+
+const DEFAULT_LEASE_SECONDS: u32 = 72 * 3_600;
+
+/// Returns the plan catalog.
+#[utoipa::path(get, path = "/v2/plans", tag = "billing", responses((status = 200, body = PlanCatalog)))]
+pub(in crate::api) async fn list_plans(state: ApiState) -> ApiResult<PlanCatalog> {
+    Ok(Json(PlanCatalog { plans: state.read(|projector| projector.catalog().collect()) }))
+}
+
+/// Adds a plan to the catalog, or edits it for all licenses and codes that have it. A dry run shows whom an edit
+/// affects. Also requires the permission `sell`.
+#[utoipa::path(post, path = "/v2/plans", tag = "billing", request_body = DefinePlan,
+    responses((status = 200, body = Done)))]
+pub(in crate::api) async fn define_plan(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<DefinePlan>,
+) -> ApiResult<Done> {
+    caller.require(&state, Right::Sell)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_ready(&state).await?;
+    let known = state
+        .read(|projector| projector.catalog().find(|plan| plan.name.eq_ignore_ascii_case(body.name.trim())));
+    let lease_seconds =
+        body.lease_seconds.or(known.map(|plan| plan.lease_seconds)).unwrap_or(DEFAULT_LEASE_SECONDS);
+    let entitlements = distinct("entitlements", body.entitlements)?;
+    let Plan { name, entitlements, .. } =
+        checked(Plan { name: body.name, entitlements, term_seconds: 0, lease_seconds })?;
+    let event = PlanDefined { name, entitlements, lease_seconds, by, reason }.into();
+    done(0, &state.read(|projector| projector.expected_outcome(&event)))?;
+    commit(&state, key, event).await
+}
+
+/// Changes a license's plan, now or on a date, and keeps its add-ons. Its present plan withdraws a scheduled change.
+#[utoipa::path(post, path = "/v2/licenses/{id}/plan", tag = "billing", request_body = SelectPlan,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn select_plan(
+    target: Target,
+    Write { body, caller, key, .. }: Write<SelectPlan>,
+) -> ApiResult<LicenseChanged> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (name, entitlements) = plan_for_change(&target.state, &target.license, body.plan, None)?;
+    let selection = PlanSelection::Plan { name, entitlements, starts: body.starts };
+    let event = PlanSelected { license: target.license, selection, by, reason };
+    target.commit(key, event.into()).await
+}
+
+/// Sets the entitlements that a license has in addition to its plan. A scheduled plan change stays.
+#[utoipa::path(post, path = "/v2/licenses/{id}/add-ons", tag = "billing", request_body = SetAddOns,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseChanged)))]
+pub(in crate::api) async fn set_add_ons(
+    target: Target,
+    Write { body, caller, key, .. }: Write<SetAddOns>,
+) -> ApiResult<LicenseChanged> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let selection = PlanSelection::AddOns { entitlements: distinct("add_ons", body.add_ons)? };
+    let event = PlanSelected { license: target.license, selection, by, reason };
+    target.commit(key, event.into()).await
+}
+
+fn distinct(field: &'static str, names: Vec<String>) -> Result<Vec<String>, Refused> {
+    let mut seen = BTreeSet::new();
+    let names = names.into_iter().map(|name| name.trim().to_owned()).filter(|name| seen.insert(name.clone()));
+    names.map(|name| short(field, name)).collect()
+}

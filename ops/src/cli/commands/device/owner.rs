@@ -1,0 +1,30 @@
+//! `muster device confirm-owner`.
+
+use crate::cli::shared::options::{Global, Signature};
+use anyhow::Result;
+use clap::Args;
+use events::ids::{DeviceId, Epoch};
+use nodes_api::Done;
+use nodes_api::billing::ConfirmOwner;
+
+/// Confirm which terminal is the customer's, as entering the activation code would
+///
+/// That terminal keeps or regains service, and its copies lose their license tokens. Verify the caller's identity first.
+#[derive(Args)]
+pub(crate) struct OwnerArguments {
+    /// Device ID (dev_…)
+    device: DeviceId,
+    /// The terminal's epoch, as shown by `muster device explain`. Required if several terminals use the identity
+    #[arg(long, value_name = "N")]
+    epoch: Option<Epoch>,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(super) async fn confirm(global: &Global, arguments: OwnerArguments) -> Result<()> {
+    let OwnerArguments { device, epoch, signature: Signature { reason, by } } = arguments;
+    let request = ConfirmOwner { epoch, by: Some(by), reason };
+    let done: Done = global.api()?.post(&format!("/v1/devices/{device}/confirm-owner"), &request).await?;
+    global
+        .print(&done, |done| format!("the owner of {device} is confirmed; done at log index {}", done.index))
+}

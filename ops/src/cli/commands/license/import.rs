@@ -1,0 +1,104 @@
+//! `muster license import`: creates the licenses of existing subscribers.
+
+use super::date_column::DateOrder;
+use super::import_file::{self, ImportLine};
+use crate::cli::shared::lists::{by_reason, fail_if_refused, send_in_parts};
+use crate::cli::shared::options::{Global, Signature};
+use anyhow::Result;
+use clap::Args;
+use control::output::{counted, thousands};
+use control::times::{Zone, now};
+use nodes_api::ROWS_MAX;
+use nodes_api::billing::{ImportLicenses, LicenseResult, LicenseResults};
+use nodes_client::Api;
+use nodes_client::confirmation::as_one_list;
+use serde::Serialize;
+use std::path::PathBuf;
+
+/// Import existing subscribers from a CSV file
+///
+/// The columns are customer, plan and ends, and optionally device (an ID or a label) and reference (your ID of the
+/// subscription). `ends` is the last paid day, a time, or `never`. An assigned terminal starts to play without a code.
+///
+/// You can run the command again, after an interruption or with a newer export. It never shortens a license. With
+/// --json, it prints the license ID of each line. `muster bulk-change undo` reverts an import of more than five lines.
+#[derive(Args)]
+pub(crate) struct ImportArguments {
+    /// The CSV file
+    file: PathBuf,
+    /// The order of day and month in dates such as 01/02/2028 [default: the only order that fits all dates]
+    #[arg(long, value_name = "ORDER", ignore_case = true)]
+    date_order: Option<DateOrder>,
+    /// The time zone of the dates, such as Europe/Berlin
+    #[arg(long, value_name = "NAME", default_value_t)]
+    time_zone: Zone,
+    /// Who sold the licenses [default: direct]
+    #[arg(long, value_name = "NAME")]
+    reseller: Option<String>,
+    /// Check every line against the cluster, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+#[derive(Serialize)]
+struct LineResult<'a> {
+    line: usize,
+    customer: &'a str,
+    #[serde(flatten)]
+    result: &'a LicenseResult,
+}
+
+pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) -> Result<()> {
+    let ImportArguments {
+        file,
+        date_order,
+        time_zone,
+        reseller,
+        dry_run,
+        signature: Signature { reason, by },
+    } = arguments;
+    let lines = import_file::read(&file, date_order, &time_zone)?;
+    let mut request =
+        ImportLicenses { licenses: Vec::new(), reseller, validate_only: dry_run, by: Some(by), reason };
+    let mut results = Vec::with_capacity(lines.len());
+    let send = async |part: &[ImportLine]| {
+        request.licenses = part.iter().map(|line| line.license.clone()).collect();
+        let done: LicenseResults = api.post("/v2/license-imports", &request).await?;
+        results.extend(done.rows);
+        Ok(())
+    };
+    as_one_list(send_in_parts(global, (lines.len(), "line"), lines.chunks(ROWS_MAX), send)).await?;
+    let output = lines.iter().zip(&results).map(|(line, result)| LineResult {
+        line: line.line,
+        customer: &line.license.customer,
+        result,
+    });
+    global.print(&Vec::from_iter(output), |_| summary(&lines, &results, dry_run))?;
+    fail_if_refused(results.iter().filter(|result| result.refused.is_some()).count(), results.len(), "line")
+}
+
+fn summary(lines: &[ImportLine], results: &[LicenseResult], is_dry_run: bool) -> String {
+    let now = now();
+    let all = || lines.iter().zip(results);
+    let imported = || {
+        all()
+            .filter(|(_, result)| result.refused.is_none() && !result.duplicate)
+            .map(|(line, _)| &line.license)
+    };
+    let counts = format!(
+        "{} {} ({} without a device, {} expired); {} needed no change",
+        counted(imported().count(), "license"),
+        if is_dry_run { "would be imported" } else { "imported" },
+        thousands(imported().filter(|license| license.device.is_none()).count()),
+        thousands(imported().filter(|license| license.paid_until.is_some_and(|end| end <= now)).count()),
+        thousands(results.iter().filter(|result| result.duplicate).count()),
+    );
+    let note = |result: &LicenseResult| match &result.refused {
+        Some(refused) => Some(format!("refused: {}; {}", refused.message, refused.what_to_do)),
+        None => result.warning.clone(),
+    };
+    let notes: Vec<_> = all().filter_map(|(line, result)| Some((line.line, note(result)?))).collect();
+    [vec![counts], by_reason(notes.iter().map(|(line, note)| (*line, note.as_str())))].concat().join("\n")
+}

@@ -1,0 +1,114 @@
+//! `muster license statement`: shows licenses with their payments and holds.
+
+use crate::cli::shared::options::Global;
+use anyhow::Result;
+use clap::{ArgGroup, Args};
+use control::listing::{Listing, pages};
+use control::output::{Column, or_dash};
+use control::views::ledger::{credit_text, hold_text, payment_text, status_text, term_summary};
+use control::views::sales::entitlements_text;
+use events::ids::LicenseId;
+use nodes_api::billing::{LicenseChanged, LicenseDetailsPage};
+use nodes_client::Api;
+use projector::view::LicenseDetails;
+
+/// Show a license's payments and holds, or list a customer's licenses
+#[derive(Args)]
+#[command(group(ArgGroup::new("which").required(true).args(["license", "customer", "unassigned"])))]
+pub(crate) struct StatementArguments {
+    /// License ID (lic_…)
+    license: Option<LicenseId>,
+    /// List the licenses with this customer reference
+    #[arg(long, value_name = "TEXT")]
+    customer: Option<String>,
+    /// List the licenses that have no device
+    #[arg(long)]
+    unassigned: bool,
+}
+
+pub(crate) const COLUMNS: &[Column<LicenseDetails>] = &[
+    ("license", |it| it.license.to_string()),
+    ("status", |it| status_text(&it.term)),
+    ("plan", |it| it.plan.clone()),
+    ("ends", |it| if it.term.endless { "never".to_owned() } else { or_dash(it.term.ends) }),
+    ("device", |it| or_dash(it.device)),
+    ("customer", |it| or_dash(it.customer.as_ref())),
+    ("reference", |it| or_dash(it.reference.as_ref())),
+];
+
+pub(super) async fn run(global: &Global, api: &Api, arguments: StatementArguments) -> Result<()> {
+    if let Some(license) = arguments.license {
+        return global.print(&api.get(&format!("/v2/licenses/{license}")).await?, statement);
+    }
+    let filter = arguments
+        .customer
+        .map_or_else(|| ("has_device", "false".to_owned()), |customer| ("customer", customer));
+    Listing::new(global.format(), COLUMNS)
+        .print::<LicenseDetailsPage>(api, "/v2/licenses", &[filter], usize::MAX, "license")
+        .await
+}
+
+pub(super) fn report(global: &Global, changed: &LicenseChanged) -> Result<()> {
+    pages::warn(changed.warning.as_deref());
+    global.print(changed, |changed| match changed.duplicate {
+        true => format!("{}this was already the case, so nothing changed", summary(&changed.license)),
+        false => format!("{}done at log index {}", summary(&changed.license), changed.index),
+    })
+}
+
+fn summary(license: &LicenseDetails) -> String {
+    let term = &license.term;
+    let facts = [
+        ("customer", license.customer.clone()),
+        ("reference", license.reference.clone()),
+        ("device", Some(license.device.map_or_else(|| "none".to_owned(), |device| device.to_string()))),
+        ("plan", Some(format!("{} ({})", license.plan, entitlements_text(&license.entitlements)))),
+        ("next plan", license.next_plan.as_ref().map(|next| format!("{} from {}", next.name, next.starts))),
+        ("unused credit", (term.credit_seconds > 0).then(|| credit_text(term.credit_seconds))),
+        ("cancelled", term.cancels_at.map(|end| format!("as of {end}"))),
+        ("paid until", term.paid_until.filter(|paid| Some(*paid) != term.ends).map(|paid| paid.to_string())),
+        ("paid again", term.paid_again_at.map(|start| format!("from {start}"))),
+        ("successor", license.successor.map(|successor| successor.to_string())),
+    ];
+    let holds =
+        license.holds.iter().filter(|hold| hold.is_open()).map(|hold| ("hold", Some(hold_text(hold))));
+    let mut text = format!("{} is {}\n", license.license, term_summary(term));
+    text.extend(
+        facts.into_iter().chain(holds).filter_map(|(name, value)| Some(format!("{name:<15}{}\n", value?))),
+    );
+    text
+}
+
+fn statement(license: &LicenseDetails) -> String {
+    let named =
+        |reference: &Option<String>| reference.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
+    let payments = license.payments.iter().map(|it| {
+        let note = if it.refunded {
+            ", refunded"
+        } else if it.superseded {
+            ", superseded"
+        } else {
+            ""
+        };
+        (it.index, format!("{}{}{note}", payment_text(it), named(&it.reference)))
+    });
+    let holds = license.holds.iter().map(|it| {
+        (
+            it.index,
+            format!(
+                "{}{}, {}, owner: {}",
+                hold_text(it),
+                named(&it.reference),
+                it.status,
+                or_dash(it.owner.as_ref())
+            ),
+        )
+    });
+    let changes =
+        license.changes.iter().map(|it| (it.index, format!("{} by {}: {}", it.summary(), it.by, it.reason)));
+    let mut lines: Vec<_> = payments.chain(holds).chain(changes).collect();
+    lines.sort_by_key(|(index, _)| *index);
+    let mut text = summary(license);
+    text.extend(lines.into_iter().map(|(index, line)| format!("log index {index}: {line}\n")));
+    text
+}

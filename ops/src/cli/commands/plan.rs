@@ -1,0 +1,72 @@
+//! `muster plan`: manages the plan catalog.
+
+use crate::cli::shared::durations::span;
+use crate::cli::shared::lists::Consent;
+use crate::cli::shared::options::{Global, Signature};
+use anyhow::Result;
+use clap::Subcommand;
+use control::output::{Column, table};
+use control::times::{Unit, in_words};
+use control::views::sales::entitlements_text;
+use nodes_api::Done;
+use nodes_api::billing::{DefinePlan, PlanCatalog};
+use nodes_client::exit::usage;
+use projector::view::PlanView;
+
+#[derive(Subcommand)]
+pub(crate) enum PlanCommand {
+    /// List the plans in the catalog
+    List,
+    /// Add a plan to the catalog, or edit it
+    ///
+    /// An edit applies to all licenses and unused codes that have the plan, and keeps their add-ons. Special orders with
+    /// other entitlements stay as they are.
+    Set {
+        /// The name of the plan
+        name: String,
+        /// An entitlement of the plan; can be repeated. Pass "" for none
+        #[arg(long, value_name = "NAME", value_delimiter = ',', required = true)]
+        entitlement: Vec<String>,
+        /// How long the terminals of new licenses may play offline [default: unchanged, or 72]
+        #[arg(long, value_name = "HOURS", value_parser = span(Unit::Hours))]
+        lease_hours: Option<u64>,
+        #[command(flatten)]
+        _consent: Consent,
+        #[command(flatten)]
+        signature: Signature,
+    },
+}
+
+const COLUMNS: &[Column<PlanView>] = &[
+    ("plan", |plan| plan.name.clone()),
+    ("lease", |plan| in_words(plan.lease_seconds.into())),
+    ("entitlements", |plan| entitlements_text(&plan.entitlements)),
+];
+
+pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
+    let api = global.api()?;
+    match command {
+        PlanCommand::List => {
+            global.print(&api.get("/v2/plans").await?, |catalog: &PlanCatalog| table(&catalog.plans, COLUMNS))
+        }
+        PlanCommand::Set {
+            name,
+            entitlement: mut entitlements,
+            lease_hours,
+            signature: Signature { reason, by },
+            ..
+        } => {
+            entitlements.retain(|name| !name.trim().is_empty());
+            let lease_seconds = lease_hours
+                .map(u32::try_from)
+                .transpose()
+                .map_err(|_| usage("--lease-hours is too large"))?;
+            let what = format!("the plan {name} has the entitlements: {}", entitlements_text(&entitlements));
+            let request = DefinePlan { name, entitlements, lease_seconds, by: Some(by), reason };
+            global.print(&api.post("/v2/plans", &request).await?, |done: &Done| match done.duplicate {
+                true => format!("{what}; this was already the case, so nothing changed"),
+                false => format!("{what}; done at log index {}", done.index),
+            })
+        }
+    }
+}

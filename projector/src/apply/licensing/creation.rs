@@ -1,0 +1,204 @@
+//! Licenses that exist from their sale or import, and their customers.
+//!
+//! Such a license has a placeholder code whose digest is its ID. No code text has that digest.
+
+use super::codes::NAME_BYTES_MAX;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::state::billing::catalog_key;
+use crate::state::index::Index;
+use crate::state::ledger::{Ledger, Origin};
+use crate::state::license::{Code, CodeBatch, CodeStatus, License, NO_DEVICE, code_of};
+use crate::vocabulary::{CodeKind, LicenseMove, LicenseOperation, LicenseState};
+use events::ids::{CodeBatchId, Slot};
+use events::limits::NAMING_CHARS_MAX;
+use events::vocabulary::license::Plan;
+use events::vocabulary::{CustomerSet, LicenseCreated};
+use sha2::{Digest, Sha256};
+
+/// What a `LicenseCreated` event will do.
+pub(crate) struct Creation {
+    pub existing: Option<u32>,
+    plan: Plan,
+    /// The ledger, if it gets a payment.
+    ledger: Option<Ledger>,
+    pub attaches: Option<Slot>,
+}
+
+impl WorkingState {
+    pub(crate) fn creation(&self, event: &LicenseCreated) -> Result<Creation, Outcome> {
+        if !fits(&event.customer) || !fits(&event.reference) || event.reseller.len() > NAME_BYTES_MAX {
+            return Err(Outcome::Declined(Decline::Malformed));
+        }
+        let plan = self.catalog_plan(&event.plan).ok_or(Outcome::Declined(Decline::UnknownPlan))?.clone();
+        let existing = self.license_by_id(&event.license);
+        if existing.is_none() && self.code_at(&code_of(&event.license)).is_some() {
+            return Err(Outcome::Declined(Decline::CodeConflict));
+        }
+        let customer = existing
+            .filter(|at| !self.is_undone_import(*at))
+            .and_then(|at| self.additions.billing.customers.get(at));
+        if customer.is_some_and(|customer| !customer.eq_ignore_ascii_case(&event.customer)) {
+            return Err(Outcome::Declined(Decline::CustomerConflict));
+        }
+        let slot =
+            event.device.map(|device| self.slot_of(&device).ok_or(Outcome::Declined(Decline::UnknownDevice)));
+        let attaches = slot.transpose()?.filter(|_| existing.is_none_or(|at| self.awaits_first_device(at)));
+        attaches.map(|slot| self.may_take(slot)).transpose()?;
+        let ledger = self.opening_payment(existing, event)?;
+        if existing.is_some() && attaches.is_none() && ledger.is_none() {
+            return Err(Outcome::Duplicate);
+        }
+        Ok(Creation { existing, plan, ledger, attaches })
+    }
+
+    fn opening_payment(
+        &self,
+        existing: Option<u32>,
+        event: &LicenseCreated,
+    ) -> Result<Option<Ledger>, Outcome> {
+        let Some(until) = event.paid_until else { return Ok(None) };
+        let mut ledger = existing.map(|at| self.ledger(at)).unwrap_or_default();
+        let reference = format!("import-{}", until.to_expiry().as_millis() / 1_000);
+        if ledger.payment(&reference).is_some() {
+            return Ok(None);
+        }
+        let period = self.period(&ledger, &reference, None, until)?;
+        self.add_entry(&mut ledger, Origin::Stated, period);
+        match existing {
+            Some(at) => self.admit_ledger(at, ledger, false).map(Some),
+            None => Ok(Some(ledger)),
+        }
+    }
+
+    /// A repeated event must not reattach a terminal that its customer has sold since.
+    fn awaits_first_device(&self, at: u32) -> bool {
+        let last_move =
+            self.changes_of(at).rfind(|change| matches!(change.what, LicenseMove::Transferred { .. }));
+        self.licenses.get(at).is_some_and(|license| license.slot == NO_DEVICE)
+            && last_move.is_none_or(|change| change.undoes.is_some())
+    }
+
+    /// A corrected import may give such a license another customer and plan.
+    pub(crate) fn is_undone_import(&self, at: u32) -> bool {
+        self.changes_of(at).next_back().is_some_and(|change| change.undoes.is_some())
+            && self.ledger(at).entries.is_empty()
+            && !self.is_on_its_device(at)
+    }
+
+    /// Whether a code was ever issued for the license.
+    pub(crate) fn has_code(&self, at: u32) -> bool {
+        self.licenses.get(at).is_some_and(|license| {
+            self.batch_of(license).is_none_or(|batch| batch.kind != CodeKind::Direct)
+                || self.code_in_use(at) != Some(license.code)
+        })
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn license_created(&mut self, event: &LicenseCreated) -> Outcome {
+        let Creation { existing, plan, ledger, attaches } = match self.state.creation(event) {
+            Ok(creation) => creation,
+            Err(outcome) => return outcome,
+        };
+        let at = existing.unwrap_or_else(|| self.add_license(event, &plan));
+        self.edit_any_license((&event.license, &event.by, &event.reason), |step, edit| {
+            if step.state.is_undone_import(at) {
+                step.set_customer(at, &event.customer);
+                if let Some(former) =
+                    step.state.plan_of(&edit.license).filter(|former| former.name != plan.name)
+                {
+                    step.set_plan(edit, Plan { lease_seconds: former.lease_seconds, ..plan }, &[], step.now);
+                }
+            }
+            if let Some(ledger) = ledger {
+                step.store_ledger(edit, ledger, Some(LicenseOperation::Paid));
+            }
+            if let Some(slot) = attaches {
+                step.attach_first(at, slot);
+                step.state.change_account(at, |account| account.attached = step.index);
+            }
+            Ok(())
+        })
+    }
+
+    pub(crate) fn customer_set(&mut self, event: &CustomerSet) -> Outcome {
+        match self.state.license_by_id(&event.license) {
+            None => Outcome::Declined(Decline::UnknownLicense),
+            Some(_) if !fits(&event.customer) => Outcome::Declined(Decline::Malformed),
+            Some(at) if self.set_customer(at, &event.customer) => Outcome::Accepted,
+            Some(_) => Outcome::Duplicate,
+        }
+    }
+
+    fn set_customer(&mut self, at: u32, customer: &str) -> bool {
+        let customers = &mut self.state.stored.additions.billing.customers;
+        let is_new = self.state.index.customers.rename(customers, at, customer);
+        if is_new {
+            self.note_unstored_change(at);
+        }
+        is_new
+    }
+
+    fn add_license(&mut self, event: &LicenseCreated, plan: &Plan) -> u32 {
+        let batch = self.direct_batch(plan, &event.reseller);
+        let at = u32::try_from(self.state.licenses.len()).unwrap_or(u32::MAX);
+        let code = self.state.codes.push(Code {
+            digest: code_of(&event.license),
+            batch,
+            status: CodeStatus::Used(at),
+        });
+        self.state.index.add_code(&self.state.stored.codes, code);
+        if let Some(batch) = self.state.code_batches.get_mut(batch) {
+            batch.issued += 1;
+            batch.used += 1;
+        }
+        let state = LicenseState::Expired;
+        self.state.licenses.push(License {
+            state,
+            expires: self.now,
+            ..License::new(code, NO_DEVICE, self.index, self.now)
+        });
+        Index::recount(&mut self.state.index.licenses, None, state);
+        self.state.change_account(at, |account| account.ledger = Ledger::default().pack());
+        self.refer(code, &event.reference);
+        self.set_customer(at, &event.customer);
+        at
+    }
+
+    /// All licenses with the same plan, lease and reseller share a batch.
+    fn direct_batch(&mut self, plan: &Plan, reseller: &str) -> u32 {
+        let mut digest =
+            Sha256::digest(format!("{}\n{}\n{reseller}", catalog_key(&plan.name), plan.lease_seconds));
+        loop {
+            let batch = CodeBatchId::from_bytes(std::array::from_fn(|at| digest[at]));
+            let kind = CodeKind::Direct;
+            match self.state.index.code_batches.get(&batch) {
+                Some(&at) if self.state.code_batches.get(at).is_some_and(|known| known.kind == kind) => {
+                    return at;
+                }
+                // Sellers can choose the IDs of their batches.
+                Some(_) => digest = Sha256::digest(digest),
+                None => {
+                    let reseller = reseller.to_owned();
+                    let at = self.state.code_batches.push(CodeBatch {
+                        batch,
+                        plan: plan.clone(),
+                        reseller,
+                        issued: 0,
+                        used: 0,
+                        void: 0,
+                        kind,
+                    });
+                    self.state.index.code_batches.insert(batch, at);
+                    return at;
+                }
+            }
+        }
+    }
+}
+
+fn fits(text: &str) -> bool {
+    text.chars().count() <= NAMING_CHARS_MAX
+}

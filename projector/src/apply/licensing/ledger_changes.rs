@@ -1,0 +1,281 @@
+//! Validates payments, refunds, holds, cancellations and undos, and adds them to a ledger.
+
+use super::license_edit::LicenseEdit;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::state::ledger::{Fact, HoldId, LEDGER_ENTRIES_MAX, Ledger, Origin};
+use crate::state::license::{CodeStatus, code_of};
+use crate::text::clip;
+use crate::vocabulary::LicenseOperation;
+use events::ids::LogIndex;
+use events::limits::NAMING_CHARS_MAX;
+use events::time::Timestamp;
+use events::vocabulary::LedgerChanged;
+use events::vocabulary::billing::{Actor, End, HoldName, LedgerChange};
+
+const MALFORMED: Outcome = Outcome::Declined(Decline::Malformed);
+
+impl WorkingState {
+    /// The ledger that an event would leave. Dry runs and the impact of bulk changes use it too.
+    pub(crate) fn ledger_after(&self, at: u32, event: &LedgerChanged) -> Result<Ledger, Outcome> {
+        let mut ledger = self.ledger(at);
+        let open_holds = ledger.open_holds(self.stamp).count();
+        let facts = match &event.change {
+            LedgerChange::PayPeriod { reference, starts, until } => {
+                vec![self.period(&ledger, reference, *starts, *until)?]
+            }
+            LedgerChange::AddCredit { seconds: 0, .. } => return Err(MALFORMED),
+            LedgerChange::AddCredit { reference, seconds } => {
+                let credit =
+                    Fact::Credit { reference: checked(reference)?, millis: seconds.saturating_mul(1_000) };
+                require_new(&ledger, reference, |known| *known == credit)?;
+                vec![credit]
+            }
+            LedgerChange::RedeemCode { code } => {
+                Vec::from_iter(self.code_payment(self.top_up_code(at, code)?))
+            }
+            LedgerChange::Refund { reference } if ledger.is_refunded(reference) => Vec::new(),
+            LedgerChange::Refund { reference } => vec![Fact::Refund { reference: checked(reference)? }],
+            LedgerChange::PlaceHold { name, reference, starts, until } => {
+                let id = own_hold(&event.actor, *name, reference.as_deref())?;
+                self.hold(&ledger, &event.actor, id, starts.unwrap_or_default().max(self.stamp), *until)?
+            }
+            LedgerChange::LiftHold { name, reference } => {
+                self.lifts(&ledger, &event.actor, *name, reference.as_deref())?
+            }
+            LedgerChange::Cancel { ends } => {
+                let ends = ends.unwrap_or_default().max(self.stamp);
+                let is_new = ledger.cancelled_at().is_none_or(|known| known.max(self.stamp) != ends);
+                Vec::from_iter(is_new.then_some(Fact::Cancellation { ends: Some(ends) }))
+            }
+            LedgerChange::WithdrawCancellation => {
+                Vec::from_iter(ledger.cancelled_at().map(|_| Fact::Cancellation { ends: None }))
+            }
+            LedgerChange::Undo { change } => return self.undone(at, ledger, &event.actor, *change),
+        };
+        if facts.is_empty() {
+            return Err(Outcome::Duplicate);
+        }
+        facts.into_iter().for_each(|fact| self.add_entry(&mut ledger, Origin::Stated, fact));
+        // A full ledger must keep nobody from restoring service.
+        let is_exempt = ledger.open_holds(self.stamp).count() < open_holds
+            || event.change == LedgerChange::WithdrawCancellation;
+        self.admit_ledger(at, ledger, is_exempt)
+    }
+
+    pub(super) fn admit_ledger(
+        &self,
+        at: u32,
+        mut ledger: Ledger,
+        may_exceed_limit: bool,
+    ) -> Result<Ledger, Outcome> {
+        if self.converted_to(at).is_some() {
+            return Err(Outcome::Declined(Decline::LicenseConverted));
+        }
+        ledger.merge_old_entries(self.stamp);
+        if ledger.entries.len() > LEDGER_ENTRIES_MAX && !may_exceed_limit {
+            return Err(Outcome::Declined(Decline::LedgerFull));
+        }
+        Ok(ledger)
+    }
+
+    pub(super) fn period(
+        &self,
+        ledger: &Ledger,
+        reference: &str,
+        starts: Option<Timestamp>,
+        until: End,
+    ) -> Result<Fact, Outcome> {
+        require_new(
+            ledger,
+            reference,
+            |known| matches!(known, Fact::Period { starts: start, until: end, .. } if *end == until && starts.is_none_or(|it| it == *start)),
+        )?;
+        // A period that has ended already keeps its last moment, so that its end date is shown.
+        let last_moment = until.time().map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
+        let starts = starts.unwrap_or(last_moment.map_or(self.stamp, |last| last.min(self.stamp)));
+        if End::At(starts) >= until {
+            return Err(MALFORMED);
+        }
+        Ok(Fact::Period { reference: checked(reference)?, starts, until })
+    }
+
+    fn hold(
+        &self,
+        ledger: &Ledger,
+        actor: &Actor,
+        id: HoldId,
+        starts: Timestamp,
+        until: End,
+    ) -> Result<Vec<Fact>, Outcome> {
+        let is_outdated = id.reference.is_some() && (ledger.was_lifted(&id) || until <= End::At(self.stamp));
+        let mut open = ledger.open_holds(self.stamp);
+        if is_outdated
+            || open.any(|hold| hold.id == id && hold.until == until && hold.starts.max(self.stamp) == starts)
+        {
+            return Ok(Vec::new());
+        }
+        let is_pause = id.name == HoldName::Pause;
+        if until <= End::At(starts) || is_pause && until == End::Never || id.name == HoldName::Suspension {
+            return Err(MALFORMED);
+        }
+        // A customer who changes the dates of a pause may reach another support agent.
+        let is_plain_pause = |hold: &HoldId| hold.name == HoldName::Pause && hold.reference.is_none();
+        let is_replaced = |other: &HoldId| {
+            is_plain_pause(&id) && is_plain_pause(other) && *other != id && other.may_be_lifted_by(actor)
+        };
+        let replaced = ledger.open_holds(self.stamp).map(|hold| hold.id).filter(is_replaced);
+        Ok(replaced
+            .map(|id| Fact::Lift { id })
+            .chain([Fact::Hold { id: id.clone(), starts, until }])
+            .collect())
+    }
+
+    fn lifts(
+        &self,
+        ledger: &Ledger,
+        actor: &Actor,
+        name: Option<HoldName>,
+        reference: Option<&str>,
+    ) -> Result<Vec<Fact>, Outcome> {
+        let meant = ledger.open_holds(self.stamp).filter(|hold| {
+            name.map_or(hold.is_active(self.stamp), |name| hold.id.name == name)
+                && (reference.is_none() || hold.id.reference.as_deref() == reference)
+        });
+        let (mut lifted, foreign): (Vec<_>, Vec<_>) =
+            meant.map(|hold| hold.id).partition(|hold| hold.may_be_lifted_by(actor));
+        if lifted.is_empty() && !foreign.is_empty() {
+            return Err(Outcome::Declined(Decline::HoldNotOwned));
+        }
+        if let Some(name) = name.filter(|_| lifted.is_empty() && reference.is_some()) {
+            lifted.extend(Some(own_hold(actor, name, reference)?).filter(|id| !ledger.was_lifted(id)));
+        }
+        Ok(lifted.into_iter().map(|id| Fact::Lift { id }).collect())
+    }
+
+    fn undone(
+        &self,
+        at: u32,
+        mut ledger: Ledger,
+        actor: &Actor,
+        change: LogIndex,
+    ) -> Result<Ledger, Outcome> {
+        if !ledger.has_stated(change) {
+            let is_repeated = self.changes_of(at).any(|later| later.undoes == Some(change));
+            return Err(if is_repeated {
+                Outcome::Duplicate
+            } else {
+                Outcome::Declined(Decline::NothingToUndo)
+            });
+        }
+        let first_effective = ledger.first_effective();
+        let holds = ledger.holds();
+        for (position, entry) in
+            ledger.entries.iter_mut().enumerate().filter(|(_, entry)| entry.index == change)
+        {
+            match &mut entry.fact {
+                Fact::Hold { id, .. } | Fact::Lift { id } if !id.may_be_lifted_by(actor) => {
+                    return Err(Outcome::Declined(Decline::HoldNotOwned));
+                }
+                Fact::Period { .. } | Fact::Credit { .. } | Fact::Refund { .. }
+                    if position < first_effective =>
+                {
+                    return Err(Outcome::Declined(Decline::ChangedSince));
+                }
+                // The time that was spent in a pause stays compensated. Its own reference keeps it from replacing an
+                // earlier pause.
+                Fact::Hold { id, starts, until } if id.name == HoldName::Pause && *starts < self.stamp => {
+                    let effective = holds.iter().find(|hold| hold.position == position);
+                    *until = effective.map_or(*until, |hold| hold.until).min(End::At(self.stamp));
+                    id.reference = Some(format!("undone-{change}"));
+                    entry.origin = Origin::Derived;
+                }
+                _ => {}
+            }
+        }
+        ledger.entries.retain(|entry| entry.index != change || entry.origin == Origin::Derived);
+        self.admit_ledger(at, ledger, true)
+    }
+
+    /// Whether this log entry has a change that the arithmetic of API version 1 undoes.
+    pub(crate) fn is_v1_change(&self, at: u32, index: LogIndex) -> bool {
+        self.changes_of(at).any(|change| change.index == index && change.has_terms())
+            && !self.ledger(at).has_stated(index)
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn ledger_changed(&mut self, ordinal: u16, event: &LedgerChanged) -> Outcome {
+        self.edit_any_license((&event.license, &event.by, &event.reason), |step, edit| {
+            let operation = match event.change {
+                LedgerChange::Undo { change } => return step.undo(ordinal, edit, event, change),
+                LedgerChange::PayPeriod { .. } | LedgerChange::AddCredit { .. } => LicenseOperation::Paid,
+                LedgerChange::RedeemCode { .. } => LicenseOperation::ToppedUp,
+                LedgerChange::Refund { .. } => LicenseOperation::PaymentRefunded,
+                LedgerChange::PlaceHold { .. } => LicenseOperation::HoldPlaced,
+                LedgerChange::LiftHold { .. } => LicenseOperation::HoldLifted,
+                LedgerChange::Cancel { .. } => LicenseOperation::Cancelled,
+                LedgerChange::WithdrawCancellation => LicenseOperation::CancellationWithdrawn,
+            };
+            let ledger = step.state.ledger_after(edit.at, event)?;
+            if let LedgerChange::RedeemCode { code } = &event.change
+                && let Some(code) = step.state.code_at(code)
+            {
+                step.set_code_status(code, CodeStatus::ToppedUp(edit.at));
+            }
+            // A shop lifts the hold of every paid invoice, whether or not there is one.
+            let lifts_nothing = operation == LicenseOperation::HoldLifted
+                && ledger.open_holds(step.now).count()
+                    == step.state.ledger(edit.at).open_holds(step.now).count();
+            step.store_ledger(edit, ledger, Some(operation).filter(|_| !lifts_nothing));
+            Ok(())
+        })
+    }
+
+    fn undo(
+        &mut self,
+        ordinal: u16,
+        edit: &LicenseEdit<'_>,
+        event: &LedgerChanged,
+        change: LogIndex,
+    ) -> Result<(), Outcome> {
+        if self.state.is_v1_change(edit.at, change) {
+            return self.translated(edit, |step| step.undo_v1_change(edit, change));
+        }
+        let edit = &LicenseEdit { undoes: Some(change), ..*edit };
+        let ledger = self.state.ledger_after(edit.at, event)?;
+        for entry in self.state.ledger(edit.at).entries.iter().filter(|entry| entry.index == change) {
+            let unrefunded =
+                entry.fact.payment_reference().filter(|reference| !ledger.is_refunded(reference));
+            if let Some(digest) = unrefunded.and_then(|reference| Some(code_of(&reference.parse().ok()?)))
+                && self.state.code(&digest).is_some_and(|code| code.status == CodeStatus::ToppedUp(edit.at))
+                && let Some(code) = self.state.code_at(&digest)
+            {
+                self.set_code_status(code, CodeStatus::Unused);
+            }
+        }
+        // Undoing an import frees the device for a corrected one.
+        if ledger.entries.is_empty() && self.state.account(edit.at).is_some_and(|it| it.attached == change) {
+            self.detach(ordinal, edit);
+        }
+        self.store_ledger(edit, ledger, Some(LicenseOperation::Recalculated));
+        Ok(())
+    }
+}
+
+fn checked(reference: &str) -> Result<String, Outcome> {
+    (1..=NAMING_CHARS_MAX).contains(&reference.chars().count()).then(|| reference.to_owned()).ok_or(MALFORMED)
+}
+
+fn own_hold(actor: &Actor, name: HoldName, reference: Option<&str>) -> Result<HoldId, Outcome> {
+    Ok(HoldId { name, owner: Some(clip(&actor.name)), reference: reference.map(checked).transpose()? })
+}
+
+fn require_new(ledger: &Ledger, reference: &str, is_same: impl Fn(&Fact) -> bool) -> Result<(), Outcome> {
+    match ledger.payment(reference) {
+        None => Ok(()),
+        Some(known) if is_same(known) => Err(Outcome::Duplicate),
+        Some(_) => Err(Outcome::Declined(Decline::PaymentConflict)),
+    }
+}

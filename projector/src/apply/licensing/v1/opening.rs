@@ -1,0 +1,118 @@
+//! The first ledger of a license that a code created. It is stored at the license's first change, so raising the
+//! feature level changes no license.
+
+use super::pause::shifted;
+use crate::apply::working_state::WorkingState;
+use crate::state::ledger::{Entry, Fact, HoldId, Ledger, Origin};
+use crate::state::license::{CodeStatus, License, LicenseChange, license_id};
+use crate::state::subscription::ChangeDetail;
+use crate::vocabulary::LicenseMove;
+use events::time::Timestamp;
+use events::vocabulary::billing::{End, HoldName};
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::OperationKind;
+
+/// The reference of earlier paid time that is not just the term of one code.
+const OPENING_REFERENCE: &str = "opening-balance";
+
+impl WorkingState {
+    pub(crate) fn ledger(&self, at: u32) -> Ledger {
+        self.stored_ledger(at).or_else(|| self.opening_ledger(at)).unwrap_or_default()
+    }
+
+    /// The cause of the command that has suspended a license. Such a command records no license change. In contrast,
+    /// suspending the license itself records one, and recalls its token with a command in the same entry.
+    pub(crate) fn suspending_command(&self, at: u32) -> Option<&Cause> {
+        let license = self.licenses.get(at).filter(|license| license.is_withheld())?;
+        let commands = self.index.operations_of.get(&self.device_at(license.slot)?)?;
+        let mut commands = commands.iter().filter_map(|at| self.operations.get(*at));
+        let command = commands.rfind(|command| command.directive.kind == OperationKind::SuspendLicense)?;
+        let change = self.changes_of(at).rfind(|change| change.what == LicenseMove::Suspended);
+        change.is_none_or(|change| change.index < command.directive.id.index).then_some(&command.cause)
+    }
+
+    /// The payment that a code makes as a top-up.
+    pub(crate) fn code_payment(&self, code: u32) -> Option<Fact> {
+        let reference = license_id(&self.code_digest_at(code)?).to_string();
+        Some(match self.term_millis(code) {
+            0 => Fact::Period { reference, starts: self.stamp, until: End::Never },
+            millis => Fact::Credit { reference, millis },
+        })
+    }
+
+    fn opening_ledger(&self, at: u32) -> Option<Ledger> {
+        let license = self.licenses.get(at)?;
+        let paid = self.paid_until(at);
+        let paused_until = license.subscription.paused_until.max(self.stamp);
+        let unpaused = if license.is_paused() { shifted(paid, paused_until, self.stamp) } else { paid };
+        let mut ledger = self.opening_payments(at, license, End::from_expiry(unpaused))?;
+        let mut add = |fact| {
+            ledger.entries.push(Entry {
+                index: license.created,
+                recorded: self.stamp,
+                origin: Origin::Derived,
+                fact,
+            })
+        };
+        if license.is_paused() {
+            add(Fact::Hold {
+                id: HoldId::without_owner(HoldName::Pause),
+                starts: self.stamp,
+                until: End::At(paused_until),
+            });
+        }
+        if license.is_withheld() && !self.is_suspended_by_policy(at) {
+            let owner = match self.suspending_command(at) {
+                Some(Cause::Operator { name, .. }) => Some(name.clone()),
+                Some(Cause::Flag(_)) | None => None,
+            };
+            add(Fact::Hold {
+                id: HoldId { name: HoldName::Suspension, owner, reference: None },
+                starts: self.stamp,
+                until: End::Never,
+            });
+        }
+        if self.cancellation(at).is_some() {
+            add(Fact::Cancellation { ends: Some(license.expires) });
+        }
+        Some(ledger)
+    }
+
+    /// Top-ups since the last renewal become credit, so that an invoice does not swallow them.
+    fn opening_payments(&self, at: u32, license: &License, paid: End) -> Option<Ledger> {
+        let first = |fact| Entry {
+            index: license.created,
+            recorded: license.created_at,
+            origin: Origin::Derived,
+            fact,
+        };
+        let period = |reference, until| first(Fact::Period { reference, starts: license.created_at, until });
+        let credit = |change: &LicenseChange| {
+            let ChangeDetail::TopUp(digest) = &change.detail else { return None };
+            self.code(digest).filter(|code| code.status == CodeStatus::ToppedUp(at))?;
+            let fact = self.code_payment(self.code_at(digest)?)?;
+            Some(Entry { index: change.index, recorded: change.stamp, origin: Origin::Derived, fact })
+        };
+        let mut credits: Vec<_> =
+            self.changes_of(at).rev().take_while(|it| !it.is_renewal()).filter_map(credit).collect();
+        credits.reverse();
+        let amounts =
+            credits.iter().map(|it| if let Fact::Credit { millis, .. } = it.fact { millis } else { 0 });
+        let total = amounts.fold(0, u64::saturating_add);
+        let until = paid
+            .time()
+            .map_or(paid, |end| End::At(Timestamp::from_millis(end.as_millis().saturating_sub(total))));
+        let reference = match self.changes_of(at).any(LicenseChange::is_renewal) {
+            true => OPENING_REFERENCE.to_owned(),
+            false => self.id_of_license(at)?.to_string(),
+        };
+        let card = self
+            .code_payment(license.code)
+            .filter(|_| self.batch_of(license).is_some_and(|it| it.kind.is_top_up()));
+        let with_credits =
+            |first| Ledger { entries: [first].into_iter().chain(credits.iter().cloned()).collect() };
+        let mut candidates = card.map(first).into_iter().chain([period(reference, until)]).map(with_credits);
+        let exact = candidates.find(|ledger| ledger.status(self.stamp).paid_until == Some(paid));
+        Some(exact.unwrap_or_else(|| Ledger { entries: vec![period(OPENING_REFERENCE.to_owned(), paid)] }))
+    }
+}

@@ -1,0 +1,75 @@
+//! Computes which devices a payment, a hold, an assignment or a plan affects.
+
+use super::impact::plan_change;
+use crate::apply::licensing::assignment::Assignment;
+use crate::apply::working_state::WorkingState;
+use crate::state::bulk_change::Harm;
+use crate::state::license::{License, NO_DEVICE};
+use events::ids::Slot;
+use events::vocabulary::billing::LedgerChange;
+use events::vocabulary::{LedgerChanged, LicenseAssigned, LicenseCreated, PlanDefined, PlanSelected};
+
+impl WorkingState {
+    pub(super) fn hit_by_creation(&self, event: &LicenseCreated) -> Option<(Slot, Harm)> {
+        let creation = self.creation(event).ok()?;
+        let slot = creation.attaches.or_else(|| self.attached_slot(creation.existing?)).unwrap_or(NO_DEVICE);
+        Some((slot, if creation.existing.is_some() { Harm::Extended } else { Harm::LicenseCreated }))
+    }
+
+    pub(super) fn hit_by_ledger(&self, event: &LedgerChanged) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(&event.license)?;
+        if let LedgerChange::Undo { change } = event.change
+            && self.is_v1_change(at, change)
+        {
+            return self.hit_by_undo(&event.license, change);
+        }
+        let ledgers = [self.ledger(at), self.ledger_after(at, event).ok()?];
+        let [holds_before, holds_after] =
+            ledgers.each_ref().map(|ledger| ledger.open_holds(self.stamp).count());
+        let [before, after] = ledgers.map(|ledger| ledger.status(self.stamp));
+        let adds_hold = holds_after > holds_before || matches!(event.change, LedgerChange::PlaceHold { .. });
+        let harm = if before.may_play() && !after.may_play() {
+            Harm::LosesService
+        } else if adds_hold {
+            Harm::LosesServiceLater
+        } else if holds_after < holds_before {
+            Harm::Resumed
+        } else if before.is_paid && after.ends < before.ends || after.unused_millis < before.unused_millis {
+            Harm::LosesServiceLater
+        } else if after.ends > before.ends || after.unused_millis > before.unused_millis {
+            Harm::Extended
+        } else {
+            return None;
+        };
+        Some((self.attached_slot(at).unwrap_or(NO_DEVICE), harm))
+    }
+
+    pub(super) fn hit_by_assignment(&self, event: &LicenseAssigned) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(&event.license)?;
+        match self.assignment(at, event).ok()? {
+            Assignment::Attach { .. } => None,
+            Assignment::Swap { to, .. } => Some((to, Harm::LosesEntitlements)),
+            Assignment::Detach | Assignment::Move { .. } => {
+                self.attached_slot(at).filter(|slot| self.has_customer(*slot)).zip(Some(Harm::LosesService))
+            }
+        }
+    }
+
+    pub(super) fn hit_by_selection(&self, event: &PlanSelected) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(&event.license)?;
+        let license = self.licenses.get(at)?;
+        let selected = self.selected_plans(license, &event.selection).ok()?;
+        let harm = plan_change(self.plan_of(license)?, &selected.first()?.plan.entitlements);
+        Some((self.attached_slot(at).unwrap_or(NO_DEVICE), harm))
+    }
+
+    /// Reads every license.
+    pub(super) fn hit_by_definition(&self, event: &PlanDefined) -> Vec<(Slot, Harm)> {
+        let Ok(redefinition) = self.redefinition(event) else { return Vec::new() };
+        let hit = |license: &License| {
+            let new = self.redefined_plan(&redefinition, license).filter(|_| !license.has_ended())?;
+            Some((license.slot, plan_change(self.plan_of(license)?, &new.entitlements)))
+        };
+        self.licenses.iter().filter_map(hit).collect()
+    }
+}

@@ -1,0 +1,156 @@
+//! A license's ledger: its payments, holds and cancellations, in the order in which they were recorded.
+//! [`Ledger::status`] derives the end date and the service status from them.
+
+mod holds;
+mod merge;
+mod status;
+
+pub(crate) use holds::{Hold, HoldId};
+pub(crate) use status::LedgerStatus;
+
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use events::vocabulary::billing::End;
+use serde::{Deserialize, Serialize};
+
+/// A ledger with this many entries accepts no further payments, holds or cancellations until old ones are merged.
+pub const LEDGER_ENTRIES_MAX: usize = 2_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Ledger {
+    pub entries: Vec<Entry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub index: LogIndex,
+    pub recorded: Timestamp,
+    pub origin: Origin,
+    pub fact: Fact,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Origin {
+    /// An event stated the fact. An undo removes the entry.
+    Stated,
+    /// The projector derived the fact from an operation of API version 1, or from other entries.
+    Derived,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Fact {
+    Period {
+        reference: String,
+        starts: Timestamp,
+        until: End,
+    },
+    /// Time that runs down while no period covers the license and it is not paused.
+    Credit {
+        reference: String,
+        millis: u64,
+    },
+    /// Removes the payment with this reference, whether it is recorded before or after.
+    Refund {
+        reference: String,
+    },
+    /// Replaces the time of all earlier payments and pauses, because API version 1 demands an exact end date.
+    EndSet {
+        until: End,
+    },
+    /// What merged entries had left when this one was recorded.
+    Balance {
+        credit_millis: u64,
+        paid_until: Option<Timestamp>,
+    },
+    /// Replaces an earlier hold with the same ID.
+    Hold {
+        id: HoldId,
+        starts: Timestamp,
+        until: End,
+    },
+    Lift {
+        id: HoldId,
+    },
+    /// Replaces an earlier cancellation. `None` withdraws it.
+    Cancellation {
+        ends: Option<Timestamp>,
+    },
+}
+
+impl Fact {
+    pub(crate) fn payment_reference(&self) -> Option<&str> {
+        match self {
+            Fact::Period { reference, .. } | Fact::Credit { reference, .. } => Some(reference),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn refund_reference(&self) -> Option<&str> {
+        if let Fact::Refund { reference } = self { Some(reference) } else { None }
+    }
+}
+
+impl Ledger {
+    pub(crate) fn facts(&self) -> impl DoubleEndedIterator<Item = &Fact> {
+        self.entries.iter().map(|entry| &entry.fact)
+    }
+
+    pub(crate) fn payment(&self, reference: &str) -> Option<&Fact> {
+        self.facts().find(|fact| fact.payment_reference() == Some(reference))
+    }
+
+    pub(crate) fn is_refunded(&self, reference: &str) -> bool {
+        self.facts().any(|fact| fact.refund_reference() == Some(reference))
+    }
+
+    pub(crate) fn cancelled_at(&self) -> Option<Timestamp> {
+        self.facts()
+            .rev()
+            .find_map(|fact| if let Fact::Cancellation { ends } = fact { Some(*ends) } else { None })?
+    }
+
+    /// The log index of the latest stated fact.
+    pub(crate) fn last_stated(&self) -> Option<LogIndex> {
+        self.entries.iter().rfind(|entry| entry.origin == Origin::Stated).map(|entry| entry.index)
+    }
+
+    pub(crate) fn has_stated(&self, index: LogIndex) -> bool {
+        self.entries.iter().any(|entry| entry.origin == Origin::Stated && entry.index == index)
+    }
+
+    /// Payments and pauses before this position add no time.
+    pub(crate) fn first_effective(&self) -> usize {
+        self.entries.iter().rposition(|entry| matches!(entry.fact, Fact::EndSet { .. })).unwrap_or(0)
+    }
+
+    /// Encodes the entries compactly, because ledgers are most of a license's memory.
+    pub(crate) fn pack(mut self) -> Box<[u8]> {
+        self.recode(|value, previous| value.wrapping_sub(std::mem::replace(previous, value)));
+        postcard::to_stdvec(&self.entries).unwrap_or_default().as_slice().into()
+    }
+
+    pub(crate) fn unpack(bytes: &[u8]) -> Option<Self> {
+        let mut ledger = Ledger { entries: postcard::from_bytes(bytes).ok()? };
+        ledger.recode(|delta, previous| {
+            *previous = previous.wrapping_add(delta);
+            *previous
+        });
+        Some(ledger)
+    }
+
+    /// Applies or reverses a delta encoding of the three series that usually ascend.
+    fn recode(&mut self, code: impl Fn(u64, &mut u64) -> u64) {
+        let code_time = |time: &mut Timestamp, previous: &mut u64| {
+            *time = Timestamp::from_millis(code(time.as_millis(), previous));
+        };
+        let [mut index, mut recorded, mut boundary] = [0; 3];
+        for entry in &mut self.entries {
+            entry.index = code(entry.index, &mut index);
+            code_time(&mut entry.recorded, &mut recorded);
+            if let Fact::Period { starts, until: End::At(until), .. } = &mut entry.fact {
+                code_time(starts, &mut boundary);
+                code_time(until, &mut boundary);
+            }
+        }
+    }
+}

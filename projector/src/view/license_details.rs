@@ -1,0 +1,301 @@
+//! A license with its payments and holds, as API version 2 shows it.
+
+use super::api_types::Cancellation;
+use crate::apply::changes::{LicenseMoveView, PlanChange};
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::projector::Projector;
+use crate::state::ledger::{Entry, Fact, Hold, Ledger};
+use crate::vocabulary::LicenseState;
+use events::ids::{CodeBatchId, DeviceId, LicenseId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::Event;
+use events::vocabulary::billing::{End, HoldName, LedgerChange};
+use serde::{Deserialize, Serialize};
+
+/// What follows from a license's payments, holds and cancellation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LicenseTerm {
+    /// `active`, `paused`, `on_hold`, `not_started`, `expired`, `cancelled` or `converted`. Later versions may add more.
+    pub status: String,
+    /// When its service ends, or ended. Null if it is `endless`, or if no paid time has started.
+    pub ends: Option<Timestamp>,
+    pub endless: bool,
+    /// Like `ends`, but without the cancellation.
+    pub paid_until: Option<Timestamp>,
+    /// The start of a later period, which follows unpaid time.
+    pub paid_again_at: Option<Timestamp>,
+    /// Unused credit. `ends` includes it.
+    pub credit_seconds: u64,
+    /// The date of its cancellation, which may be after `ends`.
+    pub cancels_at: Option<Timestamp>,
+}
+
+/// A license, with or without a device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LicenseDetails {
+    pub license: LicenseId,
+    /// The value for `Muster-Unchanged-Since`.
+    pub version: LogIndex,
+    pub reference: Option<String>,
+    pub customer: Option<String>,
+    pub device: Option<DeviceId>,
+    pub device_label: Option<String>,
+    /// False if no code was ever issued for it.
+    pub has_code: bool,
+    pub plan: String,
+    /// Those of the plan, and the add-ons.
+    pub entitlements: Vec<String>,
+    pub add_ons: Vec<String>,
+    /// The lifetime of its license tokens.
+    pub lease_seconds: u32,
+    pub next_plan: Option<PlanChange>,
+    pub reseller: String,
+    pub batch: CodeBatchId,
+    pub created_at: Timestamp,
+    pub term: LicenseTerm,
+    pub cancellation: Option<Cancellation>,
+    /// The license, or its unused code, that has the paid time of a `converted` license.
+    pub successor: Option<LicenseId>,
+    /// In the order in which they were recorded. Entries are merged 400 days after they have ended.
+    pub payments: Vec<PaymentView>,
+    pub holds: Vec<HoldView>,
+    /// Its history, without routine payments.
+    pub changes: Vec<LicenseMoveView>,
+    /// The `index` of the latest change that can be undone.
+    pub undoable: Option<LogIndex>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct PaymentView {
+    /// `period`; `credit`; `refund`, for a refund whose payment is unknown; or `end_set`, for an end date that API
+    /// version 1 set. Later versions may add more.
+    pub kind: String,
+    pub reference: Option<String>,
+    pub index: LogIndex,
+    pub recorded_at: Timestamp,
+    pub starts: Option<Timestamp>,
+    /// Null for credit, and for a period without an end.
+    pub until: Option<Timestamp>,
+    pub credit_seconds: Option<u64>,
+    pub refunded: bool,
+    /// A later `end_set` has replaced its time.
+    pub superseded: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct HoldView {
+    /// `unpaid`, `pause`, `fraud` or `suspension`. Later versions may add more.
+    pub name: String,
+    /// `scheduled`, `active` or `ended`.
+    pub status: String,
+    /// Null if every caller may lift it.
+    pub owner: Option<String>,
+    pub reference: Option<String>,
+    pub index: LogIndex,
+    pub starts: Timestamp,
+    /// When it ends, or when it was lifted.
+    pub until: Option<Timestamp>,
+    pub reason: Option<String>,
+}
+
+/// A plan in the catalog.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct PlanView {
+    pub name: String,
+    pub entitlements: Vec<String>,
+    /// The lifetime of the license tokens of new licenses.
+    pub lease_seconds: u32,
+}
+
+impl HoldView {
+    /// Whether it is active or scheduled.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.status != "ended"
+    }
+}
+
+impl Projector {
+    #[must_use]
+    pub fn license_details(&self, license: &LicenseId) -> Option<LicenseDetails> {
+        self.license_details_numbered(self.state.license_by_id(license)?)
+    }
+
+    #[must_use]
+    pub fn license_details_numbered(&self, at: u32) -> Option<LicenseDetails> {
+        let state = &self.state;
+        let license = state.licenses.get(at)?;
+        let plan = state.plan_of(license)?;
+        let ledger = state.ledger(at);
+        let slot = state.attached_slot(at);
+        let payments = ledger.entries.iter().enumerate();
+        Some(LicenseDetails {
+            license: state.id_of_license(at)?,
+            version: state.last_license_change(at).unwrap_or_default().max(license.created),
+            reference: state.references.get(license.code).map(str::to_owned),
+            customer: state.additions.billing.customers.get(at).map(str::to_owned),
+            device: slot.and_then(|slot| state.device_at(slot)),
+            device_label: slot.and_then(|slot| state.labels.get(slot)).map(str::to_owned),
+            has_code: state.has_code(at),
+            plan: plan.name.clone(),
+            entitlements: plan.entitlements.clone(),
+            lease_seconds: plan.lease_seconds,
+            add_ons: state.add_ons_in(license.subscription.plan).to_vec(),
+            next_plan: state
+                .plan_in(license.subscription.next_plan)
+                .map(|(plan, starts)| PlanChange::of(plan, starts)),
+            reseller: state.batch_of(license)?.reseller.clone(),
+            batch: state.batch_of(license)?.batch,
+            created_at: license.created_at,
+            term: self.term(at, &ledger),
+            cancellation: self.cancellation(at),
+            successor: state.converted_to(at),
+            payments: payments
+                .filter_map(|(position, entry)| payment_view(&ledger, position, entry))
+                .collect(),
+            holds: ledger.holds().into_iter().filter_map(|hold| self.hold_view(at, &ledger, hold)).collect(),
+            changes: state.changes_of(at).map(Into::into).collect(),
+            undoable: state.undoable_change(at),
+        })
+    }
+
+    /// The numbers of a customer's licenses.
+    pub fn licenses_of_customer<'a>(&'a self, customer: &'a str) -> impl Iterator<Item = u32> + 'a {
+        self.state.index.customers.find(&self.state.additions.billing.customers, customer, 0)
+    }
+
+    pub fn catalog(&self) -> impl Iterator<Item = PlanView> + '_ {
+        self.state.additions.billing.catalog.values().map(|defined| PlanView {
+            name: defined.plan.name.clone(),
+            entitlements: defined.plan.entitlements.clone(),
+            lease_seconds: defined.plan.lease_seconds,
+        })
+    }
+
+    /// The outcome that an event of API version 2 would have now. Other events count as accepted.
+    #[must_use]
+    pub fn expected_outcome(&self, event: &Event) -> Outcome {
+        let state = &self.state;
+        let number = |license| state.license_by_id(license).ok_or(Outcome::Declined(Decline::UnknownLicense));
+        let result = match event {
+            Event::LicenseCreated(event) => state.creation(event).map(drop),
+            Event::LedgerChanged(event) => number(&event.license).and_then(|at| match event.change {
+                LedgerChange::Undo { change } if state.is_v1_change(at, change) => {
+                    state.reversal(at, change).map(drop)
+                }
+                _ => state.ledger_after(at, event).map(drop),
+            }),
+            Event::LicenseAssigned(event) => {
+                number(&event.license).and_then(|at| state.assignment(at, event).map(drop))
+            }
+            Event::PlanDefined(event) => state.redefinition(event).map(drop),
+            _ => Ok(()),
+        };
+        result.err().unwrap_or(Outcome::Accepted)
+    }
+
+    /// The term that a change of a ledger would leave.
+    #[must_use]
+    pub fn term_after(&self, event: &Event) -> Option<LicenseTerm> {
+        let Event::LedgerChanged(event) = event else { return None };
+        let at = self.state.license_by_id(&event.license)?;
+        let term =
+            self.term(at, &self.state.ledger_after(at, event).unwrap_or_else(|_| self.state.ledger(at)));
+        let LedgerChange::Undo { change } = event.change else { return Some(term) };
+        let Ok(reversal) = self.state.reversal(at, change) else { return Some(term) };
+        let to = reversal.to;
+        let status = match to.state {
+            state if state == reversal.from.state => &term.status,
+            LicenseState::Active => "active",
+            LicenseState::Suspended if to.subscription.paused_until == Timestamp::ZERO => "on_hold",
+            LicenseState::Suspended => "paused",
+            LicenseState::Expired if to.cancelled_from.is_some() => "cancelled",
+            LicenseState::Expired => "expired",
+        };
+        let ends = End::from_expiry(to.expires).time();
+        let paid_until = to.cancelled_from.map_or(ends, |paid| End::from_expiry(paid).time());
+        Some(LicenseTerm {
+            status: status.to_owned(),
+            ends,
+            endless: ends.is_none(),
+            paid_until,
+            cancels_at: to.cancelled_from.and(ends),
+            ..term
+        })
+    }
+
+    fn term(&self, at: u32, ledger: &Ledger) -> LicenseTerm {
+        let status = ledger.status(self.state.stamp);
+        let name = match status.active_holds.first().map(|hold| hold.id.name) {
+            _ if self.state.converted_to(at).is_some() => "converted",
+            _ if status.cancelled_at.is_some_and(|end| end <= self.state.stamp) => "cancelled",
+            _ if status.ends.is_none() => "not_started",
+            _ if !status.is_paid => "expired",
+            _ if self.state.is_suspended_by_policy(at) => "on_hold",
+            Some(HoldName::Pause) => "paused",
+            Some(_) => "on_hold",
+            None => "active",
+        };
+        LicenseTerm {
+            status: name.to_owned(),
+            ends: status.ends.and_then(End::time),
+            endless: status.ends == Some(End::Never),
+            paid_until: status.paid_until.and_then(End::time),
+            paid_again_at: status.paid_again_at,
+            credit_seconds: status.credit_millis / 1_000,
+            cancels_at: status.cancelled_at,
+        }
+    }
+
+    fn hold_view(&self, at: u32, ledger: &Ledger, hold: Hold) -> Option<HoldView> {
+        let index = ledger.entries.get(hold.position)?.index;
+        let status = match hold.is_open(self.state.stamp) {
+            true if hold.is_active(self.state.stamp) => "active",
+            true => "scheduled",
+            false => "ended",
+        };
+        Some(HoldView {
+            name: hold.id.name.as_str().to_owned(),
+            status: status.to_owned(),
+            owner: hold.id.owner,
+            reference: hold.id.reference,
+            index,
+            starts: hold.starts,
+            until: hold.until.time(),
+            reason: self
+                .state
+                .changes_of(at)
+                .rfind(|change| change.index == index)
+                .map(|it| it.reason.clone()),
+        })
+    }
+}
+
+fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<PaymentView> {
+    let (kind, starts, until, credit_seconds) = match &entry.fact {
+        Fact::Period { starts, until, .. } => ("period", Some(*starts), until.time(), None),
+        Fact::Credit { millis, .. } | Fact::Balance { credit_millis: millis @ 1.., .. } => {
+            ("credit", None, None, Some(millis / 1_000))
+        }
+        Fact::EndSet { until } => ("end_set", None, until.time(), None),
+        Fact::Refund { reference } if ledger.payment(reference).is_none() => ("refund", None, None, None),
+        _ => return None,
+    };
+    let reference = entry.fact.payment_reference().or(entry.fact.refund_reference());
+    Some(PaymentView {
+        kind: kind.to_owned(),
+        reference: reference.map(str::to_owned),
+        index: entry.index,
+        recorded_at: entry.recorded,
+        starts,
+        until,
+        credit_seconds,
+        refunded: reference.is_some_and(|reference| ledger.is_refunded(reference)),
+        superseded: position < ledger.first_effective(),
+    })
+}
