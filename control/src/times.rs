@@ -138,13 +138,6 @@ fn read(text: &str, now: Timestamp, role: TimeRole) -> Option<Timestamp> {
     }
 }
 
-/// The start of a day that the user typed, and the start of the next day.
-pub fn day(text: &str, now: Timestamp) -> Result<(Timestamp, Timestamp), TimeError> {
-    let begin =
-        Timestamp::from_millis(time(text, now, TimeRole::Since)?.as_millis() / DAY_MILLIS * DAY_MILLIS);
-    Ok((begin, begin.plus_millis(DAY_MILLIS)))
-}
-
 /// The first or last moment of a day.
 fn whole_day(begin: u64, role: TimeRole) -> Timestamp {
     Timestamp::from_millis(match role {

@@ -16,12 +16,31 @@ pub(crate) fn samples() -> Vec<Event> {
     let actor = Actor { name: "kim".into(), authority: HoldAuthority::AllButFraud };
     let selection = PlanSelection::Plan { name: "sports".into(), entitlements: vec!["hd".into()], starts };
     vec![
-        LicenseCreated { license, reference: "sub_1".into(), customer: "cus_1".into(), plan: "basic".into(), reseller: "north".into(), device: Some(device), paid_until: Some(until), by: by(), reason: reason() }.into(),
+        LicenseCreated {
+            license,
+            reference: "sub_1".into(),
+            customer: "cus_1".into(),
+            plan: "basic".into(),
+            reseller: "north".into(),
+            device: Some(device),
+            paid_until: Some(until),
+            by: by(),
+            reason: reason(),
+        }
+        .into(),
         LedgerChanged { license, change, actor, by: by(), reason: reason() }.into(),
-        LicenseAssigned { license, device: Some(device), swap: true, code: None, by: by(), reason: reason() }.into(),
+        LicenseAssigned { license, device: Some(device), swap: true, code: None, by: by(), reason: reason() }
+            .into(),
         LicenseCodeIssued { license, code, by: by(), reason: reason() }.into(),
         CustomerSet { license, customer: "cus_2".into(), by: by() }.into(),
-        PlanDefined { name: "basic".into(), entitlements: vec!["tv".into()], lease_seconds: 3_600, by: by(), reason: reason() }.into(),
+        PlanDefined {
+            name: "basic".into(),
+            entitlements: vec!["tv".into()],
+            lease_seconds: 3_600,
+            by: by(),
+            reason: reason(),
+        }
+        .into(),
         PlanSelected { license, selection, by: by(), reason: reason() }.into(),
         OwnerConfirmed { device, epoch: Some(3), by: by(), reason: reason() }.into(),
     ]

@@ -456,7 +456,7 @@ pub fn samples() -> Vec<Event> {
     ]
     .into_iter()
     .chain(subscriptions())
-.chain(crate::billing_samples::samples())
+    .chain(crate::billing_samples::samples())
     .collect()
 }
 

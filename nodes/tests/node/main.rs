@@ -7,6 +7,7 @@ mod api;
 mod api_access;
 mod api_authorizer;
 mod api_authorizer_status;
+mod api_billing;
 mod api_cases;
 mod api_document;
 mod api_evidence;

@@ -13,7 +13,7 @@ use projector::view::{CodeState, LicenseState, LicenseView, NextActionKind, Serv
 use projector::{Change, Decline, Outcome};
 
 /// The license of the first terminal.
-fn id() -> LicenseId {
+pub(crate) fn id() -> LicenseId {
     LicenseId::from_bytes(*code(1).as_bytes())
 }
 
@@ -22,6 +22,7 @@ macro_rules! signed {
         $event { $($field $(: $value)?,)* by: "kim".into(), reason: "a call".into() }
     };
 }
+pub(crate) use signed;
 
 fn customer() -> (World, Terminal) {
     let mut world = World::new();
@@ -29,7 +30,7 @@ fn customer() -> (World, Terminal) {
     (world, terminal)
 }
 
-fn license(world: &World) -> LicenseView {
+pub(crate) fn license(world: &World) -> LicenseView {
     world.fold.license(&id()).unwrap()
 }
 
@@ -43,7 +44,7 @@ fn undo(world: &mut World) -> Outcome {
 }
 
 /// Issues the top-up code with this number, for 30 days.
-fn top_up_card(world: &mut World, number: u32, plan_name: &str, same_plan: bool) {
+pub(crate) fn top_up_card(world: &mut World, number: u32, plan_name: &str, same_plan: bool) {
     let plan = Plan { name: plan_name.into(), term_seconds: 30 * 86_400, ..plan() };
     let batch = CodeBatchId::from_bytes(u64::from(number).to_le_bytes());
     world.accept(TopUpCodesIssued {
@@ -52,7 +53,7 @@ fn top_up_card(world: &mut World, number: u32, plan_name: &str, same_plan: bool)
     });
 }
 
-fn sports(starts: Timestamp) -> PlanChanged {
+pub(crate) fn sports(starts: Timestamp) -> PlanChanged {
     signed!(PlanChanged {
         license: id(),
         name: "sports".into(),

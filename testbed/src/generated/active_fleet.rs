@@ -28,6 +28,7 @@ pub struct ActiveFleet {
     /// The NATS users, assigned to devices round-robin.
     sources: Vec<SourceId>,
     devices: Vec<DeviceId>,
+    is_activated: bool,
 }
 
 /// The values that the activation events of an [`ActiveFleet`] contain instead of random bytes.
@@ -62,8 +63,15 @@ impl ActiveFleet {
         ActiveFleet {
             plan,
             sources,
+            is_activated: true,
             devices: (0..devices).map(|unit| factory::device(&plan, unit)).collect(),
         }
+    }
+
+    /// A fleet whose devices are imported, but have neither a license nor a session.
+    #[must_use]
+    pub fn unlicensed(devices: u32) -> Self {
+        ActiveFleet { is_activated: false, ..Self::new(devices, 60, Vec::new()) }
     }
 
     #[must_use]
@@ -101,7 +109,9 @@ impl ActiveFleet {
             .commit_events([ClusterCreated { cluster: keyring.cluster, ..factory::cluster(plan) }.into()])?;
         factory::create_lots_and_codes(&mut writer, plan, &mut || Ok(()))?;
         factory::import(&mut writer, plan, &mut |_| Ok(()))?;
-        Fleet::new(plan, Chance::new(plan.seed)).with(sessions).activate(&mut writer, &mut |_| Ok(()))?;
+        if self.is_activated {
+            Fleet::new(plan, Chance::new(plan.seed)).with(sessions).activate(&mut writer, &mut |_| Ok(()))?;
+        }
         writer.close().map(drop).with_context(|| format!("writing the log of node {}", node.node))
     }
 }

@@ -46,6 +46,7 @@ mod goals;
 mod heartbeats;
 mod jetstream;
 mod judge;
+pub mod licenses;
 mod load;
 mod log_bytes;
 pub mod logins;

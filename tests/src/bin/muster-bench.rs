@@ -14,7 +14,9 @@ use tests::bench::authorizer::{self, AuthorizerPlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
-use tests::bench::{Part, Plan, alone, back_test, check_connections, detection, judge, replay, respond, run};
+use tests::bench::{
+    Part, Plan, alone, back_test, check_connections, detection, judge, licenses, replay, respond, run,
+};
 
 /// Compare muster with a NATS echo and JetStream R3, on this machine, in one interleaved run.
 ///
@@ -119,6 +121,15 @@ enum Command {
     /// revocation, a flood, memory and restart with 1,000,000 devices, the local proxy and the stream relay; takes about
     /// seven minutes
     Authorizer(Authorizer),
+    /// Measure `license import`, and the memory of licenses with twelve payments each
+    Licenses {
+        /// The sizes of the imports; memory is measured for the last one
+        #[arg(long, value_name = "N", value_delimiter = ',', default_value = "100000,1000000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+        rows: Vec<u32>,
+        /// Number of nodes
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=5))]
+        nodes: u64,
+    },
     /// Measure muster alone: rate, latency, and CPU time per heartbeat; for profiling
     Alone {
         /// With a connection and TLS for each terminal
@@ -264,6 +275,12 @@ async fn main() -> Result<()> {
                 return show(json, &authorizer::playback::run(&plan, &say).await?, |report| report.text());
             }
             show(json, &authorizer::run(&plan, &say).await?, |report| report.text())
+        }
+        Some(Command::Licenses { rows, nodes }) => {
+            let (rows, nodes) = if smoke { (&[50][..], 1) } else { (&rows[..], *nodes) };
+            show(json, &licenses::run(&plan_of(&arguments)?, rows, nodes, &say).await?, |report| {
+                report.text()
+            })
         }
         Some(Command::Alone { gate: false }) => alone::run(&plan_of(&arguments)?, &say).await,
         Some(Command::Alone { gate: true }) => {

@@ -66,10 +66,9 @@ impl InBrowser {
                 &format!("{}-{:02}", self.name, self.seen.len()),
             ));
         }
-        for (words, name, height) in [
-            ("28 changed", "console-order.png", 760),
-            ("The license is paused until", "console-license.png", 1_060),
-        ] {
+        for (words, name, height) in
+            [("28 changed", "console-order.png", 760), ("The customer was saved", "console-license.png", 900)]
+        {
             if text.contains(words) {
                 self.browser.size(1_200, height);
                 self.browser.photograph(&picture(name));
@@ -91,7 +90,7 @@ impl Desk for InBrowser {
         let form = self.mark_form(button);
         let browser = &mut self.browser;
         let fold = format!("details:not([open]):has({form}) > summary");
-        if browser.ask(&format!("document.querySelector({fold:?}) !== null")) == true {
+        while browser.ask(&format!("document.querySelector({fold:?}) !== null")) == true {
             browser.tab_to(&fold);
             browser.press("Enter", "\r", 13);
         }
@@ -134,7 +133,7 @@ impl Desk for InBrowser {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn eight_subscription_support_calls_are_resolved_in_the_browser() {
+async fn subscription_support_calls_are_resolved_in_the_browser() {
     let mut staged = tests::staged_on(1, &tests::programs(), subscriptions::DEVICES).await;
     add_tokens(&mut staged.stage.cluster, &subscriptions::PEOPLE).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();

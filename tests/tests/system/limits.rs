@@ -17,6 +17,8 @@ const CONSTANTS: &[(&str, &str)] = &[
     ("provisioning/src/codes.rs", "PLAN_NAME_BYTES_MAX"),
     ("provisioning/src/codes.rs", "NAME_BYTES_MAX"),
     (EVENTS, "NAMING_CHARS_MAX"),
+    ("projector/src/state/billing.rs", "CATALOG_PLANS_MAX"),
+    ("projector/src/state/ledger/mod.rs", "LEDGER_ENTRIES_MAX"),
     ("nodes/src/api/writes/write.rs", "WORDS_MAX"),
     (EVENTS, "SKU_BYTES_MAX"),
     (EVENTS, "COMPONENT_VALUE_BYTES_MAX"),

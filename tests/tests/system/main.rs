@@ -7,6 +7,7 @@ mod authorizer;
 mod authorizer_guide;
 mod authorizer_status;
 mod backup;
+mod billing;
 mod command_line;
 mod credential_reload;
 mod deploy;

@@ -33,7 +33,7 @@ pub(crate) struct AuditArguments {
 
 pub(crate) async fn run(global: &Global, arguments: AuditArguments) -> Result<()> {
     let AuditArguments { name, device, day, since, limit } = arguments;
-    let day = day.map(|day| times::day(&day, times::now())).transpose();
+    let day = day.map(|day| times::Zone::default().day(&day, times::now())).transpose();
     let (begin, before) = day.map_err(|why| usage(format!("--day: {why}")))?.unzip();
     let since = since.map(|since| times::time(&since, times::now(), TimeRole::Since)).transpose();
     let since = since.map_err(|why| usage(format!("--since: {why}")))?.or(begin);

@@ -21,6 +21,11 @@ pub(crate) trait Desk {
     fn find(&mut self, words: &str) -> String;
     /// Types into the form with this button, and presses it.
     fn press(&mut self, button: &str, fields: &[(&str, &str)]) -> String;
+    /// As `press`, for a change that is previewed first.
+    fn confirm(&mut self, button: &str, fields: &[(&str, &str)]) -> String {
+        self.press(button, fields);
+        self.press("Confirm", &[])
+    }
     /// The visible buttons in the next-step panel.
     fn next_buttons(&mut self) -> Vec<String>;
     /// The value of a field in the form with this button.
@@ -137,8 +142,8 @@ impl Calls {
             control::times::now().plus_millis(30 * control::times::DAY_MILLIS).to_string()[..10].to_owned();
         desk.find(&label(4));
         says(
-            &desk.press("Cancel the license", &[("until", &day), ("reason", "moves abroad")]),
-            "is cancelled",
+            &desk.confirm("Cancel the license", &[("until", &day), ("reason", "moves abroad")]),
+            "The cancellation was recorded",
         );
         until_true("the cancellation", async || self.license(4).await.cancellation.is_some()).await;
         let last_moment = self.license(4).await.expires.as_millis() - 1;
@@ -163,7 +168,7 @@ impl Calls {
         .await;
         finds(desk, &label(5), "its license is suspended").await;
         assert_eq!(desk.next_buttons(), ["Resume"]);
-        says(&desk.press("Resume", &[("reason", "paid today")]), "The license is active again");
+        says(&desk.confirm("Resume", &[("reason", "paid today")]), "The license is active");
         until_true("the service", async || self.may_play(5).await).await;
         let by = self.license(5).await.moves.pop().unwrap().by;
         assert!(by.starts_with("kim"), "the log has the person's name: {by}");

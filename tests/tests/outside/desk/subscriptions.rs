@@ -1,4 +1,4 @@
-//! Eight support calls about subscriptions. Each runs with the least privileged role that should suffice, and finally
+//! Support calls about subscriptions. Each runs with the least privileged role that should suffice, and finally
 //! checks the status on a real agent's socket.
 
 use super::calls::{Calls, Desk, code_in, finds, label, says};
@@ -118,6 +118,7 @@ impl Subscriptions {
         self.upgrade_my_plan(desk, first).await;
         self.i_bought_a_top_up_card(desk, new).await;
         self.pause_for_two_months(desk, second).await;
+        self.what_have_i_paid_for(desk, second, first).await;
         self.my_box_was_stolen(desk, third, spare).await;
         self.i_sold_my_box(desk, first, third).await;
         self.somebody_saw_my_card(desk, first).await;
@@ -133,7 +134,7 @@ impl Subscriptions {
         says(&desk.press("Change the plan", &[("plan", "sports"), REASON]), "tv, football");
         terminal.says(json!({ "play": true, "plan": "sports", "entitlements": ["tv", "football"] })).await;
         assert_eq!(self.calls.license(terminal.at).await.expires, end);
-        says(&desk.press("Undo the last change", &[REASON]), "The change was undone");
+        says(&desk.confirm("Undo the last change", &[REASON]), "The change was undone");
         terminal.says(json!({ "play": true, "plan": "basic", "entitlements": ["tv"] })).await;
     }
 
@@ -154,22 +155,24 @@ impl Subscriptions {
         let page = finds(desk, &terminal.label(), "because it already has a license").await;
         assert!(!page.contains("Wrong"), "{page}");
         assert_eq!(desk.next_buttons(), ["Apply the code"]);
-        desk.press("Apply the code", &[REASON]);
+        desk.confirm("Apply the code", &[REASON]);
         terminal.plays_for(17).await;
-        desk.press("Top up with a code", &[("code", &ordinary[1].to_lowercase()), REASON]);
+        let end = self.calls.license(terminal.at).await.expires;
+        terminal.says(json!({ "code_refused": null, "license_ends": end })).await;
+        desk.confirm("Top up with a code", &[("code", &ordinary[1].to_lowercase()), REASON]);
         terminal.plays_for(22).await;
     }
 
     async fn pause_for_two_months(&self, desk: &mut impl Desk, terminal: &Terminal) {
         let ((day, begin), end) = (day_in(61), self.calls.license(terminal.at).await.expires);
         desk.find(&terminal.label());
-        says(&desk.press("Pause", &[("until", &day), REASON]), "The license is paused until");
+        says(&desk.confirm("Pause", &[("until", &day), REASON]), "The license is paused");
         terminal
             .says(json!({ "play": false, "reason": "paused", "action": "wait", "resumes_at": begin }))
             .await;
         assert_eq!(self.calls.license(terminal.at).await.expires.millis_since(end) / DAY_MILLIS, 60);
         assert_eq!(desk.next_buttons(), ["Resume"]);
-        desk.press("Resume", &[REASON]);
+        desk.confirm("Resume", &[REASON]);
         terminal.says(json!({ "play": true, "reason": null })).await;
     }
 
@@ -198,15 +201,48 @@ impl Subscriptions {
     }
 
     async fn i_sold_my_box(&self, desk: &mut impl Desk, sold: &Terminal, next: &Terminal) {
-        let end = self.calls.license(sold.at).await.expires;
+        let before = self.calls.license(sold.at).await;
         desk.find(&sold.label());
-        let code = code_in(&desk.press("End the license now", &[("rest", "code"), REASON]));
-        sold.says(json!({ "play": false, "why_not": "EXPIRED", "reason": "cancelled", "action": "renew" }))
-            .await;
+        let code = code_in(&desk.press("Detach the device", &[("next", "code"), REASON]));
+        sold.says(json!({ "play": false, "reason": "no_license" })).await;
         next.home.activate(&code).await.unwrap();
         next.says(json!({ "play": true, "plan": "basic" })).await;
-        let kept = self.calls.license(next.at).await.expires;
-        assert!(end <= kept && kept < end.plus_millis(HOUR_SECONDS * 1_000), "{end} {kept}");
+        let kept = self.calls.license(next.at).await;
+        assert_eq!((kept.license, kept.expires), (before.license, before.expires));
+    }
+
+    async fn what_have_i_paid_for(&self, desk: &mut impl Desk, terminal: &Terminal, other: &Terminal) {
+        const CUSTOMER: &str = "<b>K-1042";
+        let end = self.calls.license(terminal.at).await.expires;
+        let (last_day, _) = day_in(500);
+        desk.find(&terminal.label());
+        desk.open("Payments and holds");
+        says(
+            &desk.press("Record a payment", &[("reference", "INV-2"), ("until", &last_day), REASON]),
+            &last_day[..4],
+        );
+        assert_eq!(self.calls.license(terminal.at).await.expires, end, "a preview changes nothing");
+        says(&desk.press("Confirm", &[]), "INV-2");
+        desk.confirm("Add free days", &[("days", "14"), REASON]);
+        desk.confirm("Refund a payment", &[("reference", "INV-2"), REASON]);
+        terminal.says(json!({ "play": true, "license_ends": end.plus_millis(14 * DAY_MILLIS) })).await;
+        desk.confirm("Place a hold", &[("name", "unpaid"), REASON]);
+        terminal.says(json!({ "play": false, "action": "renew" })).await;
+        desk.confirm("Resume", &[REASON]);
+        terminal.says(json!({ "play": true })).await;
+
+        desk.press("Change the customer", &[("customer", "K-1042")]);
+        for at in [terminal.at, other.at] {
+            let license = self.calls.license_id(at).await;
+            self.calls
+                .post(&format!("/v2/licenses/{license}/customer"), json!({ "customer": CUSTOMER }))
+                .await;
+        }
+        desk.find(&terminal.label());
+        let page = desk.open(CUSTOMER);
+        for words in [CUSTOMER, &terminal.label(), &other.label()] {
+            says(&page, words);
+        }
     }
 
     async fn somebody_saw_my_card(&self, desk: &mut impl Desk, terminal: &Terminal) {

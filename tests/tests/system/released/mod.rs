@@ -2,6 +2,7 @@
 //! docs/upgrading.md describes how to record them.
 
 mod authorizer;
+mod licenses;
 mod life;
 mod names;
 mod newer;

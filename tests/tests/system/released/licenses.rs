@@ -1,0 +1,80 @@
+//! Subscriptions and agents of release 0.2.0, with payments and holds.
+
+use super::programs::{Cluster, released};
+use crate::billing::Business;
+use serde_json::{Value, json};
+use std::process::Command;
+use testbed::programs::Programs;
+
+/// `None` for the earlier releases, which have no pauses or top-ups.
+fn release_with_subscriptions() -> Option<Programs> {
+    let released = released().expect("MUSTER_RELEASED is set");
+    let help = Command::new(&released.muster).args(["license", "pause", "--help"]).output().unwrap();
+    help.status.success().then_some(released)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
+async fn a_released_agent_plays_after_an_import() {
+    let Some(released) = release_with_subscriptions() else { return };
+    let business = Business::start(&released.agent).await;
+    assert_eq!(business.import("customer,plan,ends,device\nK-1,sports,2040-06-25,BOX-1\n", "").code, 0);
+    business.terminal_says(json!({ "play": true, "ask_code": false, "plan": "sports" })).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
+async fn an_upgrade_changes_no_end_date_or_status() {
+    let Some(released) = release_with_subscriptions() else { return };
+    let mut cluster = Cluster::start(&released).await;
+    let api = cluster.staged.stage.cluster.api.clone();
+    let post = async |path: String, body: Value| api.post::<_, Value>(&path, &body).await.unwrap();
+    let list = async || {
+        let licenses = api.get::<Value>("/v1/licenses").await.unwrap()["licenses"].take();
+        let fields = ["license", "expires", "undoable", "state", "plan", "paused_until", "cancellation"];
+        Vec::from_iter(licenses.as_array().unwrap().iter().map(|it| fields.map(|name| it[name].clone())))
+    };
+    let day = |days: u64| control::times::now().plus_millis(days * control::times::DAY_MILLIS);
+    let plan =
+        json!({ "name": "card", "entitlements": [], "term_seconds": 1_209_600, "lease_seconds": 259_200 });
+    let histories = [
+        "pause",
+        "top-up",
+        "cancel",
+        "suspend",
+        "top-up pause",
+        "pause renew",
+        "pause cancel",
+        "cancel top-up",
+        "top-up renew cancel",
+    ];
+    for ([license, ..], history) in list().await.iter().zip(histories) {
+        for route in history.split(' ') {
+            let mut body = match route {
+                "pause" => json!({ "until": day(60) }),
+                "cancel" => json!({ "ends": day(20) }),
+                "renew" => json!({ "expires": day(900) }),
+                "top-up" => {
+                    let order =
+                        json!({ "count": 1, "reseller": "north", "plan": plan, "top_up": "any_plan" });
+                    json!({ "code": post("/v1/codes".into(), order).await["codes"][0] })
+                }
+                _ => json!({}),
+            };
+            body["reason"] = "a call".into();
+            post(format!("/v1/licenses/{}/{route}", license.as_str().unwrap()), body).await;
+        }
+    }
+    let before = list().await;
+    for node in 1..=3 {
+        cluster.restart_as(node, &tests::programs()).await;
+    }
+    cluster.until("the level rises", |all| all.iter().all(|it| it.level_in_force >= Some(13))).await;
+    assert_eq!(list().await, before);
+    for [license, expires, undoable, ..] in &before[..histories.len()] {
+        let path = format!("/v2/licenses/{}", license.as_str().unwrap());
+        assert_eq!(api.get::<Value>(&path).await.unwrap()["term"]["ends"], *expires);
+        let undone = post(format!("{path}/undo"), json!({ "change": undoable, "reason": "a mistake" })).await;
+        assert_eq!(undone["duplicate"], false);
+    }
+}
