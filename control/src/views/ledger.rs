@@ -69,8 +69,9 @@ pub fn hold_text(hold: &HoldView) -> String {
 pub fn change_text(license: &LicenseDetails, index: LogIndex) -> Option<String> {
     let hold = license.holds.iter().find(|hold| hold.index == index).map(hold_text);
     let change = || Some(license.changes.iter().find(|change| change.index == index)?.summary());
-    hold.or_else(change)
-        .or_else(|| license.payments.iter().find(|payment| payment.index == index).map(payment_text))
+    let credit = |payment: &&PaymentView| payment.credit_seconds.is_some();
+    let payment = license.payments.iter().find(|payment| payment.index == index);
+    hold.or(payment.filter(credit).map(payment_text)).or_else(change).or(payment.map(payment_text))
 }
 
 fn until_text(until: Option<Timestamp>) -> String {

@@ -15,7 +15,8 @@ fn a_description_has_the_author_reason_and_device_of_its_event() {
         let reason = fields["reason"].as_str().filter(|_| name != "TamperReported");
         assert_eq!(description.reason, reason.or(operator["reason"].as_str()), "{name}");
         if let Some(device) = fields["device"].as_str() {
-            assert!(description.subjects.contains(&Subject::Device(device.parse().unwrap())), "{name}");
+            let subject = if name == "LicenseAssigned" { Subject::Recipient } else { Subject::Device };
+            assert!(description.subjects.contains(&subject(device.parse().unwrap())), "{name}");
         } else if let Some(license) = fields["license"].as_str() {
             assert!(description.subjects.contains(&Subject::License(license.parse().unwrap())), "{name}");
         }

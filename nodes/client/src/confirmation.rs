@@ -144,8 +144,7 @@ pub(crate) fn read_answer(status: StatusCode, body: Bytes) -> NodeResponse {
 pub fn warnings(impact: &Impact) -> Vec<String> {
     let licensed =
         (impact.licensed > 0).then(|| format!("{} of them have an active license", impact.licensed));
-    let second =
-        impact.needs_second_person.then(|| "a second approver must confirm it within an hour".to_owned());
+    let second = impact.needs_second_person.then(|| "it needs a second approver within an hour".to_owned());
     let irreversible = impact.irreversible().map(ToOwned::to_owned);
     licensed.into_iter().chain(irreversible).chain(impact.warning.clone()).chain(second).collect()
 }

@@ -58,7 +58,7 @@ pub(super) async fn ask_first(State(console): Shared, request: Request, next: Ne
         }
         (_, Some(Stop::Waits(change))) => {
             console.say(Ok(
-                "Nothing has been changed yet. Ask a second approver to confirm the change on this page."
+                "Nothing has been changed yet. Ask a second approver to review the change on this page."
                     .to_owned(),
             ));
             Redirect::to(&format!("/large-change/{}", change.id)).into_response()

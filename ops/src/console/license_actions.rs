@@ -76,7 +76,7 @@ impl Change<'_> {
                 let is_changed = || async { Ok(self.read().await?.version > version) };
                 let changed = api.post_unless_changed(&path, &body, version, is_changed).await?;
                 changed.context(
-                    "nothing was changed, because the license has changed since the preview; check it again",
+                    "the license has changed since the preview, perhaps through this very form; check its timeline before you try again",
                 )?
             }
         };

@@ -146,7 +146,7 @@ pub enum Decline {
     NoAnswer,
     #[error("no circuit breaker is holding such a step for this flag")]
     NothingHeld,
-    #[error("a second approver must confirm it")]
+    #[error("it needs a second approver")]
     NeedsSecondPerson,
     #[error(
         "it needs a second approver, but cannot be queued: the limits are {} pending changes per author, {} in total, and {} items per change",
@@ -156,7 +156,7 @@ pub enum Decline {
     )]
     TooManyWaiting,
     #[error(
-        "a different user must confirm it: you cannot confirm your own change, nor can an API client confirm a user's"
+        "a different user must approve it: you cannot approve your own change, nor can an API client approve a user's"
     )]
     SamePerson,
     #[error("this change is not waiting for a second approver")]

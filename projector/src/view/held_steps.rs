@@ -3,6 +3,7 @@
 
 use crate::apply::changes::LicenseMoveView;
 use crate::apply::projector::Projector;
+use crate::state::ledger::Origin;
 use crate::state::license::license_id;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -56,12 +57,25 @@ impl Projector {
         let changes = self.state.changes_of(at).rev().take_while(|it| it.index > after);
         let mut changes: Vec<_> = changes
             .take(STEPS_MAX)
-            .map(|it| format!("{} ({}: {})", LicenseMoveView::from(it).summary(), it.by, it.reason))
+            .map(|it| {
+                (it.index, format!("{} ({}: {})", LicenseMoveView::from(it).summary(), it.by, it.reason))
+            })
             .collect();
-        changes.reverse();
-        if self.state.account(at).is_some_and(|account| account.changed > after) {
-            changes.push("got a payment, a device or another customer".to_owned());
+        let ledger = self.state.stored_ledger(at).unwrap_or_default();
+        for entry in
+            ledger.entries.iter().filter(|it| it.index > after && it.origin == Origin::Stated).take(STEPS_MAX)
+        {
+            changes.extend(
+                entry.fact.payment_reference().map(|it| (entry.index, format!("got the payment {it}"))),
+            );
         }
+        let unstored = self.state.account(at).map_or(0, |account| account.changed);
+        if unstored > after && changes.iter().all(|(index, _)| *index != unstored) {
+            changes.push((unstored, "got a device or another customer".to_owned()));
+        }
+        changes.reverse();
+        changes.sort_by_key(|(index, _)| *index);
+        let changes: Vec<_> = changes.into_iter().map(|(_, text)| text).collect();
         (!changes.is_empty()).then(|| format!("{license}: {}", changes.join("; ")))
     }
 

@@ -5,7 +5,7 @@ use crate::apply::changes::{LicenseMoveView, PlanChange};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::state::ledger::{Entry, Fact, Hold, Ledger};
-use crate::vocabulary::LicenseState;
+use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{CodeBatchId, DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::Event;
@@ -254,6 +254,13 @@ impl Projector {
 
     fn hold_view(&self, at: u32, ledger: &Ledger, hold: Hold) -> Option<HoldView> {
         let index = ledger.entries.get(hold.position)?.index;
+        // A hold that is older than its ledger starts with the ledger.
+        let is_older = index == self.state.licenses.get(at)?.created && hold.id.owner.is_none();
+        let placed = self
+            .state
+            .changes_of(at)
+            .rfind(|it| is_older && it.what == LicenseMove::Suspended && it.stamp < hold.starts);
+        let (index, starts) = placed.map_or((index, hold.starts), |it| (it.index, it.stamp));
         let status = match hold.is_open(self.state.stamp) {
             true if hold.is_active(self.state.stamp) => "active",
             true => "scheduled",
@@ -265,7 +272,7 @@ impl Projector {
             owner: hold.id.owner,
             reference: hold.id.reference,
             index,
-            starts: hold.starts,
+            starts,
             until: hold.until.time(),
             reason: self
                 .state

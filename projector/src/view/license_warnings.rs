@@ -178,7 +178,7 @@ impl Projector {
             }
             None if status.credit_millis >= 60_000 => {
                 format!(
-                    "the new end date replaces {} of unused credit",
+                    "{} of unused credit is no longer added after the new end date",
                     in_words(status.credit_millis / 60_000 * 60)
                 )
             }

@@ -135,6 +135,24 @@ fn undoing_a_refund_restores_the_earlier_cancellation() {
 }
 
 #[test]
+fn lifting_a_pause_that_an_undo_restored_adds_only_the_time_that_has_passed() {
+    for level in [12, 13] {
+        let mut world = World::with_codes(level, 4);
+        Terminal::alive(&mut world, 1);
+        let paid = license(&world).expires;
+        world.accept(signed!(LicensePaused { license: id(), until: world.now().plus_millis(33 * DAY) }));
+        world.accept(signed!(LicenseResumed { license: id() }));
+        let change = world.applied();
+        world.tell(LevelRaised { level: 13 });
+        world.accept(signed!(LicenseChangeUndone { license: id(), change }));
+        world.wait(DAY);
+        let lift = by_shop(LedgerChange::LiftHold { name: Some(HoldName::Pause), reference: None });
+        world.accept(LedgerChanged { license: id(), ..lift });
+        assert_eq!(license(&world).expires.millis_since(paid) / HOUR, 24, "level {level}");
+    }
+}
+
+#[test]
 fn swapping_two_devices_keeps_both_licenses() {
     let (mut world, first) = subscriber();
     world.accept(period("in-1", world.now(), 30));

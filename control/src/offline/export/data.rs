@@ -4,6 +4,7 @@
 //! field with the same name but different types, the kind with more rows keeps the name.
 
 use anyhow::{Context as _, Result};
+use events::vocabulary::billing::{End, LedgerChange};
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{Event, WriteConditioned, WriteSubject};
 use serde_json::{Value, json};
@@ -28,9 +29,31 @@ pub(super) fn data_of(event: &Event) -> Result<Value> {
         Event::WriteConditioned(WriteConditioned { subject: WriteSubject::License(license), .. }) => {
             fields.insert("subject".to_owned(), json!(format!("license {license}")));
         }
+        // `plan` is an object in `CodesIssued`. An end is zero for never, as in other events.
+        Event::LicenseCreated(event) => {
+            fields.remove("plan");
+            fields.insert("plan_name".to_owned(), json!(event.plan));
+            fields.insert("paid_until".to_owned(), json!(event.paid_until.map(End::to_expiry)));
+        }
+        // `change` is a log index in `LicenseChangeUndone`.
+        Event::LedgerChanged(event) => {
+            fields.remove("change");
+            fields.insert("ledger_change".to_owned(), ledger_change(&event.change));
+        }
         _ => {}
     }
     Ok(data)
+}
+
+fn ledger_change(change: &LedgerChange) -> Value {
+    let mut value = json!(change);
+    match change {
+        LedgerChange::PayPeriod { until, .. } => value["pay_period"]["until"] = json!(until.to_expiry()),
+        LedgerChange::PlaceHold { until, .. } => value["place_hold"]["until"] = json!(until.to_expiry()),
+        LedgerChange::WithdrawCancellation => value = json!({ "withdraw_cancellation": true }),
+        _ => {}
+    }
+    value
 }
 
 /// The kinds whose bits are set.

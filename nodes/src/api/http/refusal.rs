@@ -193,7 +193,7 @@ impl Refused {
             }
             Decline::TooManyEntitlements => "use fewer or shorter entitlements",
             Decline::PaymentConflict => {
-                "give each payment its own reference; to correct one, refund it and record another"
+                "give each payment its own reference; to correct one, undo it and record it again"
             }
             Decline::CustomerConflict => "give each subscription its own reference",
             Decline::HoldNotOwned => "ask its owner, or someone with the role support",

@@ -117,7 +117,7 @@ impl Consent {
             .map(|(id, says)| format!("\n  muster bulk-change approve {id} --reason …   # {says}"));
         let others = if rows_waiting < rows { ", and the others are done" } else { "" };
         let why = format!(
-            "{} of {} are waiting for a second approver{others}. Another user must confirm within an \
+            "{} of {} are waiting for a second approver{others}. Another user must approve within an \
              hour, in the console or with{}",
             thousands(rows_waiting),
             counted(rows, noun),

@@ -156,7 +156,7 @@ pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) 
 pub(super) fn says(change: &BulkChangeView) -> String {
     match change.standing {
         BulkChangeStatus::Done | BulkChangeStatus::Undone => change.impact.says.clone(),
-        BulkChangeStatus::Waiting => format!("If confirmed, {}", change.impact.says),
+        BulkChangeStatus::Waiting => format!("If approved, {}", change.impact.says),
         _ => format!("Not applied. Expected impact: {}", change.impact.says),
     }
 }

@@ -302,7 +302,7 @@ fn orders(orders: &[OperationView], now: Timestamp) -> Markup {
     let item = |order: &OperationView| {
         html! {
                 li {
-                    strong { (words(order.directive.kind.as_str())) } " " (settlement(order))
+                    strong { (words(order.directive.kind.as_str()).replace("suspend license", "recall license token")) } " " (settlement(order))
                     br;
                     small { (since(order.ordered_at, now)) ", " (cause(&order.cause)) }
                 }

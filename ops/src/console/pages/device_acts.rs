@@ -121,7 +121,7 @@ pub(super) fn confirm_owner(forms: &Forms, device: DeviceId, terminals: &[Holder
                 label { "The customer's terminal"
                     select name="epoch" required {
                         option value="" {}
-                        @for terminal in terminals { option value=(terminal.epoch) { "session " (terminal.epoch) ", started " (terminal.boot_count) " times, from " (or_dash(terminal.source.as_ref())) } }
+                        @for terminal in terminals { option value=(terminal.epoch) { "epoch " (terminal.epoch) ", boot count " (terminal.boot_count) ", from " (or_dash(terminal.source.as_ref())) } }
                     }
                 }
             }

@@ -24,7 +24,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
     let acts = LicenseActs { forms: &forms, device: None, license: id };
     let main = html! {
         div.live data-live="" {
-            div.title { h1 { "License" } (term_badge(&license.term)) code.whole { (id) } }
+            div.title { h1 { "License" @if let Some(customer) = &license.customer { " of " bdi { (customer) } } } (term_badge(&license.term)) code.whole { (id) } }
             section.panel #license aria-label="Summary" {
                 div.columns {
                     dl { (term_facts(&license)) }

@@ -43,7 +43,7 @@ impl LicenseActs<'_> {
             (!runs).then(|| self.pay()),
             Some(self.change_plan(plans)),
             (!term.endless).then(|| self.top_up()),
-            runs.then(|| self.pause()),
+            runs.then(|| self.pause(term.status == "paused")),
             (runs && !term.endless).then(|| self.pay()),
             (!term.endless).then(|| self.credit()),
             Some(self.add_ons(license)),
@@ -131,9 +131,10 @@ impl LicenseActs<'_> {
         })))
     }
 
-    fn pause(&self) -> Act {
+    fn pause(&self, is_paused: bool) -> Act {
+        let name = if is_paused { "Change the pause" } else { "Pause" };
         let effect = html! { "Service resumes at the start of the selected day (" (zone()) "). No paid time is used meanwhile." };
-        self.act("license-pause", "license/hold", "Pause", effect, |fields| {
+        self.act("license-pause", "license/hold", name, effect, |fields| {
             html! {
                 (hidden("name", "pause"))
                 (date(fields, "starts", "From (optional)", false))
@@ -164,7 +165,9 @@ impl LicenseActs<'_> {
                 _ => "Lifts one hold. Service resumes when none is active.",
             }
         };
-        self.act("license-resume", action, "Resume", effect, |fields| html! {
+        let has_started = names.is_empty() || license.holds.iter().any(|hold| hold.status == "active");
+        let name = if has_started { "Resume" } else { "Lift the scheduled hold" };
+        self.act("license-resume", action, name, effect, |fields| html! {
             @if names.len() > 1 { label.short { "Hold" select name="name" { @for name in names.iter().rev() { option value=(name) { (name) } } } } }
             @else if let Some(name) = names.first() { (hidden("name", name)) }
             (fields.reason())

@@ -34,7 +34,8 @@ pub(in crate::console) fn preview(
         div.alone {
             h1 { (form.get("title")) }
             section.panel {
-                p { "Nothing has been changed yet." }
+                p { "The license " bdi { (license.reference.clone().unwrap_or(license.license.to_string())) } @if let Some(customer) = &license.customer { " of " bdi { (customer) } } " has not been changed yet." }
+                @if impact.needs_second_person { p { "This change needs a second approver." } }
                 (table(&["License", "Now", "Afterwards"], rows.into_iter()))
                 @for warning in impact.warning.iter().chain(&far_off) { p.said.warn role="alert" { strong { "Warning: " } (with_times(warning)) "." } }
                 form method="post" action={ "/act/license/" (action) } aria-label="Confirm" {

@@ -3,8 +3,8 @@
 
 use super::act::Act;
 use super::device_acts::{
-    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, RESTRICT, approve, change_binding, let_in, mark_found, order,
-    retry_update,
+    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, RESTRICT, approve, change_binding, confirm_owner, let_in,
+    mark_found, order, retry_update,
 };
 use super::forms::{Forms, hidden};
 use super::license_acts::{LicenseActs, move_here};
@@ -58,11 +58,13 @@ impl NextStep {
                 Kind::Other => return None,
             })
         };
-        let acts: Vec<_> = why.actions.iter().filter_map(act).collect();
+        let mut acts: Vec<_> = why.actions.iter().filter_map(act).collect();
+        let has_code = license.is_none_or(|license| license.has_code);
+        acts.extend((is_copied && !has_code).then(|| confirm_owner(forms, device, &why.holders)));
         // A device still works after a failed update, so the cluster provides no text for that action.
         let retry = "the device is still running its previous firmware; fix the cause, then retry the update";
         let words = why.next_step.clone().or_else(|| (!acts.is_empty()).then(|| retry.to_owned()))?;
-        Some(NextStep { words, is_copied, has_code: license.is_none_or(|license| license.has_code), acts })
+        Some(NextStep { words, is_copied, has_code, acts })
     }
 
     /// Whether the panel includes this action's form, so that the page does not repeat it.
@@ -73,7 +75,9 @@ impl NextStep {
     /// Actions that would help the owner of a clone are collapsed, below a question that only the real customer can
     /// answer.
     pub(super) fn show(&self, forms: &Forms) -> Markup {
-        let helps_a_liar = |act: &&Act| self.is_copied && ["reinstate", "license-reissue"].contains(&act.id);
+        let helps_a_liar = |act: &&Act| {
+            self.is_copied && ["reinstate", "license-reissue", "confirm-owner"].contains(&act.id)
+        };
         let (folded, open): (Vec<_>, Vec<_>) = self.acts.iter().partition(helps_a_liar);
         html! {
             p { strong { "Next: " } (sentence(&self.words)) }

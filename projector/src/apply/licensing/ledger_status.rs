@@ -34,6 +34,8 @@ impl Step<'_> {
         let Some(&license) = self.state.licenses.get(edit.at) else { return };
         ledger.merge_old_entries(self.now);
         let status = ledger.status(self.now);
+        let is_invoice = operation == Some(LicenseOperation::Paid)
+            && matches!(ledger.facts().next_back(), Some(Fact::Period { .. }));
         self.state.change_account(edit.at, |account| account.ledger = ledger.pack());
         self.set_ledger_timer(edit.at, status.next_change);
         if status.is_paid && license.has_ended() {
@@ -49,6 +51,7 @@ impl Step<'_> {
             &license,
             &status,
             operation.or(hold_starts.then_some(LicenseOperation::HoldStarted)),
+            is_invoice,
         );
         self.apply_state(edit.at, &license, &status);
         if hold_starts {
@@ -59,6 +62,10 @@ impl Step<'_> {
     }
 
     pub(crate) fn ledger_timer_due(&mut self, at: u32) {
+        let resumes = self.state.licenses.get(at).is_some_and(|license| license.outlasts_its_pause());
+        if let Some(slot) = self.state.attached_slot(at).filter(|_| resumes) {
+            self.end_pause_when_due(slot);
+        }
         self.start_plan_when_due(at);
         let Some(edit) = self.state.edit_by_timer(at, "as scheduled") else { return };
         if let Some(ledger) = self.state.stored_ledger(at) {
@@ -81,6 +88,7 @@ impl Step<'_> {
         license: &License,
         status: &LedgerStatus,
         operation: Option<LicenseOperation>,
+        is_invoice: bool,
     ) {
         let expiry = |end: Option<End>| end.map_or(license.created_at, End::to_expiry);
         let expires = expiry(status.ends);
@@ -100,8 +108,8 @@ impl Step<'_> {
         };
         let what = LicenseMove::Renewed { expires };
         let detail = ChangeDetail::Ledger(operation);
-        // Stored changes are never merged, so routine payments stay out of them.
-        if operation == LicenseOperation::Paid && cancelled_from.is_none() {
+        // Stored changes are never merged, so invoices stay out of them.
+        if is_invoice && cancelled_from.is_none() {
             self.report_move(edit, what, None, detail);
             self.note_unstored_change(edit.at);
         } else {

@@ -59,14 +59,12 @@ impl Ledger {
         let cancelled_at = self.cancelled_at();
         let cap = cancelled_at.map_or(End::Never, End::At);
         let ends = paid_until.map(|paid| paid.min(cap));
-        let paid_again_at = later
-            .first()
-            .map(|stretch| Timestamp::from_millis(stretch.start))
-            .filter(|start| End::At(*start) < cap);
+        let next_stretch = later.first().map(|stretch| Timestamp::from_millis(stretch.start));
+        let paid_again_at = next_stretch.filter(|start| End::At(*start) < cap);
 
         let mut holds: Vec<_> = self.open_holds(now).collect();
         let hold_changes = holds.iter().flat_map(|hold| [Some(hold.starts), hold.until.time()]);
-        let changes = hold_changes.chain([ends.and_then(End::time), paid_again_at]);
+        let changes = hold_changes.chain([ends.and_then(End::time), next_stretch, cancelled_at]);
         let next_change = changes.flatten().filter(|time| *time > now).min();
         holds.retain(|hold| hold.is_active(now));
         holds.sort_by_key(|hold| hold.id.name);

@@ -347,7 +347,7 @@ impl DeviceView<'_> {
     fn by_support(&self) -> NextStep {
         let text = format!(
             "the customer has no activation code. Verify the caller's identity, and run `muster license reissue {}` to \
-             send one, or run `muster device confirm-owner {}` for the customer's terminal",
+             send one, or run `muster device confirm-owner {} --epoch N` for the customer's terminal",
             self.license().map(|license| license.to_string()).unwrap_or_default(),
             self.id()
         );

@@ -375,7 +375,7 @@ async fn an_account_stays_one_person_when_its_address_changes() {
     );
     let (confirm, reason) = (format!("/v1/large-changes/{}/confirm", change.id), json!({ "reason": "seen" }));
     let (confirmed, _) = Confirmation::Covers(51).during(renamed.post::<_, Value>(&confirm, &reason)).await;
-    assert!(format!("{:#}", confirmed.unwrap_err()).contains("a different user must confirm"));
+    assert!(format!("{:#}", confirmed.unwrap_err()).contains("a different user must approve"));
 
     for name in ["kim", "kim@new.example"] {
         access(&cluster, &format!("revoke {name} --reason left"));

@@ -1,5 +1,6 @@
 //! Records the operations of API version 1, and operators' commands, in the ledger.
 
+use super::pause::shifted;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
@@ -30,7 +31,7 @@ impl WorkingState {
     fn translate_change(&self, ledger: &mut Ledger, change: &LicenseChange) {
         if let Some(undone) = change.undoes {
             // Time that was spent in a pause stays compensated.
-            let is_pause = |fact: &Fact| matches!(fact, Fact::Hold { id, .. } | Fact::Lift { id } if id.name == HoldName::Pause);
+            let is_pause = |fact: &Fact| matches!(fact, Fact::Hold { id, .. } if id.name == HoldName::Pause);
             return ledger.entries.retain(|entry| entry.index != undone || is_pause(&entry.fact));
         }
         let fact = match (change.what, &change.detail) {
@@ -71,13 +72,25 @@ impl WorkingState {
         }
     }
 
-    /// If `is_exact`, the calculated end date overrides the payments.
-    fn translate_end(&self, ledger: &mut Ledger, at: u32, license: &License, is_exact: bool) {
-        let paid = End::from_expiry(self.paid_until(at));
-        let derived = ledger.status(self.stamp).paid_until.unwrap_or(End::At(license.created_at));
-        if is_exact && derived != paid {
-            self.derive(ledger, Fact::EndSet { until: paid });
+    /// Overrides the payments with the calculated end date. Unless a renewal has named that date, it still depends on
+    /// the rest of a pause.
+    fn translate_end(&self, ledger: &mut Ledger, at: u32, license: &License, is_renewal: bool) {
+        let paid = self.paid_until(at);
+        let until = End::from_expiry(paid);
+        if ledger.status(self.stamp).paid_until.unwrap_or(End::At(license.created_at)) == until {
+            return;
         }
+        let resumes = license.subscription.paused_until;
+        if is_renewal || !license.is_paused() || paid <= resumes {
+            return self.derive(ledger, Fact::EndSet { until });
+        }
+        self.derive(ledger, Fact::EndSet { until: End::At(shifted(paid, resumes, self.stamp)) });
+        let id = HoldId::without_owner(HoldName::Pause);
+        self.derive(ledger, Fact::Hold { id, starts: self.stamp, until: End::At(resumes) });
+    }
+
+    fn translate_cancellation(&self, ledger: &mut Ledger, at: u32, license: &License) {
+        let paid = End::from_expiry(self.paid_until(at));
         let ends = self.cancellation(at).map(|_| license.expires);
         // A stated cancellation may lie after the paid time.
         let capped = |cap| if ledger.last_stated().is_some() { paid.min(End::At(cap)) } else { End::At(cap) };
@@ -111,8 +124,11 @@ impl Step<'_> {
         let names_end = |change: &&LicenseChange| {
             change.is_renewal() || change.undoes.is_some() && change.new_end().is_some()
         };
-        let is_exact = ledger.last_stated().is_none() || changes.iter().any(names_end);
-        state.translate_end(&mut ledger, edit.at, license, is_exact);
+        if ledger.last_stated().is_none() || changes.iter().any(names_end) {
+            let is_renewal = changes.iter().any(|change| change.is_renewal() && change.undoes.is_none());
+            state.translate_end(&mut ledger, edit.at, license, is_renewal);
+        }
+        state.translate_cancellation(&mut ledger, edit.at, license);
         self.store_ledger(edit, ledger, None);
         result
     }
